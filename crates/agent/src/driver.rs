@@ -75,7 +75,7 @@ const LOG_TARGET: &str = module_path!();
 /// The shortest sleep between scheduled turns. A longer one delays checks; a shorter one costs CPU.
 pub(crate) const TICK: Duration = Duration::from_millis(8);
 /// The most messages that are handled between two turns, and the time after which no more are taken.
-const BATCH: usize = 256;
+const BATCH_MAX: usize = 256;
 const BATCH_TIME: Duration = Duration::from_millis(10);
 /// The limit of that time after a long turn.
 const BATCH_TIME_MAX: Duration = Duration::from_millis(500);
@@ -86,12 +86,12 @@ pub struct Driver {
     handle: Arc<NodeHandle>,
     queue: SyncSender<Message>,
     workers: Workers,
-    shared: Arc<Shared>,
+    probe_state: Arc<Shared>,
     /// Restricts the addresses of targets created through the API.
-    guard: Arc<Guard>,
+    target_guard: Arc<Guard>,
     disk: Disk,
     /// `None` for a standalone node.
-    cluster: Option<Transport>,
+    transport: Option<Transport>,
     urgent: Arc<Urgent>,
     /// What `urgent` responds with.
     responder: Option<Responder>,
@@ -104,13 +104,13 @@ pub struct Driver {
     preparer: Preparer,
     is_leaving: bool,
     /// Checks that have not been submitted to the workers yet.
-    jobs: Vec<Job>,
+    unsubmitted_jobs: Vec<Job>,
     /// Outcomes of checks that need no worker or could not be started, fed back in the same turn.
     completed_locally: Vec<Finished>,
     /// The result that the node is handling, whose timings are recorded when it is judged.
     current_result: Option<Finished>,
     /// The clients that wait for the node's answer to a request.
-    waiting: BTreeMap<Request, Reply>,
+    waiting_clients: BTreeMap<Request, Reply>,
     last_request: Request,
     config_path: Option<PathBuf>,
     loader: Loader,
@@ -118,46 +118,46 @@ pub struct Driver {
     dispatcher: Dispatcher,
     sections: Sections,
     /// When upcoming maintenance windows are computed again.
-    plan_at: Time,
-    fixed: RestartSettings,
+    next_plan_at: Time,
+    restart_settings: RestartSettings,
     shortage: Shortage,
     dropped_at_limit: origins::DroppedMessages,
     /// The clients that wait for the file to be read.
-    reloading: Vec<ReloadReply>,
+    reload_clients: Vec<ReloadReply>,
     /// The author of the latest of those requests.
     reloaded_by: String,
     /// The clients of each load that the node has not reported yet.
-    loads: VecDeque<PendingLoad>,
-    is_reading: bool,
+    pending_loads: VecDeque<PendingLoad>,
+    is_reading_file: bool,
     /// The latest reload was rejected.
     has_reload_failed: bool,
     /// Why the file is being read.
-    cause: Option<Cause>,
+    reload_cause: Option<Cause>,
     /// Another reload was requested during a read, which may have missed the change.
-    read_again: bool,
+    must_read_again: bool,
     self_check: SelfCheck,
     /// When the node is next given the wall clock, and the periodic reports run.
-    wall_at: Time,
+    next_wall_clock_at: Time,
     /// When a member that is too old may be logged again.
-    too_new_at: Time,
+    next_too_new_log_at: Time,
     /// The latest batch that was passed to the disk.
     last_batch: Batch,
     /// The last batch of the initial load. Startup is complete once it is on disk.
-    loaded: Batch,
+    initial_load_batch: Batch,
     /// The latest batch that counts as being on disk.
-    synced: Batch,
+    synced_batch: Batch,
     /// The batches that the node does not know to be on disk, with their numbers of writes.
     unconfirmed: VecDeque<UnconfirmedBatch>,
     /// When the oldest unconfirmed write was queued.
     unsynced_since: Option<Time>,
     disk_checked_at: Time,
-    dropped: Dropped,
+    counted_drops: Dropped,
     /// How many refused API connections the node has been informed of.
     api_refused: u64,
     history: HistoryBuffer,
     faults: Faults,
     /// When the machine's subnets are read next.
-    subnets_at: Time,
+    next_subnets_at: Time,
 }
 
 /// Why the driver exited without [`Message::Stop`].
@@ -189,13 +189,13 @@ impl Driver {
         let mut stopping = false;
         let mut turn_time = Duration::ZERO;
         while !stopping {
-            stopping = self.take_messages(messages, turn_time);
+            stopping = self.handle_messages(messages, turn_time);
 
             let began = self.handle.clock().now();
             self.turn();
             turn_time = self.handle.clock().now().since(began);
 
-            if let Some(by) = self.cluster.as_ref().and_then(Transport::rejected_by) {
+            if let Some(by) = self.transport.as_ref().and_then(Transport::rejected_by) {
                 self.exit_reason = Some(ExitReason::AddressTaken { by });
             }
             stopping |= self.exit_reason.is_some();
@@ -208,22 +208,22 @@ impl Driver {
 
     /// Sleeps until a message arrives or work is due, and then handles a batch of messages.
     /// `turn_time` is the duration of the previous turn. Returns `true` if the driver must stop.
-    fn take_messages(&mut self, messages: &Receiver<Message>, turn_time: Duration) -> bool {
+    fn handle_messages(&mut self, messages: &Receiver<Message>, turn_time: Duration) -> bool {
         self.urgent.idle();
-        let first = messages.recv_timeout(self.until_wake());
+        let first = messages.recv_timeout(self.sleep_time());
 
         // A node that is short of CPU time has long turns. Messages get as much time, or bulk work
         // would crowd out the check results and votes.
         let end = self.handle.clock().now() + turn_time.clamp(BATCH_TIME, BATCH_TIME_MAX);
         let mut stopping = match first {
-            Ok(message) => self.take(message),
+            Ok(message) => self.handle_message(message),
             Err(RecvTimeoutError::Timeout) => false,
             Err(RecvTimeoutError::Disconnected) => true,
         };
 
         let mut taken = 1;
         // Bounded, so that a busy queue cannot delay the probes that `turn` submits.
-        while taken < BATCH && !stopping && self.handle.clock().now() < end {
+        while taken < BATCH_MAX && !stopping && self.handle.clock().now() < end {
             // After a long turn the batch may be long too, so probes do not wait for its end.
             if turn_time > BATCH_TIME {
                 self.submit_probes();
@@ -231,7 +231,7 @@ impl Driver {
             let Ok(message) = messages.try_recv() else {
                 break;
             };
-            stopping = self.take(message);
+            stopping = self.handle_message(message);
             taken += 1;
         }
 
@@ -241,7 +241,7 @@ impl Driver {
     }
 
     /// How long the driver may sleep if no message arrives.
-    fn until_wake(&self) -> Duration {
+    fn sleep_time(&self) -> Duration {
         if self.has_writes_to_confirm() {
             return Duration::ZERO;
         }
@@ -250,27 +250,26 @@ impl Driver {
         }
 
         let now = self.handle.clock().now();
-        let wake = self
-            .node
-            .deadline()
-            .map_or(self.wall_at, |due| due.min(self.wall_at));
+        let wake = self.node.deadline().map_or(self.next_wall_clock_at, |due| {
+            due.min(self.next_wall_clock_at)
+        });
         // Sleep at least one tick, so that due checks start in groups.
         wake.since(now).max(TICK)
     }
 
     /// Performs all work that is due.
     fn turn(&mut self) {
-        self.take_urgent();
+        self.handle_urgent_packets();
         self.confirm_writes();
         // Boot is not complete until the initial load is on disk.
-        if self.synced >= self.loaded {
+        if self.synced_batch >= self.initial_load_batch {
             self.handle
                 .liveness_monitor()
                 .turn(self.handle.clock().now());
         }
 
-        self.take_heartbeats();
-        if self.handle.clock().now() >= self.wall_at {
+        self.feed_heartbeats();
+        if self.handle.clock().now() >= self.next_wall_clock_at {
             self.report_refusals();
             self.report_too_new();
             self.report_missing_secrets();
@@ -286,24 +285,24 @@ impl Driver {
         // A loop, because each outcome frees capacity and may start another such check.
         while !self.completed_locally.is_empty() {
             let finished = std::mem::take(&mut self.completed_locally);
-            self.finished(finished);
+            self.handle_results(finished);
         }
         self.submit_probes();
 
-        self.check_disk();
-        self.measure();
-        self.hand_over();
+        self.detect_hung_disk();
+        self.update_metrics();
+        self.update_history();
     }
 
     /// Handles one message. Returns `true` if the driver must stop.
-    fn take(&mut self, message: Message) -> bool {
-        self.take_urgent();
+    fn handle_message(&mut self, message: Message) -> bool {
+        self.handle_urgent_packets();
         match message {
             Message::Urgent => {}
-            Message::Finished(finished) => self.finished(finished),
+            Message::Finished(finished) => self.handle_results(finished),
             Message::Alerted(id, answer) => self.feed(Input::Alerted(id, answer)),
             Message::Connected(dial, result) => self.feed(Input::Connected(dial, result)),
-            Message::Persisted(batch) => self.persisted(batch),
+            Message::Persisted(batch) => self.mark_synced(batch),
             Message::Request(request) => self.handle_request(request),
             Message::Arrived(Arrival { from, way, bytes }) => {
                 self.feed(Input::Received(from, way, bytes));
@@ -312,7 +311,7 @@ impl Driver {
             Message::Found(addresses) => self.feed(Input::Join(addresses)),
             Message::Listed(addresses) => self.feed(Input::Listed(addresses)),
             Message::Moved(address) => {
-                if let Some(transport) = &self.cluster {
+                if let Some(transport) = &self.transport {
                     transport.advertise(address);
                 }
                 self.feed(Input::Moved(address));
@@ -320,9 +319,9 @@ impl Driver {
             Message::Leave => self.drain_and_leave(),
             Message::Reload => self.reload(Cause::Requested),
             Message::FilesChanged => self.reload(Cause::Changed),
-            Message::Reloaded(outcome, files) => self.reloaded(outcome, files),
+            Message::Reloaded(outcome, files) => self.handle_file_read(outcome, files),
             Message::Prepared(slot, encoded, compiled, files) => {
-                self.prepared(slot, &encoded, compiled, &files);
+                self.handle_prepared(slot, &encoded, compiled, &files);
             }
             Message::Stop => return true,
         }
@@ -330,8 +329,8 @@ impl Driver {
     }
 
     /// Handles the packets for failure detection. Call it before any step that may take long.
-    fn take_urgent(&mut self) {
-        let Some(transport) = &self.cluster else {
+    fn handle_urgent_packets(&mut self) {
+        let Some(transport) = &self.transport else {
             return;
         };
 

@@ -22,26 +22,35 @@ enum PlanCause {
 }
 
 impl Driver {
-    /// Applies the sinks and windows in effect; `elsewhere` are the sinks left to other nodes.
-    pub(super) fn take_alerting(&mut self, alerting: Alerting, elsewhere: Vec<Arc<str>>) {
-        let is_new =
-            *self.dispatcher.alerting() != alerting || self.sections.elsewhere != elsewhere;
-        self.sections.elsewhere = elsewhere;
-        let has_plan = self.plan_at != base::Time::ZERO;
+    /// Applies the sinks and windows in effect; `sinks_elsewhere` are the sinks left to other nodes.
+    pub(super) fn apply_alerting(&mut self, alerting: Alerting, sinks_elsewhere: Vec<Arc<str>>) {
+        let is_new = *self.dispatcher.alerting() != alerting
+            || self.sections.sinks_elsewhere != sinks_elsewhere;
+        self.sections.sinks_elsewhere = sinks_elsewhere;
+        let has_plan = self.next_plan_at != base::Time::ZERO;
         if !is_new && has_plan {
             return;
         }
 
-        self.handle
-            .meters()
-            .has_sinks(alerting.sinks.iter().map(|way| &*way.sink.name));
+        self.handle.meters().has_sinks(
+            alerting
+                .sinks
+                .iter()
+                .map(|configured| &*configured.sink.name),
+        );
 
         // Earlier attempts say nothing about a sink that has a new destination.
         let before = self.dispatcher.alerting();
         let applied = self.handle.applied();
         applied.deliveries().retain(|name| {
-            let old = before.sinks.iter().find(|way| *way.sink.name == *name);
-            let new = alerting.sinks.iter().find(|way| *way.sink.name == *name);
+            let old = before
+                .sinks
+                .iter()
+                .find(|configured| *configured.sink.name == *name);
+            let new = alerting
+                .sinks
+                .iter()
+                .find(|configured| *configured.sink.name == *name);
             old.zip(new)
                 .is_some_and(|(old, new)| old.channel == new.channel)
         });
@@ -49,18 +58,18 @@ impl Driver {
         applied.publish_windows(alerting.windows.clone().into());
         applied.publish_sinks(alerting.sinks.clone().into());
         self.dispatcher.configure(alerting);
-        self.plan(PlanCause::NewConfig);
+        self.update_alerting_plan(PlanCause::NewConfig);
     }
 
     /// Computes the upcoming maintenance windows, and passes the alerting plan to the node.
-    fn plan(&mut self, cause: PlanCause) {
+    fn update_alerting_plan(&mut self, cause: PlanCause) {
         let is_new = cause == PlanCause::NewConfig;
-        self.plan_at = self.handle.clock().now() + LOOK_UP_EVERY;
+        self.next_plan_at = self.handle.clock().now() + LOOK_UP_EVERY;
         let mut plan = self
             .dispatcher
             .alerting()
             .plan(self.handle.clock().wall(), is_new);
-        plan.elsewhere.clone_from(&self.sections.elsewhere);
+        plan.elsewhere.clone_from(&self.sections.sinks_elsewhere);
 
         // The node publishes the windows with its next evaluation, which may come after the first checks.
         let mut alert_status = Arc::unwrap_or_clone(self.handle.alert_status_owned());
@@ -73,10 +82,10 @@ impl Driver {
     }
 
     /// Refreshes the plan, because recurring windows change while the config does not.
-    pub(super) fn look_up_windows(&mut self) {
+    pub(super) fn refresh_windows_if_due(&mut self) {
         let has_windows = !self.dispatcher.alerting().windows.is_empty();
-        if has_windows && self.handle.clock().now() >= self.plan_at {
-            self.plan(PlanCause::Refresh);
+        if has_windows && self.handle.clock().now() >= self.next_plan_at {
+            self.update_alerting_plan(PlanCause::Refresh);
         }
     }
 
@@ -86,7 +95,11 @@ impl Driver {
         self.apply_sections();
 
         let item = self.handle.applied().get(ALERTS, sink);
-        let is_elsewhere = self.sections.elsewhere.iter().any(|name| **name == *sink);
+        let is_elsewhere = self
+            .sections
+            .sinks_elsewhere
+            .iter()
+            .any(|name| **name == *sink);
         let Some(item) = item.filter(|_| is_elsewhere) else {
             return self
                 .dispatcher
@@ -111,8 +124,11 @@ impl Driver {
 
         let alerting = self.dispatcher.alerting();
         let server = &dial.server;
-        let mut from_files = alerting.sinks.iter().filter(|way| !way.is_restricted);
-        let is_from_file = from_files.any(|way| way.sink.servers.contains(server));
+        let mut from_files = alerting
+            .sinks
+            .iter()
+            .filter(|configured| !configured.is_restricted);
+        let is_from_file = from_files.any(|configured| configured.sink.servers.contains(server));
         let is_configured = self.handle.settings().uplink.contains(&server.address);
         let is_proxy_trusted = server.proxy.as_ref().is_none_or(|proxy| proxy.is_trusted);
 
@@ -123,7 +139,7 @@ impl Driver {
             .test_connection(dial, server_guard, proxy_guard, done);
     }
 
-    pub(super) fn alert(&self, alert: Box<Alert>) {
+    pub(super) fn send_alert(&self, alert: Box<Alert>) {
         let id = alert.id;
         let queue = self.queue.clone();
         // A full queue blocks only the delivery's thread, never a check.

@@ -120,7 +120,7 @@ fn change(section: &str, name: Option<&str>, kind: &str, keys: Vec<diff::KeyChan
 }
 
 /// Lists the added, changed and removed items of a section. `keys` compares a changed one.
-fn add(
+fn add_changes(
     entry: &mut LoggedChange,
     section: &str,
     names: [&[Arc<str>]; 3],
@@ -159,7 +159,7 @@ fn add_items(
                 .map(diff::without_image)
         };
         let names = [&*changes.added, &*changes.changed, &*changes.removed];
-        add(entry, section, names, |name| {
+        add_changes(entry, section, names, |name| {
             let old = find(before, name)?;
             let new = find(after, name)?;
             Some(diff::item(&old, &new))
@@ -168,7 +168,7 @@ fn add_items(
 }
 
 fn add_targets(entry: &mut LoggedChange, diff: &Diff, before: Option<&View>, after: &View) {
-    add(
+    add_changes(
         entry,
         "targets",
         [&diff.added, &diff.changed, &diff.removed],

@@ -7,13 +7,14 @@ use super::Driver;
 
 impl Driver {
     pub(super) fn submit_probes(&mut self) {
-        if !self.jobs.is_empty() {
-            self.workers.submit(std::mem::take(&mut self.jobs));
+        if !self.unsubmitted_jobs.is_empty() {
+            self.workers
+                .submit(std::mem::take(&mut self.unsubmitted_jobs));
         }
     }
 
     /// Passes the results of checks to the node.
-    pub(super) fn finished(&mut self, batch: Vec<Finished>) {
+    pub(super) fn handle_results(&mut self, batch: Vec<Finished>) {
         for mut finished in batch {
             self.handle
                 .meters()
@@ -30,7 +31,7 @@ impl Driver {
             }
 
             let input = Input::Probed(finding(&mut finished));
-            // The node gets only the finding; `judged` needs the timings too.
+            // The node gets only the finding; `record_judged_result` needs the timings too.
             self.current_result = Some(finished);
             self.feed(input);
         }

@@ -23,12 +23,12 @@ use crate::handle::NodeHandle;
 /// Enough threads for every sink's messages in flight, each with a DNS lookup.
 const THREADS_MAX: usize = 2_048;
 /// A failed call to a dead man's switch is repeated after this, unless its interval is shorter.
-const RETRY: Duration = Duration::from_secs(10);
+const SWITCH_RETRY: Duration = Duration::from_secs(10);
 
 /// A message and the receiver of its result.
-type Delivery = (Box<Message>, Done);
+type Delivery = (Box<Message>, OnResult);
 
-type Done = Box<dyn FnOnce(Answer) + Send>;
+type OnResult = Box<dyn FnOnce(Answer) + Send>;
 
 /// The thread that sends alerts.
 pub struct Dispatcher {
@@ -82,7 +82,7 @@ impl Dispatcher {
 
     /// Sends a message. `done` is always called with the result.
     pub(crate) fn send(&self, message: Box<Message>, done: impl FnOnce(Answer) + Send + 'static) {
-        let done: Done = Box::new(done);
+        let done: OnResult = Box::new(done);
         // The thread outlives `self`, so this cannot fail.
         let _ = self.deliveries.send((message, done));
     }
@@ -110,19 +110,23 @@ impl Dispatcher {
     /// Sends a test notification. Replies `None` if the sink does not exist.
     pub(crate) fn test(&self, sink: &str, now: Wall, reply: oneshot::Sender<Option<Answer>>) {
         let known = self.config.load();
-        let Some(way) = known.sinks.iter().find(|way| *way.sink.name == *sink) else {
+        let Some(configured) = known
+            .sinks
+            .iter()
+            .find(|configured| *configured.sink.name == *sink)
+        else {
             let _ = reply.send(None);
             return;
         };
 
         let test = test_message(sink, now);
         // Some receivers keep an incident open until its recovery arrives, so the test sends one.
-        let recovery = way.channel.keeps_open().then(|| recovery_of(&test));
+        let recovery = configured.channel.keeps_open().then(|| recovery_of(&test));
         let deliveries = self.deliveries.clone();
         let done = move |answer| {
             let may_have_arrived = matches!(answer, Answer::Delivered | Answer::Lost(_));
             if may_have_arrived && let Some(recovery) = recovery {
-                let ignore_result: Done = Box::new(|_| ());
+                let ignore_result: OnResult = Box::new(|_| ());
                 let _ = deliveries.send((Box::new(recovery), ignore_result));
             }
             let _ = reply.send(Some(answer));
@@ -168,7 +172,7 @@ impl Call {
         match self.result.try_recv() {
             Ok(Answer::Delivered) | Err(_) => {}
             Ok(Answer::Later(wait, _)) => self.retry_after = wait,
-            Ok(_) => self.retry_after = RETRY,
+            Ok(_) => self.retry_after = SWITCH_RETRY,
         }
         now.duration_since(self.at) >= every.min(self.retry_after)
     }
@@ -194,16 +198,22 @@ impl Worker {
     }
 
     /// Starts to deliver a message. Its result is recorded, and then passed to `done`.
-    fn deliver(self: &Arc<Self>, message: Message, is_test: bool, done: Done) {
+    fn deliver(self: &Arc<Self>, message: Message, is_test: bool, done: OnResult) {
         let config = self.config.load();
-        let way = config
+        let configured = config
             .sinks
             .iter()
-            .find(|way| way.sink.name == message.sink)
+            .find(|configured| configured.sink.name == message.sink)
             .cloned();
-        let timeout = way.as_ref().map_or(Duration::MAX, |way| way.sink.deadline);
-        let fans_out = way.as_ref().is_some_and(|way| way.channel.fans_out());
-        let is_restricted = way.as_ref().is_some_and(|way| way.is_restricted);
+        let timeout = configured
+            .as_ref()
+            .map_or(Duration::MAX, |configured| configured.sink.deadline);
+        let fans_out = configured
+            .as_ref()
+            .is_some_and(|configured| configured.channel.fans_out());
+        let is_restricted = configured
+            .as_ref()
+            .is_some_and(|configured| configured.is_restricted);
 
         let guard = is_restricted.then(|| self.handle.sink_guard());
         let client = Arc::new(self.client.for_delivery().restricted(guard));
@@ -215,7 +225,7 @@ impl Worker {
         let progress = Arc::clone(&client);
         let mut is_stopping = self.is_stopping.subscribe();
         let delivery = async move {
-            let Some(way) = way else {
+            let Some(configured) = configured else {
                 return Answer::Refused("the sink is no longer configured".into());
             };
             // A shutdown cancels only a delivery that has not begun to send.
@@ -225,7 +235,7 @@ impl Worker {
             tokio::select! {
                 biased;
                 true = cancelled => Answer::Refused("the node is stopping".into()),
-                answer = way.deliver(&sent, &origin, &client) => answer,
+                answer = configured.deliver(&sent, &origin, &client) => answer,
             }
         };
 
@@ -290,17 +300,22 @@ impl Worker {
         let config = self.config.load();
         let alert_status = self.handle.alert_status();
         let is_healthy = alert_status.is_delivered() && self.handle.is_ready();
-        calls.retain(|name, _| config.sinks.iter().any(|way| way.sink.name == *name));
+        calls.retain(|name, _| {
+            config
+                .sinks
+                .iter()
+                .any(|configured| configured.sink.name == *name)
+        });
 
-        for way in &config.sinks {
-            let Some(every) = way.every else {
+        for configured in &config.sinks {
+            let Some(every) = configured.every else {
                 continue;
             };
 
             let status = alert_status
                 .sinks
                 .iter()
-                .find(|sink| sink.name == way.sink.name);
+                .find(|sink| sink.name == configured.sink.name);
             let is_healthy = is_healthy && status.is_some_and(|status| !status.is_avoided);
             let is_mine = status.is_some_and(|status| {
                 let sender = status.sender.as_deref();
@@ -308,10 +323,10 @@ impl Worker {
                     || sender == Some(&*self.handle.identity().name)
             });
 
-            let last = calls.get_mut(&way.sink.name);
+            let last = calls.get_mut(&configured.sink.name);
             if is_mine && is_healthy && last.is_none_or(|last| last.is_due(now, every)) {
-                let call = self.call_switch(&way.sink.name, now);
-                calls.insert(Arc::clone(&way.sink.name), call);
+                let call = self.call_switch(&configured.sink.name, now);
+                calls.insert(Arc::clone(&configured.sink.name), call);
             }
         }
     }
@@ -365,7 +380,10 @@ mod tests {
     fn a_failed_call_to_a_dead_mans_switch_is_repeated_early() {
         let at = Instant::now();
         let every = Duration::from_hours(1);
-        for (answer, due) in [(Answer::Delivered, every), (Answer::Lost("".into()), RETRY)] {
+        for (answer, due) in [
+            (Answer::Delivered, every),
+            (Answer::Lost("".into()), SWITCH_RETRY),
+        ] {
             let (reply, result) = oneshot::channel();
             reply.send(answer).unwrap();
             let mut call = Call {

@@ -38,7 +38,7 @@ impl Driver {
     /// Runs once a second.
     pub(super) fn report_faults(&mut self) {
         let disk = self.disk.state().error().or_else(|| self.history_error());
-        self.report(Fault::Disk, disk.as_slice());
+        self.report_fault(Fault::Disk, disk.as_slice());
 
         // Until the node is ready, the lists and files that it needs are unknown, and the absence
         // of an error would end the warnings of the previous process.
@@ -47,12 +47,12 @@ impl Driver {
         }
 
         let shortage = origins::fault(self.node.origin_usage());
-        self.report(Fault::Origins, shortage.as_slice());
+        self.report_fault(Fault::Origins, shortage.as_slice());
         if let Some(errors) = self.discovery_errors() {
-            self.report(Fault::Discovery, &errors);
+            self.report_fault(Fault::Discovery, &errors);
         }
         if let Some(errors) = self.secret_errors() {
-            self.report(Fault::Secret, &errors);
+            self.report_fault(Fault::Secret, &errors);
         }
     }
 
@@ -68,10 +68,10 @@ impl Driver {
                  effect; see the node's log"
             )
         };
-        self.report(Fault::Reload, errors.first().map(describe).as_slice());
+        self.report_fault(Fault::Reload, errors.first().map(describe).as_slice());
     }
 
-    fn report(&mut self, fault: Fault, errors: &[String]) {
+    fn report_fault(&mut self, fault: Fault, errors: &[String]) {
         let text = describe(errors);
         if self.faults.reported.get(&fault) != Some(&text) {
             self.faults.reported.insert(fault, text.clone());

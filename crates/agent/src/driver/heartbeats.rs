@@ -6,7 +6,7 @@ use super::Driver;
 
 impl Driver {
     /// Empties the inbox. Unlike other writes, heartbeats count even while the disk fails.
-    pub(super) fn take_heartbeats(&mut self) {
+    pub(super) fn feed_heartbeats(&mut self) {
         for (target, waiting) in self.handle.heartbeats().take() {
             for (heartbeat, reply) in waiting {
                 let target = target.clone();

@@ -12,20 +12,20 @@ use super::{DRAIN, Driver};
 #[derive(Debug, Default)]
 pub(super) struct HistoryBuffer {
     pub(super) recorder: Recorder,
-    pub(super) is_due: bool,
-    at: Time,
+    pub(super) must_flush: bool,
+    flushed_at: Time,
     /// The start of the current or next maintenance window. Checks before it need no lookup.
     next_window: Option<Wall>,
     /// When the shutdown began, while it waits for the history.
     leaving_since: Option<Time>,
-    has_left: bool,
+    has_begun_handover: bool,
     /// The time before which the journal was last asked to delete incidents.
     expired_before: Option<Wall>,
 }
 
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of notes that triggers an early flush.
-const NOTES: usize = 16_384;
+const NOTES_MAX: usize = 16_384;
 
 impl Driver {
     /// Gives all targets away. The node leaves once peers have their history, or after [`DRAIN`].
@@ -66,8 +66,8 @@ impl Driver {
             return;
         };
 
-        if self.is_drain_final() && !self.history.has_left {
-            self.history.has_left = true;
+        if self.is_drain_final() && !self.history.has_begun_handover {
+            self.history.has_begun_handover = true;
             self.handle.history().leave();
         }
 
@@ -104,11 +104,11 @@ impl Driver {
     }
 
     /// Passes what was collected to the history thread.
-    pub(super) fn hand_over(&mut self) {
+    pub(super) fn update_history(&mut self) {
         let wall = self.handle.clock().wall();
         let recorder = &mut self.history.recorder;
         recorder.follow_owners(&self.node, wall, |row| self.handle.is_maintained(row, wall));
-        self.send_notes();
+        self.flush_history_if_due();
         self.leave_once_handed_over();
     }
 
@@ -123,15 +123,16 @@ impl Driver {
         self.history.next_window = windows.map(|window| window.from).min();
     }
 
-    fn send_notes(&mut self) {
+    fn flush_history_if_due(&mut self) {
         let now = self.handle.clock().now();
-        let is_due = now.since(self.history.at) >= FLUSH_INTERVAL || self.history.is_due;
-        if !is_due && !self.history.recorder.is_due(NOTES) {
+        let is_due =
+            now.since(self.history.flushed_at) >= FLUSH_INTERVAL || self.history.must_flush;
+        if !is_due && !self.history.recorder.is_due(NOTES_MAX) {
             return;
         }
 
-        self.history.at = now;
-        self.history.is_due = false;
+        self.history.flushed_at = now;
+        self.history.must_flush = false;
         self.find_next_window();
 
         // Incidents expire with the ledger's months, which a wrong clock cannot erase.

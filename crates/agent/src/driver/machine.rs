@@ -13,24 +13,24 @@ impl Driver {
     /// Applies the keys of `node` that a reload can change.
     pub(super) fn apply_node_settings(&mut self) {
         let settings = self.handle.settings_owned();
-        self.shared.allow_programs(settings.runs_programs);
-        self.shared.set_daemons(&settings.daemons);
+        self.probe_state.allow_programs(settings.runs_programs);
+        self.probe_state.set_daemons(&settings.daemons);
         self.read_subnets();
         self.feed(Input::Uplink(settings.uplink.clone()));
     }
 
     pub(super) fn update_wall_clock(&mut self) {
         let wall = self.handle.clock().wall();
-        self.wall_at = self.handle.clock().now() + WALL_CLOCK_EVERY;
+        self.next_wall_clock_at = self.handle.clock().now() + WALL_CLOCK_EVERY;
         self.feed(Input::WallClock(wall));
-        self.look_up_windows();
-        if self.handle.clock().now() >= self.subnets_at {
+        self.refresh_windows_if_due();
+        if self.handle.clock().now() >= self.next_subnets_at {
             self.read_subnets();
         }
     }
 
     fn read_subnets(&mut self) {
-        self.subnets_at = self.handle.clock().now() + SUBNETS_EVERY;
+        self.next_subnets_at = self.handle.clock().now() + SUBNETS_EVERY;
         let subnets = net::subnets::of_this_machine();
         // A machine whose link is down may have lost its addresses, but its targets have not moved.
         if !subnets.is_empty() {

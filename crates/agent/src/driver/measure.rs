@@ -9,7 +9,7 @@ use super::Driver;
 use crate::telemetry::meters::IGNORED;
 
 impl Driver {
-    pub(super) fn measure(&mut self) {
+    pub(super) fn update_metrics(&mut self) {
         self.count_dropped();
         self.measure_origins();
 
@@ -19,8 +19,10 @@ impl Driver {
         meters.skipped.set(totals.skipped);
         meters.queue_in_flight.set(u64::from(totals.in_flight));
         meters.queue_waiting.set(totals.waiting as u64);
-        meters.queue_disk.set(self.last_batch.0 - self.synced.0);
-        if let Some(transport) = &self.cluster {
+        meters
+            .queue_disk
+            .set(self.last_batch.0 - self.synced_batch.0);
+        if let Some(transport) = &self.transport {
             let backlog = transport.backlog();
             meters.queue_streams_in.set(backlog.incoming as u64);
             meters.queue_streams_out.set(backlog.outgoing as u64);
@@ -50,7 +52,7 @@ impl Driver {
     /// Adds the packets that the node could not decode to those that the transport dropped.
     pub(super) fn count_dropped(&mut self) {
         let dropped = self.node.dropped();
-        let before = std::mem::replace(&mut self.dropped, dropped);
+        let before = std::mem::replace(&mut self.counted_drops, dropped);
         let lane = self.handle.meters().traffic.of(Way::Datagram);
         lane.dropped(Reason::Version)
             .add(dropped.too_new - before.too_new);

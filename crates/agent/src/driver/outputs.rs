@@ -25,8 +25,8 @@ impl Driver {
 
     fn execute(&mut self, output: Output) {
         match output {
-            Output::Probe(check) => self.probe(check),
-            Output::Judged(slot, result) => self.judged(slot, result),
+            Output::Probe(check) => self.start_check(check),
+            Output::Judged(slot, result) => self.record_judged_result(slot, result),
             Output::Persist { batch, writes } => self.persist(batch, writes),
             Output::View(view) => {
                 if !self.is_leaving
@@ -38,12 +38,12 @@ impl Driver {
             }
             Output::Send(to, way, bytes) => {
                 // The transport is already closed during shutdown.
-                if let Some(transport) = &self.cluster {
+                if let Some(transport) = &self.transport {
                     transport.sender().send(to, way, bytes);
                 }
             }
             Output::Log(log_event) => node_log::log(&log_event),
-            Output::Alert(message) => self.alert(message),
+            Output::Alert(message) => self.send_alert(message),
             Output::Connect(dial) => self.test_connection(*dial),
             Output::Paths(paths) => self.handle.publish_paths(Arc::new(paths)),
             Output::Heartbeat(check, outcome) => {
@@ -76,7 +76,7 @@ impl Driver {
                     self.self_check.supersede();
                 }
                 let recorder = &mut self.history.recorder;
-                recorder.define(slot, &definition, self.cluster.is_some());
+                recorder.define(slot, &definition, self.transport.is_some());
                 self.define(slot, &definition, source);
             }
             Output::Undefine(slot) => {
@@ -85,13 +85,13 @@ impl Driver {
                 self.handle.statistics().forget(slot);
                 self.workers.forget(slot);
             }
-            Output::Answer(request, answer) => self.reply(request, answer),
+            Output::Answer(request, answer) => self.answer_client(request, answer),
             Output::RecentResultsWanted(query, slot) => {
                 let results = self.handle.statistics().results(slot);
                 self.feed(Input::RecentResults(query, Box::new(results)));
             }
             Output::StatsResponse(request, result) => {
-                if let Some(Reply::OwnerStats(reply)) = self.waiting.remove(&request) {
+                if let Some(Reply::OwnerStats(reply)) = self.waiting_clients.remove(&request) {
                     let _ = reply.send(result);
                 }
             }
@@ -101,10 +101,10 @@ impl Driver {
             Output::Posted(from, bytes) => self.handle.history().receive(from, bytes),
             Output::Loaded(diff) => {
                 // A clustered node is ready only once it has also caught up with its peers.
-                if self.cluster.is_none() && !self.is_leaving {
+                if self.transport.is_none() && !self.is_leaving {
                     self.handle.set_ready(true);
                 }
-                self.loaded(*diff);
+                self.handle_loaded(*diff);
             }
             Output::ReadFile => self.reload(Cause::Wanted),
             Output::Section(name, section) => self.sections.set(name, section),
@@ -125,7 +125,7 @@ impl Driver {
 
         self.disk.write(batch, writes);
         // A client may be waiting for this write.
-        if !self.waiting.is_empty() {
+        if !self.waiting_clients.is_empty() {
             self.disk.expedite();
         }
     }
@@ -154,7 +154,7 @@ impl Driver {
     }
 
     /// Records the current result, as the node has judged it, in the statistics and the history.
-    fn judged(&mut self, slot: Slot, result: CheckResult) {
+    fn record_judged_result(&mut self, slot: Slot, result: CheckResult) {
         self.handle.meters().judged(result);
         let finished = self
             .current_result

@@ -25,17 +25,17 @@ pub(super) struct Defined {
     /// The encoded definition. It is rarely needed, and takes a quarter of the memory this way.
     encoded: Encoded,
     /// In microseconds, which keeps this struct small.
-    timeout: u64,
+    timeout_micros: u64,
     /// The wire version that the definition needs.
-    pub(super) wire: u8,
+    pub(super) wire_version: u8,
     /// It depends on files, the environment or `api.allow_targets`.
-    reads_outside: bool,
+    depends_on_environment: bool,
     reads_files: bool,
     source: Source,
     /// `None` until its files are read.
     compiled: Option<Compiled>,
     /// Its files are being read.
-    is_reading: bool,
+    is_reading_files: bool,
     /// It has failed with an HTTP response, and has not been seen in a state other than down since.
     pub(super) may_be_down: bool,
     /// Its probe needs a [`Job::watch`] in every check.
@@ -60,9 +60,9 @@ impl Driver {
             && !discovery::config::is_restricted(definition);
         let source = if is_trusted { Source::File } else { source };
 
-        let known = self.defined.remove(slot);
-        let is_same_probe = known.as_ref().is_some_and(|known| {
-            let old = known.definition();
+        let previous = self.defined.remove(slot);
+        let is_same_probe = previous.as_ref().is_some_and(|previous| {
+            let old = previous.definition();
             old.name == definition.name && old.probe == definition.probe
         });
         if !is_same_probe {
@@ -72,14 +72,14 @@ impl Driver {
 
         let mut defined = Defined {
             encoded: health::encode_definition(definition).into(),
-            timeout: u64::try_from(definition.timeout.as_micros()).unwrap_or(u64::MAX),
-            wire: definition.wire_version(),
-            reads_outside: source == Source::Api || probes::reads_outside(definition),
+            timeout_micros: u64::try_from(definition.timeout.as_micros()).unwrap_or(u64::MAX),
+            wire_version: definition.wire_version(),
+            depends_on_environment: source == Source::Api || probes::reads_outside(definition),
             // Targets created through the API are not allowed to read files.
             reads_files: source == Source::File && probes::Probe::of(definition).reads_files(),
             source,
             compiled: None,
-            is_reading: false,
+            is_reading_files: false,
             may_be_down: false,
             needs_watch: probes::needs_node(&definition.probe),
             secret_files: None,
@@ -89,25 +89,25 @@ impl Driver {
 
         // The node recognizes results that belong to the previous definition.
         for check in self.held_checks.remove(&slot).unwrap_or_default() {
-            self.probe(check);
+            self.start_check(check);
         }
         self.handle.liveness_monitor().count();
     }
 
     /// Removes a target. Its held checks end as inconclusive.
     pub(super) fn undefine(&mut self, slot: Slot) {
-        let Some(known) = self.defined.remove(slot) else {
+        let Some(previous) = self.defined.remove(slot) else {
             return;
         };
         for check in self.held_checks.remove(&slot).unwrap_or_default() {
-            let timeout = Duration::from_micros(known.timeout);
-            self.abandon(check, timeout, &"the target was removed".into());
+            let timeout = Duration::from_micros(previous.timeout_micros);
+            self.complete_as_inconclusive(check, timeout, &"the target was removed".into());
         }
     }
 
     /// Queues a check for the workers. It is held while its target is not compiled yet, and ends
     /// as inconclusive if the target cannot be compiled.
-    pub(super) fn probe(&mut self, check: Check) {
+    pub(super) fn start_check(&mut self, check: Check) {
         let defined = self
             .defined
             .get_mut(check.slot)
@@ -122,7 +122,7 @@ impl Driver {
             }
         }
 
-        let timeout = Duration::from_micros(defined.timeout);
+        let timeout = Duration::from_micros(defined.timeout_micros);
         match &defined.compiled {
             None => self.held_checks.entry(check.slot).or_default().push(check),
             Some(Ok(prepared)) => {
@@ -130,7 +130,7 @@ impl Driver {
                 let watch = defined
                     .needs_watch
                     .then(|| self.node.container_watch(check.slot));
-                self.jobs.push(Job {
+                self.unsubmitted_jobs.push(Job {
                     check,
                     timeout,
                     prepared,
@@ -140,14 +140,14 @@ impl Driver {
             }
             Some(Err(why)) => {
                 let why = Arc::clone(why);
-                self.abandon(check, timeout, &why);
-                self.try_again(check.slot);
+                self.complete_as_inconclusive(check, timeout, &why);
+                self.recompile_if_reads_files(check.slot);
             }
         }
     }
 
     /// Completes a check that cannot run as inconclusive.
-    fn abandon(&mut self, check: Check, timeout: Duration, why: &Arc<str>) {
+    fn complete_as_inconclusive(&mut self, check: Check, timeout: Duration, why: &Arc<str>) {
         let mut outcome = Outcome::new(CheckResult::Inconclusive(InconclusiveReason::Unable));
         outcome.detail = Some(Arc::clone(why));
         self.complete_locally(check, outcome, timeout);
@@ -170,11 +170,11 @@ impl Driver {
     }
 
     /// Compiles a target that was created through the API.
-    pub(super) fn compile(&self, definition: &Definition) -> Compiled {
+    pub(super) fn compile_from_api(&self, definition: &Definition) -> Compiled {
         compile(
             definition,
-            Trust::Api(Arc::clone(&self.guard)),
-            &self.shared,
+            Trust::Api(Arc::clone(&self.target_guard)),
+            &self.probe_state,
         )
     }
 
@@ -186,31 +186,31 @@ impl Driver {
         }
 
         // Such a target remains from the time before the node joined a cluster. Any node could own it.
-        if self.cluster.is_some()
+        if self.transport.is_some()
             && probes::needs_node(&definition.probe)
             && definition.node().is_none()
         {
             return defined.set_compiled(Err(probes::target::NEEDS_NODE.into()));
         }
 
-        if defined.reads_files && self.prepare_later(slot, &defined.encoded) {
-            defined.is_reading = true;
+        if defined.reads_files && self.compile_in_background(slot, &defined.encoded) {
+            defined.is_reading_files = true;
             return;
         }
 
         let compiled = match defined.source {
-            Source::Api => self.compile(definition),
-            Source::File => compile(definition, Trust::File, &self.shared),
+            Source::Api => self.compile_from_api(definition),
+            Source::File => compile(definition, Trust::File, &self.probe_state),
         };
         defined.set_compiled(compiled);
     }
 
     /// Compiles the target again, because a missing file may exist by now.
-    fn try_again(&mut self, slot: Slot) {
+    fn recompile_if_reads_files(&mut self, slot: Slot) {
         let Some(mut defined) = self.defined.remove(slot) else {
             return;
         };
-        if defined.reads_files && !defined.is_reading {
+        if defined.reads_files && !defined.is_reading_files {
             let definition = defined.definition();
             self.prepare(slot, &mut defined, &definition);
         }
@@ -218,7 +218,7 @@ impl Driver {
     }
 
     /// Passes a target to the thread that reads files. Returns `false` if the thread cannot start.
-    fn prepare_later(&mut self, slot: Slot, encoded: &Encoded) -> bool {
+    fn compile_in_background(&mut self, slot: Slot, encoded: &Encoded) -> bool {
         let mut job = (slot, Arc::clone(encoded));
         if let Some(preparer) = &self.preparer.jobs {
             match preparer.send(job) {
@@ -229,7 +229,7 @@ impl Driver {
         }
 
         let (preparer, jobs) = channel::<(Slot, Encoded)>();
-        let shared = Arc::clone(&self.shared);
+        let shared = Arc::clone(&self.probe_state);
         let queue = self.queue.clone();
         let work = move || {
             for (slot, encoded) in jobs {
@@ -255,7 +255,7 @@ impl Driver {
     }
 
     /// Takes the result of the thread that reads files, and starts the checks that waited for it.
-    pub(super) fn prepared(
+    pub(super) fn handle_prepared(
         &mut self,
         slot: Slot,
         encoded: &Encoded,
@@ -276,16 +276,16 @@ impl Driver {
         }
         defined.set_compiled(compiled);
         for check in self.held_checks.remove(&slot).unwrap_or_default() {
-            self.probe(check);
+            self.start_check(check);
         }
     }
 
     /// Recompiles the targets that depend on files, the environment or `api.allow_targets`, any of
     /// which may have changed.
-    pub(super) fn refresh_outside(&mut self) {
+    pub(super) fn recompile_for_reload(&mut self) {
         let mut defined = std::mem::take(&mut self.defined);
         for (slot, one) in defined.iter_mut() {
-            if one.reads_outside {
+            if one.depends_on_environment {
                 self.prepare(slot, one, &one.definition());
             }
         }
@@ -300,12 +300,12 @@ impl Defined {
 
     /// Stores the result of compiling, and logs an error unless it repeats the previous one.
     fn set_compiled(&mut self, compiled: Compiled) {
-        self.is_reading = false;
+        self.is_reading_files = false;
 
         let previous_error = self
             .compiled
             .as_ref()
-            .and_then(|known| known.as_ref().err());
+            .and_then(|previous| previous.as_ref().err());
         if let Err(error) = &compiled
             && Some(error) != previous_error
         {

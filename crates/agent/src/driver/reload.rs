@@ -63,7 +63,7 @@ impl FileRead {
         });
         net::tls::trust::reload();
 
-        let outcome = loaded.map(|loaded| loaded.and_then(|config| self.accept(config)));
+        let outcome = loaded.map(|loaded| loaded.and_then(|config| self.check_and_encode(config)));
         Message::Reloaded(outcome, secret_files)
     }
 
@@ -81,8 +81,8 @@ impl FileRead {
             .unwrap_or_else(|_| Err(vec![file_error(&self.path, READER_PANICKED)]))
     }
 
-    fn accept(&self, config: Config) -> ReadResult {
-        match self.obstacle(&config) {
+    fn check_and_encode(&self, config: Config) -> ReadResult {
+        match self.reason_to_refuse(&config) {
             Some(error) if self.is_applied => Err(vec![file_error(&self.path, &error)]),
             Some(_) | None => Ok(encode(config)),
         }
@@ -90,7 +90,7 @@ impl FileRead {
 
     /// Why a valid config cannot take effect: a member is too old for it, or its names conflict
     /// with those in effect. A forced reload overrides only the latter.
-    fn obstacle(&self, config: &Config) -> Option<String> {
+    fn reason_to_refuse(&self, config: &Config) -> Option<String> {
         let view = self.handle.view_owned();
         if let Err(error) = compat::require_config(&view, config) {
             return Some(error);
@@ -121,13 +121,13 @@ impl Driver {
         if cause != Cause::Wanted {
             self.handle.supervisor().reloads();
         }
-        self.cause = Some(strongest(self.cause, cause));
+        self.reload_cause = Some(strongest(self.reload_cause, cause));
 
-        if self.is_reading {
-            self.read_again = true;
+        if self.is_reading_file {
+            self.must_read_again = true;
             return;
         }
-        self.is_reading = true;
+        self.is_reading_file = true;
 
         match self.config_path.clone() {
             Some(path) => self.start_reading(path),
@@ -145,22 +145,22 @@ impl Driver {
         }
 
         let config = self.self_check.config();
-        self.reloaded(Some(Ok(encode(config))), SecretFiles::default());
+        self.handle_file_read(Some(Ok(encode(config))), SecretFiles::default());
     }
 
     /// Starts the thread that reads the file and responds with [`Message::Reloaded`].
     fn start_reading(&mut self, path: PathBuf) {
         let unread = file_error(&path, "cannot start a thread");
-        let is_applied = self.cause != Some(Cause::Wanted);
+        let is_applied = self.reload_cause != Some(Cause::Wanted);
         let file_read = FileRead {
             path,
             loader: Arc::clone(&self.loader),
             handle: Arc::clone(&self.handle),
             // A read that applies nothing must not hide a change.
             auto_reload: self.auto_reload.clone().filter(|_| is_applied),
-            is_automatic: self.cause == Some(Cause::Changed),
+            is_automatic: self.reload_cause == Some(Cause::Changed),
             is_applied,
-            is_forced: self.cause == Some(Cause::Forced),
+            is_forced: self.reload_cause == Some(Cause::Forced),
         };
 
         let queue = self.queue.clone();
@@ -168,7 +168,7 @@ impl Driver {
         let reader = std::thread::Builder::new().name("reload".into());
         if let Err(error) = reader.spawn(read) {
             tracing::error!(event = "config_reload_failed", %error, "cannot start a thread to reload the config");
-            self.is_reading = false;
+            self.is_reading_file = false;
             self.has_reload_failed = true;
             self.handle.meters().reload_ok.set(0);
             self.handle.supervisor().has_reloaded();
@@ -177,16 +177,20 @@ impl Driver {
     }
 
     /// Handles the result of a read. `None` means that the file was still being written.
-    pub(super) fn reloaded(&mut self, outcome: Option<ReadResult>, secret_files: SecretFiles) {
-        self.is_reading = false;
-        if std::mem::take(&mut self.read_again) {
+    pub(super) fn handle_file_read(
+        &mut self,
+        outcome: Option<ReadResult>,
+        secret_files: SecretFiles,
+    ) {
+        self.is_reading_file = false;
+        if std::mem::take(&mut self.must_read_again) {
             // This read may have missed a change. `Wanted` is the weakest cause, so the next read
             // keeps the pending one.
             self.reload(Cause::Wanted);
             return;
         }
 
-        let cause = self.cause.take().unwrap_or_default();
+        let cause = self.reload_cause.take().unwrap_or_default();
         let Some(outcome) = outcome else {
             return self.handle.supervisor().has_reloaded();
         };
@@ -195,7 +199,7 @@ impl Driver {
                 // No reload was requested, so the node applies only content that it has read
                 // before.
                 let (_config, file) = *read;
-                self.load(File { cause, ..file }, Vec::new(), None);
+                self.begin_load(File { cause, ..file }, Vec::new(), None);
             }
             return;
         }
@@ -224,13 +228,13 @@ impl Driver {
         self.rekey(config.cluster.keyring);
         if self.config_path.is_some() {
             self.handle.publish_settings(Arc::new(settings));
-            self.guard = guard(&self.handle);
+            self.target_guard = guard(&self.handle);
             self.apply_node_settings();
         }
-        self.refresh_outside();
+        self.recompile_for_reload();
 
-        let clients = std::mem::take(&mut self.reloading);
-        self.load(file, clients, Some(logged));
+        let clients = std::mem::take(&mut self.reload_clients);
+        self.begin_load(file, clients, Some(logged));
         self.apply_sections();
     }
 
@@ -249,24 +253,30 @@ impl Driver {
         self.handle.meters().reload_ok.set(0);
         self.handle.supervisor().has_reloaded();
         self.report_load(errors);
-        for reply in self.reloading.drain(..) {
+        for reply in self.reload_clients.drain(..) {
             let _ = reply.send(Err(errors.to_vec()));
         }
     }
 
     /// Passes a file to the node. `clients` get its diff once it is in effect.
-    pub(super) fn load(&mut self, file: File, clients: Vec<ReloadReply>, logged: Option<Load>) {
+    pub(super) fn begin_load(
+        &mut self,
+        file: File,
+        clients: Vec<ReloadReply>,
+        logged: Option<Load>,
+    ) {
         let count = file.targets.as_ref().map_or(0, health::Targets::count);
         self.handle
             .liveness_monitor()
             .extend_deadline(self.handle.clock().now(), count);
-        self.loads.push_back(PendingLoad { clients, logged });
+        self.pending_loads
+            .push_back(PendingLoad { clients, logged });
         self.feed(Input::Load(file));
     }
 
     /// A load continues only as fast as the disk confirms its slices.
     pub(super) fn expedite_load(&self) {
-        if !self.loads.is_empty() && self.synced < self.last_batch {
+        if !self.pending_loads.is_empty() && self.synced_batch < self.last_batch {
             self.disk.expedite();
         }
     }
@@ -276,7 +286,7 @@ impl Driver {
             return;
         }
         let keys = self
-            .fixed
+            .restart_settings
             .pending(self.handle.identity(), config)
             .join(", ");
         let meter = &self.handle.meters().restart_required;
@@ -292,7 +302,11 @@ impl Driver {
 
     /// Applies the cluster keys of the reloaded file.
     fn rekey(&self, keyring: Keyring) {
-        let Some(transport) = self.cluster.as_ref().filter(|_| self.config_path.is_some()) else {
+        let Some(transport) = self
+            .transport
+            .as_ref()
+            .filter(|_| self.config_path.is_some())
+        else {
             return;
         };
         if let Err(error) = transport.rekey(keyring) {
@@ -301,8 +315,8 @@ impl Driver {
     }
 
     /// Reports the oldest pending load, which the node has now applied.
-    pub(super) fn loaded(&mut self, mut diff: Diff) {
-        let PendingLoad { clients, logged } = self.loads.pop_front().unwrap_or_default();
+    pub(super) fn handle_loaded(&mut self, mut diff: Diff) {
+        let PendingLoad { clients, logged } = self.pending_loads.pop_front().unwrap_or_default();
 
         let count = self.node.targets_missing();
         if count > 0 {
@@ -319,7 +333,7 @@ impl Driver {
 
         let meters = self.handle.meters();
         meters.reload_ok.set(u64::from(!self.has_reload_failed));
-        if self.loads.is_empty() {
+        if self.pending_loads.is_empty() {
             self.handle.supervisor().has_reloaded();
         }
         meters
@@ -327,17 +341,17 @@ impl Driver {
             .set(u64::try_from(self.handle.clock().wall().0 / 1_000).unwrap_or(0));
 
         log_diff(&diff);
-        self.respond(diff, clients, logged);
+        self.finish_load(diff, clients, logged);
     }
 
     /// Finishes a load with the steps whose cost grows with the number of targets.
-    fn respond(&self, diff: Diff, clients: Vec<ReloadReply>, logged: Option<Load>) {
+    fn finish_load(&self, diff: Diff, clients: Vec<ReloadReply>, logged: Option<Load>) {
         let handle = Arc::clone(&self.handle);
         let sections = self.sections.current();
         let view = Arc::clone(self.node.view());
         let is_large = view.len() + diff.removed.len() > REPORT_INLINE_MAX;
         let standalone_zone = self
-            .cluster
+            .transport
             .is_none()
             .then(|| Arc::clone(&self.handle.identity().zone));
 

@@ -41,7 +41,7 @@ impl Driver {
         match request {
             NodeRequest::Put(definition, reply) => self.put(definition, reply),
             NodeRequest::Delete(name, reply) => {
-                let request = self.wait_for(Reply::Delete(reply));
+                let request = self.register_client(Reply::Delete(reply));
                 self.feed(Input::Delete(request, name));
             }
             NodeRequest::Item(id, item, reply) => {
@@ -50,7 +50,7 @@ impl Driver {
             NodeRequest::Pause(selectors, pause, reply) => match self.pauses_too_new() {
                 Some(error) => drop(reply.send(Err(vec![error]))),
                 None => {
-                    let request = self.wait_for(Reply::Pause(reply));
+                    let request = self.register_client(Reply::Pause(reply));
                     self.feed(Input::Pause(request, selectors, pause));
                 }
             },
@@ -61,7 +61,7 @@ impl Driver {
             NodeRequest::Forget(name, reply) => self.submit(reply, |id| Input::Forget(id, name)),
             NodeRequest::Leave(reply) => self.leave_on_request(reply),
             NodeRequest::OwnerStats(name, reply) => {
-                let request = self.wait_for(Reply::OwnerStats(reply));
+                let request = self.register_client(Reply::OwnerStats(reply));
                 self.feed(Input::StatsRequest(request, name));
             }
             NodeRequest::Silence(silences, reply) => {
@@ -70,7 +70,7 @@ impl Driver {
             NodeRequest::OpenAlerts(query, reply) => {
                 drop(reply.send(self.node.open_alerts(&query)))
             }
-            NodeRequest::Heartbeats(_) => self.take_heartbeats(),
+            NodeRequest::Heartbeats(_) => self.feed_heartbeats(),
             NodeRequest::ChangeNotice(change, reply) => {
                 self.submit(reply, |id| Input::ChangeNotice(id, change))
             }
@@ -79,7 +79,7 @@ impl Driver {
             NodeRequest::Post(to, bytes) => self.feed(Input::Post(to, bytes)),
             NodeRequest::Reload(cause, by, reply) => {
                 self.reloaded_by = by;
-                self.reloading.push(reply);
+                self.reload_clients.push(reply);
                 self.reload(cause);
             }
         }
@@ -104,7 +104,7 @@ impl Driver {
     }
 
     fn leave_on_request(&mut self, reply: Sender<Answer>) {
-        if self.cluster.is_some() {
+        if self.transport.is_some() {
             let _ = reply.send(Answer::Accepted);
             self.drain_and_leave();
         } else {
@@ -114,35 +114,35 @@ impl Driver {
 
     /// Stores a target, unless a member cannot decode it or it comes from the API and does not compile.
     fn put(&mut self, definition: Arc<Definition>, reply: Sender<PutOutcome>) {
-        if let Some(error) = self.too_new([&definition]) {
+        if let Some(error) = self.targets_too_new([&definition]) {
             self.log_too_new(&error);
             let _ = reply.send(PutOutcome::Refused(error));
             return;
         }
         let is_discovered = found_by(&definition).is_some();
-        if !is_discovered && let Err(why) = self.compile(&definition) {
+        if !is_discovered && let Err(why) = self.compile_from_api(&definition) {
             let _ = reply.send(PutOutcome::Refused(why.to_string()));
             return;
         }
 
-        let request = self.wait_for(Reply::Put(reply));
+        let request = self.register_client(Reply::Put(reply));
         self.feed(Input::Put(request, definition));
     }
 
     /// Feeds the node an input whose [`Answer`] goes to `reply`.
     pub(super) fn submit(&mut self, reply: Sender<Answer>, input: impl FnOnce(Request) -> Input) {
-        let request = self.wait_for(Reply::Other(reply));
+        let request = self.register_client(Reply::Other(reply));
         self.feed(input(request));
     }
 
     /// Keeps `reply` until the node answers the returned request.
-    fn wait_for(&mut self, reply: Reply) -> Request {
+    fn register_client(&mut self, reply: Reply) -> Request {
         self.last_request.0 += 1;
-        self.waiting.insert(self.last_request, reply);
+        self.waiting_clients.insert(self.last_request, reply);
         self.last_request
     }
 
-    pub(super) fn reply(&mut self, request: Request, answer: Answer) {
+    pub(super) fn answer_client(&mut self, request: Request, answer: Answer) {
         // The write may not be on disk. Dropping the reply signals to the client that it is unconfirmed.
         let is_failing = self.disk.state().is_failing.load(Relaxed);
         self.handle
@@ -150,11 +150,11 @@ impl Driver {
             .store_failing
             .set(u64::from(is_failing));
         if is_failing {
-            self.waiting.remove(&request);
+            self.waiting_clients.remove(&request);
             return;
         }
 
-        match self.waiting.remove(&request) {
+        match self.waiting_clients.remove(&request) {
             Some(Reply::Put(reply)) => send_outcome(reply, PutOutcome::of(answer)),
             Some(Reply::Delete(reply)) => send_outcome(reply, DeleteOutcome::of(answer)),
             Some(Reply::Pause(reply)) => drop(reply.send(Ok(answer))),

@@ -41,7 +41,7 @@ type Files = BTreeMap<u64, SecretFiles>;
 pub struct LocalFile {
     file: Arc<LoadedFile>,
     resolved: Results,
-    exec: bool,
+    allows_exec: bool,
 }
 
 impl LocalFile {
@@ -68,7 +68,7 @@ impl LocalFile {
                 targets_written: config.targets_written,
             }),
             resolved: resolved.map(|(id, item)| (id, Ok(item))).collect(),
-            exec: config.node.exec,
+            allows_exec: config.node.exec,
         }
     }
 
@@ -91,18 +91,18 @@ pub(super) struct Sections {
     current: BTreeMap<Arc<str>, Arc<Section>>,
     /// `current` at the time when the file was last read.
     before_load: BTreeMap<Arc<str>, Arc<Section>>,
-    foreign: Results,
+    foreign_results: Results,
     /// A file stays listed after it has vanished. One that this node never had is no fault.
     foreign_files: Files,
     resolver: Option<JoinHandle<(Results, Files)>>,
-    resolve_at: Time,
-    unreadable: BTreeMap<Arc<str>, String>,
+    next_resolve_at: Time,
+    unreadable_lists: BTreeMap<Arc<str>, String>,
     is_changed: bool,
     /// The named pages that have existed since the last search for deleted ones.
     seen_pages: BTreeSet<Arc<str>>,
     may_have_lost_page: bool,
     /// Sinks that this node leaves to others.
-    pub(super) elsewhere: Vec<Arc<str>>,
+    pub(super) sinks_elsewhere: Vec<Arc<str>>,
 }
 
 /// An item of another node's file, which this node must resolve with its own secrets.
@@ -120,7 +120,7 @@ impl ForeignItem {
             shared.check_references(&self.section, &self.item)?;
         }
         let env = |name: &str| std::env::var(name).ok();
-        shared.resolve(&self.section, &self.item, local.exec, &env)
+        shared.resolve(&self.section, &self.item, local.allows_exec, &env)
     }
 }
 
@@ -147,7 +147,7 @@ impl Sections {
         self.before_load.clone_from(&self.current);
         // A running resolver uses the previous file's secrets and permissions.
         self.resolver = None;
-        self.resolve_at = Time::ZERO;
+        self.next_resolve_at = Time::ZERO;
         self.is_changed = true;
     }
 
@@ -165,13 +165,13 @@ impl Sections {
                 removed = changes.removed.join(", "),
                 "config section applied"
             );
-            self.resolve_at = Time::ZERO;
+            self.next_resolve_at = Time::ZERO;
         }
 
         let pending_before = self.current.get(&name).map(|old| &old.pending);
         let pending_after = section.as_ref().map(|new| &new.pending);
         if pending_before != pending_after {
-            self.resolve_at = Time::ZERO;
+            self.next_resolve_at = Time::ZERO;
         }
 
         match section {
@@ -206,7 +206,7 @@ impl Sections {
             .collect()
     }
 
-    fn all(&self) -> impl Iterator<Item = (&Arc<str>, &Section, &Item)> {
+    fn items_in_effect(&self) -> impl Iterator<Item = (&Arc<str>, &Section, &Item)> {
         let sections = self.current.iter();
         sections.flat_map(|(name, section)| {
             section
@@ -217,7 +217,7 @@ impl Sections {
     }
 
     /// Whether an item of a file yields to the API's, because it lacks a secret.
-    fn yields(&self, section: &str, item: &Item, stored: &ApiItems) -> bool {
+    fn yields_to_api(&self, section: &str, item: &Item, stored: &ApiItems) -> bool {
         self.local
             .file
             .yields((section, item), &self.current, stored)
@@ -225,8 +225,8 @@ impl Sections {
 
     /// The sections and names of the items that yield.
     pub(super) fn yielding(&self, stored: &ApiItems) -> Vec<(&str, &str)> {
-        self.all()
-            .filter(|(section, _, item)| self.yields(section, item, stored))
+        self.items_in_effect()
+            .filter(|(section, _, item)| self.yields_to_api(section, item, stored))
             .map(|(section, _, item)| (&**section, &*item.name))
             .collect()
     }
@@ -237,23 +237,23 @@ impl Sections {
     }
 
     /// Collects the resolver's results and starts it when it is due.
-    fn resolve(&mut self, now: Time) {
+    fn poll_resolver(&mut self, now: Time) {
         let finished = self.resolver.take_if(|thread| thread.is_finished());
         if let Some((results, files)) = finished.and_then(|thread| thread.join().ok()) {
-            self.is_changed |= self.foreign != results;
-            self.foreign = results;
+            self.is_changed |= self.foreign_results != results;
+            self.foreign_results = results;
             self.foreign_files = files;
         }
 
-        if now < self.resolve_at || self.resolver.is_some() {
+        if now < self.next_resolve_at || self.resolver.is_some() {
             return;
         }
-        self.resolve_at = now + RESOLVE_EVERY;
+        self.next_resolve_at = now + RESOLVE_EVERY;
 
         let foreign = self.foreign_items();
         if foreign.is_empty() {
             self.foreign_files.clear();
-            self.foreign.clear();
+            self.foreign_results.clear();
             return;
         }
 
@@ -270,7 +270,7 @@ impl Sections {
 
     /// The items in effect and the pending pages that this node's file does not have.
     fn foreign_items(&self) -> Vec<ForeignItem> {
-        self.all()
+        self.items_in_effect()
             .chain(self.pending_pages())
             .filter(|(.., item)| !self.local.resolved.contains_key(&item.id()))
             .map(|(name, section, item)| ForeignItem {
@@ -288,7 +288,7 @@ impl Sections {
         self.local
             .resolved
             .get(&id)
-            .or_else(|| self.foreign.get(&id))
+            .or_else(|| self.foreign_results.get(&id))
     }
 
     /// This node's action for each item; `None` until all are resolved.
@@ -300,14 +300,14 @@ impl Sections {
             daemons: settings.daemons.clone(),
         };
 
-        let mut all = Assignment::default();
+        let mut assignment = Assignment::default();
         let stored = handle.items();
         let in_effect = self
-            .all()
-            .filter(|(kind, _, item)| !self.yields(kind, item, &stored));
+            .items_in_effect()
+            .filter(|(kind, _, item)| !self.yields_to_api(kind, item, &stored));
         for (kind, section, item) in in_effect {
             self.assign_item(
-                &mut all,
+                &mut assignment,
                 kind,
                 section,
                 item,
@@ -316,28 +316,28 @@ impl Sections {
             )?;
         }
 
-        all.add(&stored);
-        all.lists.is_applied = true;
+        assignment.add_api_items(&stored);
+        assignment.lists.is_applied = true;
         if settings.discovers_containers {
             let defaults = settings.defaults.clone().unwrap_or_else(Defaults::built_in);
-            all.add_daemons(&machine, &defaults);
+            assignment.add_daemons(&machine, &defaults);
         }
 
         let lists = self.current.get(DISCOVER).filter(|lists| lists.is_complete);
-        all.lists.all = lists.map(|lists| {
+        assignment.lists.all = lists.map(|lists| {
             lists
                 .items
                 .iter()
                 .map(|item| Arc::clone(&item.name))
                 .collect()
         });
-        Some(all)
+        Some(assignment)
     }
 
     /// Adds an item of the section named `kind` to `all`. Returns `None` if it is not resolved yet.
     fn assign_item(
         &self,
-        all: &mut Assignment,
+        assignment: &mut Assignment,
         kind: &Arc<str>,
         section: &Section,
         item: &Item,
@@ -354,8 +354,8 @@ impl Sections {
         let mut error = result.as_ref().err().cloned();
         let mut is_for_other_nodes = false;
         match result.as_ref().ok().or_else(fallback).cloned() {
-            Some(Resolved::Sink(sink)) => all.alerting.sinks.push(*sink),
-            Some(Resolved::Window(window)) => all.alerting.windows.push(*window),
+            Some(Resolved::Sink(sink)) => assignment.alerting.sinks.push(*sink),
+            Some(Resolved::Window(window)) => assignment.alerting.windows.push(*window),
             // `pages.rs` publishes them.
             Some(Resolved::Page(_)) => {}
             Some(Resolved::List(ref list))
@@ -369,22 +369,22 @@ impl Sections {
             }
             Some(Resolved::List(list)) => match list.on(machine) {
                 Ok(list) => {
-                    error = self.unreadable.get(&name).cloned();
-                    all.lists.usable.push(list);
+                    error = self.unreadable_lists.get(&name).cloned();
+                    assignment.lists.usable.push(list);
                 }
                 Err(lacks_daemon) => {
                     error = Some(lacks_daemon);
                     is_for_other_nodes = true;
                 }
             },
-            None if **kind == *ALERTS => all.elsewhere.push(Arc::clone(&name)),
+            None if **kind == *ALERTS => assignment.sinks_elsewhere.push(Arc::clone(&name)),
             None => {}
         }
 
         if error.is_some() {
-            all.unusable.insert(item.id());
+            assignment.unusable.insert(item.id());
         }
-        all.items.insert(
+        assignment.items.insert(
             (Arc::clone(kind), name),
             Availability {
                 nodes,
@@ -400,7 +400,7 @@ impl Sections {
 #[derive(Default)]
 struct Assignment {
     alerting: Alerting,
-    elsewhere: Vec<Arc<str>>,
+    sinks_elsewhere: Vec<Arc<str>>,
     lists: Lists,
     unusable: BTreeSet<u64>,
     items: BTreeMap<(Arc<str>, Arc<str>), Availability>,
@@ -422,7 +422,7 @@ impl Assignment {
     }
 
     /// Adds the items from the API whose names no file has.
-    fn add(&mut self, from_api: &ApiItems) {
+    fn add_api_items(&mut self, from_api: &ApiItems) {
         for section in [ALERTS, MAINTENANCE] {
             for (name, item) in from_api.section(section) {
                 if self.items.contains_key(&(section.into(), Arc::clone(name))) {
@@ -434,7 +434,7 @@ impl Assignment {
                         window.by = Arc::clone(&item.by);
                         self.alerting.windows.push(*window);
                     }
-                    None if section == ALERTS => self.elsewhere.push(Arc::clone(name)),
+                    None if section == ALERTS => self.sinks_elsewhere.push(Arc::clone(name)),
                     Some(Resolved::List(_) | Resolved::Page(_)) | None => {}
                 }
             }
@@ -453,7 +453,7 @@ impl Driver {
         self.handle.applied().publish_running(Arc::new(Running {
             file: Arc::clone(&self.sections.local.file),
             has_file: self.config_path.is_some(),
-            fixed: self.fixed.clone(),
+            fixed: self.restart_settings.clone(),
             sections: self.sections.current.clone(),
             targets_written: self.node.targets_written(),
         }));
@@ -468,9 +468,9 @@ impl Driver {
 
         let sections = &mut self.sections;
         let applied = self.handle.applied();
-        sections.resolve(self.handle.clock().now());
-        if sections.unreadable != *applied.unreadable() {
-            sections.unreadable.clone_from(&applied.unreadable());
+        sections.poll_resolver(self.handle.clock().now());
+        if sections.unreadable_lists != *applied.unreadable() {
+            sections.unreadable_lists.clone_from(&applied.unreadable());
             sections.is_changed = true;
         }
 
@@ -481,7 +481,7 @@ impl Driver {
         self.withdraw_notices();
 
         if is_changed
-            && let Some(assignment) = self.sections.assign(&self.handle, self.cluster.is_some())
+            && let Some(assignment) = self.sections.assign(&self.handle, self.transport.is_some())
         {
             self.apply_assignment(assignment);
         }
@@ -500,7 +500,7 @@ impl Driver {
             applied.publish_lists(Arc::new(assignment.lists));
         }
 
-        self.take_alerting(assignment.alerting, assignment.elsewhere);
+        self.apply_alerting(assignment.alerting, assignment.sinks_elsewhere);
         self.handle.note_subscriptions();
         self.feed(Input::Unusable(assignment.unusable));
     }

@@ -75,7 +75,7 @@ impl Driver {
             self.self_check.supersede();
         }
         if let Some(file) = self.self_check.retire(&self.handle) {
-            self.load(file, Vec::new(), None);
+            self.begin_load(file, Vec::new(), None);
         }
     }
 }

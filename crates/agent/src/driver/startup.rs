@@ -67,16 +67,16 @@ impl Driver {
     #[must_use]
     pub fn new(parts: Parts, records: Vec<health::Record>, file: File) -> Self {
         let self_check = SelfCheck::new(&file, parts.config_path.as_deref());
-        let guard = guard(&parts.handle);
+        let target_guard = guard(&parts.handle);
         let mut driver = Self {
-            guard,
+            target_guard,
             node: parts.node,
             handle: parts.handle,
             queue: parts.queue,
             workers: parts.workers,
-            shared: parts.shared,
+            probe_state: parts.shared,
             disk: parts.disk,
-            cluster: parts.cluster,
+            transport: parts.cluster,
             urgent: parts.urgent,
             responder: None,
             exit_reason: None,
@@ -84,41 +84,41 @@ impl Driver {
             held_checks: HashMap::new(),
             preparer: Preparer::default(),
             is_leaving: false,
-            jobs: Vec::new(),
+            unsubmitted_jobs: Vec::new(),
             completed_locally: Vec::new(),
             current_result: None,
-            waiting: BTreeMap::new(),
+            waiting_clients: BTreeMap::new(),
             last_request: Request(0),
             config_path: parts.config_path,
             loader: parts.loader,
             auto_reload: parts.auto_reload,
             dispatcher: parts.dispatcher,
             sections: Sections::default(),
-            plan_at: Time::ZERO,
-            fixed: parts.fixed,
+            next_plan_at: Time::ZERO,
+            restart_settings: parts.fixed,
             shortage: Shortage::new(parts.capacity),
             dropped_at_limit: origins::DroppedMessages::default(),
-            reloading: Vec::new(),
+            reload_clients: Vec::new(),
             reloaded_by: String::new(),
-            loads: VecDeque::new(),
-            is_reading: false,
+            pending_loads: VecDeque::new(),
+            is_reading_file: false,
             has_reload_failed: false,
-            cause: None,
-            read_again: false,
+            reload_cause: None,
+            must_read_again: false,
             self_check,
-            wall_at: Time::ZERO,
-            too_new_at: Time::ZERO,
+            next_wall_clock_at: Time::ZERO,
+            next_too_new_log_at: Time::ZERO,
             last_batch: Batch(0),
-            loaded: Batch(0),
-            synced: Batch(0),
+            initial_load_batch: Batch(0),
+            synced_batch: Batch(0),
             unconfirmed: VecDeque::new(),
             unsynced_since: None,
             disk_checked_at: Time::ZERO,
-            dropped: Dropped::default(),
+            counted_drops: Dropped::default(),
             api_refused: 0,
             history: HistoryBuffer::default(),
             faults: Faults::default(),
-            subnets_at: Time::ZERO,
+            next_subnets_at: Time::ZERO,
         };
         driver.faults.secret_files = parts.secret_files;
 
@@ -127,12 +127,12 @@ impl Driver {
         driver.feed(Input::Restored(records));
         driver.report_unreadable_records();
 
-        driver.take_urgent();
+        driver.handle_urgent_packets();
         driver.load_sections(parts.local);
         // The restored records may already include a target that supersedes the built-in one.
         let file = driver.self_check.retire(&driver.handle).unwrap_or(file);
-        driver.load(file, Vec::new(), Some(changes::Load::Start));
-        driver.loaded = driver.last_batch;
+        driver.begin_load(file, Vec::new(), Some(changes::Load::Start));
+        driver.initial_load_batch = driver.last_batch;
         driver.apply_sections();
         driver.report_load(&[]);
         driver

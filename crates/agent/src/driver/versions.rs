@@ -13,7 +13,7 @@ const LOG_EVERY: Duration = Duration::from_mins(1);
 
 impl Driver {
     /// The first of `definitions` that a member cannot decode, as an error message.
-    pub(super) fn too_new<'d>(
+    pub(super) fn targets_too_new<'d>(
         &self,
         definitions: impl IntoIterator<Item = &'d Arc<Definition>>,
     ) -> Option<String> {
@@ -34,7 +34,7 @@ impl Driver {
     /// Reports such features if they exist anyway: after a downgrade, or from the file at startup.
     pub(super) fn report_too_new(&mut self) {
         let older = || compat::lacking(self.node.view(), Feature::Target(health::WIRE)).next();
-        if self.handle.clock().now() < self.too_new_at || older().is_none() {
+        if self.handle.clock().now() < self.next_too_new_log_at || older().is_none() {
             return;
         }
 
@@ -45,12 +45,15 @@ impl Driver {
             .rows(None)
             .find(|row| row.locations().is_some());
         let restricted = restricted.map(health::Row::definition);
-        let newest = self.defined.values().max_by_key(|target| target.wire);
+        let newest = self
+            .defined
+            .values()
+            .max_by_key(|target| target.wire_version);
         let checked = newest.map(|target| Arc::new(target.definition()));
         let pause = self.node.view().pauses().iter().next();
 
         let error = self
-            .too_new(restricted.iter().chain(&checked))
+            .targets_too_new(restricted.iter().chain(&checked))
             .or_else(|| self.sinks_too_new())
             .or_else(|| pause.and(self.pauses_too_new()));
         if let Some(error) = error {
@@ -62,8 +65,8 @@ impl Driver {
 
     pub(super) fn log_too_new(&mut self, error: &str) {
         let now = self.handle.clock().now();
-        if now >= self.too_new_at {
-            self.too_new_at = now + LOG_EVERY;
+        if now >= self.next_too_new_log_at {
+            self.next_too_new_log_at = now + LOG_EVERY;
             tracing::error!(event = "member_too_old", "{error}");
         }
     }

@@ -21,9 +21,9 @@ pub(super) struct UnconfirmedBatch {
 
 impl Driver {
     /// Notes that the disk has `batch` and all before it. [`Self::confirm_writes`] informs the node.
-    pub(super) fn persisted(&mut self, batch: Batch) {
-        self.synced = self.synced.max(batch);
-        let has_unsynced = self.synced < self.last_batch;
+    pub(super) fn mark_synced(&mut self, batch: Batch) {
+        self.synced_batch = self.synced_batch.max(batch);
+        let has_unsynced = self.synced_batch < self.last_batch;
         self.unsynced_since = has_unsynced.then(|| self.handle.clock().now());
     }
 
@@ -31,7 +31,7 @@ impl Driver {
     pub(super) fn has_writes_to_confirm(&self) -> bool {
         self.unconfirmed
             .front()
-            .is_some_and(|oldest| oldest.batch <= self.synced)
+            .is_some_and(|oldest| oldest.batch <= self.synced_batch)
     }
 
     /// Informs the node of the batches that are on disk, up to about [`CONFIRMED_MAX`] writes.
@@ -41,7 +41,7 @@ impl Driver {
         while count < CONFIRMED_MAX
             && let Some(confirmed) = self
                 .unconfirmed
-                .pop_front_if(|oldest| oldest.batch <= self.synced)
+                .pop_front_if(|oldest| oldest.batch <= self.synced_batch)
         {
             last = Some(confirmed.batch);
             count += confirmed.writes;
@@ -54,7 +54,7 @@ impl Driver {
     }
 
     /// Treats the writes of a hanging disk as done, so that it cannot hide outages from readers.
-    pub(super) fn check_disk(&mut self) {
+    pub(super) fn detect_hung_disk(&mut self) {
         let now = self.handle.clock().now();
         let previous_check = std::mem::replace(&mut self.disk_checked_at, now);
         if now.since(previous_check) > DISK_TIMEOUT {
@@ -73,13 +73,13 @@ impl Driver {
         let unsynced_writes: usize = self
             .unconfirmed
             .iter()
-            .filter(|queued| queued.batch > self.synced)
+            .filter(|queued| queued.batch > self.synced_batch)
             .map(|queued| queued.writes)
             .sum();
         let writes = u32::try_from(unsynced_writes).unwrap_or(u32::MAX);
         if waited > DISK_TIMEOUT + DISK_TIMEOUT_PER_WRITE * writes {
             self.disk.mark_hung();
-            self.persisted(self.last_batch);
+            self.mark_synced(self.last_batch);
         }
     }
 }

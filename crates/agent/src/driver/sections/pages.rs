@@ -72,7 +72,7 @@ impl Sections {
         }
         all.extend(self.pending_pages().map(|(name, _, item)| (&**name, item)));
 
-        all.retain(|(section, item)| !self.yields(section, item, stored));
+        all.retain(|(section, item)| !self.yields_to_api(section, item, stored));
         all.sort_by_cached_key(|(_, item)| !self.local.resolved.contains_key(&item.id()));
         let version = |(section, item)| self.version(section, item);
         all.into_iter().map(version).collect()
@@ -87,7 +87,7 @@ impl Sections {
         let mut in_effect = Vec::new();
         for section in SECTIONS {
             let items = items(self.current.get(section)).iter();
-            let items = items.filter(|item| !self.yields(section, item, &stored));
+            let items = items.filter(|item| !self.yields_to_api(section, item, &stored));
             in_effect.extend(items.map(|item| self.version(section, item)));
         }
         let others = self.other_versions(&stored);
@@ -121,8 +121,10 @@ impl Sections {
         let (named, mut unnamed): (Vec<_>, Vec<_>) =
             pages.cloned().partition(|page| page.name.is_some());
         let default = unnamed.pop().unwrap_or_default();
-        handle.publish_status_page(protect(default, versions()));
-        let named = named.into_iter().map(|page| protect(page, versions()));
+        handle.publish_status_page(with_any_password(default, versions()));
+        let named = named
+            .into_iter()
+            .map(|page| with_any_password(page, versions()));
         handle.publish_named_pages(Arc::new(named.collect()));
 
         let reserved = handle.reserved_pages();
@@ -156,7 +158,7 @@ impl Driver {
         let is_deleted = |name: &str| {
             name != DEFAULT
                 && !self.sections.seen_pages.contains(name)
-                && (self.cluster.is_none() || seen.contains(name))
+                && (self.transport.is_none() || seen.contains(name))
         };
         for (id, item) in deleted_pages::writes(&self.handle, is_deleted) {
             let (reply, _) = tokio::sync::oneshot::channel();
@@ -199,7 +201,7 @@ fn stand_in(page: &StatusPage) -> Arc<StatusPage> {
 }
 
 /// Gives an open page the password of its first version that has one.
-fn protect<'a>(
+fn with_any_password<'a>(
     mut page: Arc<StatusPage>,
     mut versions: impl Iterator<Item = &'a Version>,
 ) -> Arc<StatusPage> {
