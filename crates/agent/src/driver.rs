@@ -86,6 +86,7 @@ pub struct Driver {
     handle: Arc<NodeHandle>,
     queue: SyncSender<Message>,
     workers: Workers,
+    /// The state that all probes share.
     probe_state: Arc<Shared>,
     /// Restricts the addresses of targets created through the API.
     target_guard: Arc<Guard>,
@@ -119,6 +120,7 @@ pub struct Driver {
     sections: Sections,
     /// When upcoming maintenance windows are computed again.
     next_plan_at: Time,
+    /// The settings that the node started with, and that only a restart changes.
     restart_settings: RestartSettings,
     shortage: Shortage,
     dropped_at_limit: origins::DroppedMessages,
@@ -151,6 +153,7 @@ pub struct Driver {
     /// When the oldest unconfirmed write was queued.
     unsynced_since: Option<Time>,
     disk_checked_at: Time,
+    /// The node's counts of dropped packets when they were last added to the metrics.
     counted_drops: Dropped,
     /// How many refused API connections the node has been informed of.
     api_refused: u64,
@@ -179,6 +182,13 @@ pub enum ExitReason {
     },
 }
 
+/// Whether the event loop continues after a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Flow {
+    Continue,
+    Stop,
+}
+
 /// The longest handover. With the rest of the shutdown it must fit the 10 s that container runtimes
 /// allow.
 const DRAIN: Duration = Duration::from_secs(6);
@@ -186,19 +196,21 @@ const DRAIN: Duration = Duration::from_secs(6);
 impl Driver {
     /// Runs until [`Message::Stop`] or an [`ExitReason`], then flushes pending writes.
     pub fn run(mut self, messages: &Receiver<Message>) -> Option<ExitReason> {
-        let mut stopping = false;
         let mut turn_time = Duration::ZERO;
-        while !stopping {
-            stopping = self.handle_messages(messages, turn_time);
+        loop {
+            let flow = self.handle_messages(messages, turn_time);
 
             let began = self.handle.clock().now();
             self.turn();
             turn_time = self.handle.clock().now().since(began);
 
+            // A peer rejects this node if another running node has its cluster address.
             if let Some(by) = self.transport.as_ref().and_then(Transport::rejected_by) {
                 self.exit_reason = Some(ExitReason::AddressTaken { by });
             }
-            stopping |= self.exit_reason.is_some();
+            if flow == Flow::Stop || self.exit_reason.is_some() {
+                break;
+            }
         }
 
         let exit_reason = self.exit_reason.take();
@@ -207,23 +219,26 @@ impl Driver {
     }
 
     /// Sleeps until a message arrives or work is due, and then handles a batch of messages.
-    /// `turn_time` is the duration of the previous turn. Returns `true` if the driver must stop.
-    fn handle_messages(&mut self, messages: &Receiver<Message>, turn_time: Duration) -> bool {
+    /// `turn_time` is the duration of the previous [`Self::turn`].
+    fn handle_messages(&mut self, messages: &Receiver<Message>, turn_time: Duration) -> Flow {
         self.urgent.idle();
         let first = messages.recv_timeout(self.sleep_time());
 
         // A node that is short of CPU time has long turns. Messages get as much time, or bulk work
         // would crowd out the check results and votes.
-        let end = self.handle.clock().now() + turn_time.clamp(BATCH_TIME, BATCH_TIME_MAX);
-        let mut stopping = match first {
+        let batch_end = self.handle.clock().now() + turn_time.clamp(BATCH_TIME, BATCH_TIME_MAX);
+        let mut flow = match first {
             Ok(message) => self.handle_message(message),
-            Err(RecvTimeoutError::Timeout) => false,
-            Err(RecvTimeoutError::Disconnected) => true,
+            Err(RecvTimeoutError::Timeout) => Flow::Continue,
+            Err(RecvTimeoutError::Disconnected) => Flow::Stop,
         };
 
-        let mut taken = 1;
-        // Bounded, so that a busy queue cannot delay the probes that `turn` submits.
-        while taken < BATCH_MAX && !stopping && self.handle.clock().now() < end {
+        // The batch is bounded, so that a busy queue cannot delay the probes that `turn` submits.
+        let mut batch_size = 1;
+        while flow == Flow::Continue
+            && batch_size < BATCH_MAX
+            && self.handle.clock().now() < batch_end
+        {
             // After a long turn the batch may be long too, so probes do not wait for its end.
             if turn_time > BATCH_TIME {
                 self.submit_probes();
@@ -231,13 +246,13 @@ impl Driver {
             let Ok(message) = messages.try_recv() else {
                 break;
             };
-            stopping = self.handle_message(message);
-            taken += 1;
+            flow = self.handle_message(message);
+            batch_size += 1;
         }
 
-        // The channel has no length, so report how many were drained: a lower bound.
-        self.handle.meters().queue_driver.set(taken as u64 - 1);
-        stopping
+        // The channel cannot report its length. The messages behind the first are a lower bound for it.
+        self.handle.meters().queue_driver.set(batch_size as u64 - 1);
+        flow
     }
 
     /// How long the driver may sleep if no message arrives.
@@ -245,6 +260,7 @@ impl Driver {
         if self.has_writes_to_confirm() {
             return Duration::ZERO;
         }
+        // The history thread does not wake the driver, so a shutdown must poll it.
         if self.awaits_history() {
             return TICK;
         }
@@ -257,12 +273,14 @@ impl Driver {
         wake.since(now).max(TICK)
     }
 
-    /// Performs all work that is due.
+    /// Performs all work that is due. This runs after each batch of messages.
     fn turn(&mut self) {
         self.handle_urgent_packets();
         self.confirm_writes();
-        // Boot is not complete until the initial load is on disk.
-        if self.synced_batch >= self.initial_load_batch {
+
+        // Tell the liveness monitor that the event loop runs, but only once the boot is complete.
+        let has_booted = self.synced_batch >= self.initial_load_batch;
+        if has_booted {
             self.handle
                 .liveness_monitor()
                 .turn(self.handle.clock().now());
@@ -270,23 +288,16 @@ impl Driver {
 
         self.feed_heartbeats();
         if self.handle.clock().now() >= self.next_wall_clock_at {
-            self.report_refusals();
-            self.report_too_new();
-            self.report_missing_secrets();
-            self.report_faults();
-            self.update_wall_clock();
+            self.run_periodic_tasks();
         }
-
         self.retire_self_check();
+
+        // Let the node act on its timers, which starts the checks that are due.
         self.feed(Input::Tick);
         self.expedite_load();
         self.apply_sections();
 
-        // A loop, because each outcome frees capacity and may start another such check.
-        while !self.completed_locally.is_empty() {
-            let finished = std::mem::take(&mut self.completed_locally);
-            self.handle_results(finished);
-        }
+        self.handle_local_results();
         self.submit_probes();
 
         self.detect_hung_disk();
@@ -294,10 +305,29 @@ impl Driver {
         self.update_history();
     }
 
-    /// Handles one message. Returns `true` if the driver must stop.
-    fn handle_message(&mut self, message: Message) -> bool {
+    /// Runs the tasks that are due once a second.
+    fn run_periodic_tasks(&mut self) {
+        self.report_refusals();
+        self.report_too_new();
+        self.report_missing_secrets();
+        self.report_faults();
+        self.update_wall_clock();
+    }
+
+    /// Passes the results of checks that needed no worker to the node.
+    fn handle_local_results(&mut self) {
+        // Each result frees capacity, so the node may start another check that completes locally.
+        while !self.completed_locally.is_empty() {
+            let finished = std::mem::take(&mut self.completed_locally);
+            self.handle_results(finished);
+        }
+    }
+
+    /// Passes one message to the node, or to the part of the driver that waits for it.
+    fn handle_message(&mut self, message: Message) -> Flow {
         self.handle_urgent_packets();
         match message {
+            // This message only wakes the driver. Its packet was handled above.
             Message::Urgent => {}
             Message::Finished(finished) => self.handle_results(finished),
             Message::Alerted(id, answer) => self.feed(Input::Alerted(id, answer)),
@@ -323,9 +353,9 @@ impl Driver {
             Message::Prepared(slot, encoded, compiled, files) => {
                 self.handle_prepared(slot, &encoded, compiled, &files);
             }
-            Message::Stop => return true,
+            Message::Stop => return Flow::Stop,
         }
-        false
+        Flow::Continue
     }
 
     /// Handles the packets for failure detection. Call it before any step that may take long.
@@ -334,6 +364,7 @@ impl Driver {
             return;
         };
 
+        // While the driver is busy, the cluster thread acknowledges pings with this responder. Keep it up to date.
         let responder = self.node.responder();
         let previous = std::mem::replace(&mut self.responder, responder);
         if previous != responder {
@@ -344,6 +375,11 @@ impl Driver {
         for Arrival { from, way, bytes } in self.urgent.take(self.handle.clock().now()) {
             self.feed(Input::Received(from, way, bytes));
         }
+    }
+
+    /// Whether this node is a member of a cluster, rather than a standalone node.
+    const fn is_clustered(&self) -> bool {
+        self.transport.is_some()
     }
 
     /// Passes an input to the node, and executes all outputs that result from it.

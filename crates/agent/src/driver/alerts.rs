@@ -9,7 +9,9 @@ use health::alerting::{Answer, Message as Alert};
 use notify::Alerting;
 use tokio::sync::oneshot;
 
+use super::dispatcher::{DialGuards, find_sink};
 use super::{Driver, Message};
+use crate::handle::applied::Availability;
 
 /// How often upcoming maintenance windows are computed. Each plan reaches much further ahead.
 const LOOK_UP_EVERY: Duration = Duration::from_mins(10);
@@ -22,37 +24,32 @@ enum PlanCause {
 }
 
 impl Driver {
-    /// Applies the sinks and windows in effect; `sinks_elsewhere` are the sinks left to other nodes.
+    /// Puts sinks and maintenance windows into effect, unless they are unchanged. `sinks_elsewhere` names the
+    /// sinks that this node cannot use, and leaves to other nodes.
     pub(super) fn apply_alerting(&mut self, alerting: Alerting, sinks_elsewhere: Vec<Arc<str>>) {
-        let is_new = *self.dispatcher.alerting() != alerting
-            || self.sections.sinks_elsewhere != sinks_elsewhere;
+        let is_unchanged = *self.dispatcher.alerting() == alerting
+            && self.sections.sinks_elsewhere == sinks_elsewhere;
         self.sections.sinks_elsewhere = sinks_elsewhere;
+        // The node needs a first plan even if the config has no sinks.
         let has_plan = self.next_plan_at != base::Time::ZERO;
-        if !is_new && has_plan {
+        if is_unchanged && has_plan {
             return;
         }
 
-        self.handle.meters().has_sinks(
-            alerting
-                .sinks
-                .iter()
-                .map(|configured| &*configured.sink.name),
-        );
+        let sink_names = alerting
+            .sinks
+            .iter()
+            .map(|configured| &*configured.sink.name);
+        self.handle.meters().has_sinks(sink_names);
 
-        // Earlier attempts say nothing about a sink that has a new destination.
+        // Forget the earlier deliveries of a sink that was removed or has a new destination.
         let before = self.dispatcher.alerting();
         let applied = self.handle.applied();
         applied.deliveries().retain(|name| {
-            let old = before
-                .sinks
-                .iter()
-                .find(|configured| *configured.sink.name == *name);
-            let new = alerting
-                .sinks
-                .iter()
-                .find(|configured| *configured.sink.name == *name);
-            old.zip(new)
-                .is_some_and(|(old, new)| old.channel == new.channel)
+            match (find_sink(&before, name), find_sink(&alerting, name)) {
+                (Some(old), Some(new)) => old.channel == new.channel,
+                _ => false,
+            }
         });
 
         applied.publish_windows(alerting.windows.clone().into());
@@ -61,7 +58,8 @@ impl Driver {
         self.update_alerting_plan(PlanCause::NewConfig);
     }
 
-    /// Computes the upcoming maintenance windows, and passes the alerting plan to the node.
+    /// Computes the alerting plan, which lists the sinks and the current and upcoming maintenance windows, and
+    /// passes it to the node.
     fn update_alerting_plan(&mut self, cause: PlanCause) {
         let is_new = cause == PlanCause::NewConfig;
         self.next_plan_at = self.handle.clock().now() + LOOK_UP_EVERY;
@@ -71,7 +69,8 @@ impl Driver {
             .plan(self.handle.clock().wall(), is_new);
         plan.elsewhere.clone_from(&self.sections.sinks_elsewhere);
 
-        // The node publishes the windows with its next evaluation, which may come after the first checks.
+        // Publish the windows now. The node would do so only when it next evaluates its alerts, which may
+        // be after the first checks.
         let mut alert_status = Arc::unwrap_or_clone(self.handle.alert_status_owned());
         let windows = plan.windows.iter().cloned().map(Arc::new);
         Arc::make_mut(&mut alert_status.quiet).windows = windows.collect();
@@ -89,56 +88,67 @@ impl Driver {
         }
     }
 
-    /// Sends a test notification, or explains why this node cannot.
+    /// Sends a test notification, and replies with its result or with the reason why this node cannot use the
+    /// sink. Replies `None` if the sink does not exist.
     pub(super) fn test_sink(&mut self, sink: &str, reply: oneshot::Sender<Option<Answer>>) {
-        // The sink may have been stored in this turn.
+        // Apply pending changes first, because the sink may have been stored in this turn.
         self.apply_sections();
 
-        let item = self.handle.applied().get(ALERTS, sink);
-        let is_elsewhere = self
+        let is_left_to_others = self
             .sections
             .sinks_elsewhere
             .iter()
             .any(|name| **name == *sink);
-        let Some(item) = item.filter(|_| is_elsewhere) else {
-            return self
+        match self.handle.applied().get(ALERTS, sink) {
+            Some(availability) if is_left_to_others => {
+                let _ = reply.send(Some(refusal_of_unusable_sink(availability)));
+            }
+            _ => self
                 .dispatcher
-                .test(sink, self.handle.clock().wall(), reply);
-        };
-
-        let error = item.error.unwrap_or_default();
-        let nodes = item.nodes.join(", ");
-        // Only a caller with a token can test a sink.
-        let error = error.show_error(health::Audience::Authenticated);
-        let error =
-            format!("this node cannot use the sink: {error} (nodes that can use it: [{nodes}])");
-        let _ = reply.send(Some(Answer::Refused(error.into())));
+                .test(sink, self.handle.clock().wall(), reply),
+        }
     }
 
-    /// Tests whether a server responds. Addresses are restricted like those of a sink from the API,
-    /// unless the config names them.
+    /// Tests whether a server responds, which tells the node whether its network works. The result arrives as
+    /// [`Message::Connected`].
     pub(super) fn test_connection(&self, dial: health::Dial) {
         let tested = Box::new(dial.clone());
         let queue = self.queue.clone();
-        let done = move |result| drop(queue.send(Message::Connected(tested, result)));
+        let on_result = move |result| {
+            let _ = queue.send(Message::Connected(tested, result));
+        };
 
-        let alerting = self.dispatcher.alerting();
+        let guards = self.guards_for(&dial);
+        self.dispatcher.test_connection(dial, guards, on_result);
+    }
+
+    /// Chooses the address rules for a connection test. Whatever the operator has configured is trusted. Any
+    /// other server or proxy may come from an API client, so it gets the rules for sinks from the API.
+    fn guards_for(&self, dial: &health::Dial) -> DialGuards {
         let server = &dial.server;
-        let mut from_files = alerting
+        let alerting = self.dispatcher.alerting();
+        let mut file_sinks = alerting
             .sinks
             .iter()
             .filter(|configured| !configured.is_restricted);
-        let is_from_file = from_files.any(|configured| configured.sink.servers.contains(server));
-        let is_configured = self.handle.settings().uplink.contains(&server.address);
-        let is_proxy_trusted = server.proxy.as_ref().is_none_or(|proxy| proxy.is_trusted);
+        if file_sinks.any(|configured| configured.sink.servers.contains(server)) {
+            return DialGuards::default();
+        }
 
-        let guard_unless = |is_trusted: bool| (!is_trusted).then(|| self.handle.sink_guard());
-        let server_guard = guard_unless(is_from_file || is_configured);
-        let proxy_guard = guard_unless(is_from_file || is_proxy_trusted);
-        self.dispatcher
-            .test_connection(dial, server_guard, proxy_guard, done);
+        let mut guards = DialGuards::default();
+        let is_configured_uplink = self.handle.settings().uplink.contains(&server.address);
+        if !is_configured_uplink {
+            guards.server = Some(self.handle.sink_guard());
+        }
+        if let Some(proxy) = &server.proxy
+            && !proxy.is_trusted
+        {
+            guards.proxy = Some(self.handle.sink_guard());
+        }
+        guards
     }
 
+    /// Starts to deliver a notification. The result arrives as [`Message::Alerted`].
     pub(super) fn send_alert(&self, alert: Box<Alert>) {
         let id = alert.id;
         let queue = self.queue.clone();
@@ -146,4 +156,14 @@ impl Driver {
         let done = move |answer| drop(queue.send(Message::Alerted(id, answer)));
         self.dispatcher.send(alert, done);
     }
+}
+
+/// Explains why this node cannot use a sink, and which nodes can.
+fn refusal_of_unusable_sink(availability: Availability) -> Answer {
+    let nodes = availability.nodes.join(", ");
+    let error = availability.error.unwrap_or_default();
+    // Only a caller with a token can test a sink.
+    let error = error.show_error(health::Audience::Authenticated);
+    let text = format!("this node cannot use the sink: {error} (nodes that can use it: [{nodes}])");
+    Answer::Refused(text.into())
 }

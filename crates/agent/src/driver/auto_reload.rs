@@ -7,6 +7,7 @@ use base::Duration;
 use config::Config;
 use config_reader::error::ConfigError;
 use config_reader::watch::{Inputs, Watch};
+use health::Cause;
 
 use super::Message;
 
@@ -20,13 +21,14 @@ pub struct AutoReload(Arc<Mutex<Watch>>);
 impl AutoReload {
     /// Starts the polling thread, which runs until the process exits.
     pub fn start(inputs: Inputs, queue: SyncSender<Message>) -> std::io::Result<Self> {
-        let files = Self(Arc::new(Mutex::new(Watch::new(inputs))));
-        let polled = files.clone();
+        let auto_reload = Self(Arc::new(Mutex::new(Watch::new(inputs))));
+        let polled = auto_reload.clone();
         let poll = move || {
             loop {
                 std::thread::sleep(POLL_EVERY);
-                let is_due = polled.watch().poll();
-                if is_due && queue.send(Message::FilesChanged).is_err() {
+                let has_changed = polled.watch().poll();
+                // Sending fails only once the driver has stopped.
+                if has_changed && queue.send(Message::FilesChanged).is_err() {
                     return;
                 }
             }
@@ -34,29 +36,34 @@ impl AutoReload {
 
         let thread = std::thread::Builder::new().name("auto-reload".into());
         thread.spawn(poll)?;
-        Ok(files)
+        Ok(auto_reload)
     }
 
-    /// Calls `load` and watches the files that it opens. Returns `None` if an automatic reload is
-    /// postponed because the files are still changing.
+    /// Calls `load` and watches the files that it opens from now on.
+    ///
+    /// A reload that a change has caused may have seen a partial write. It is postponed, with the result `None`,
+    /// if the files are still changing, and it fails if a file has lost its end.
     pub(super) fn load(
         &self,
-        is_automatic: bool,
+        cause: Cause,
         load: impl FnOnce() -> Result<Config, Vec<ConfigError>>,
     ) -> Option<Result<Config, Vec<ConfigError>>> {
+        let is_automatic = cause == Cause::Changed;
         let mut inputs = Inputs::default();
         let loaded = inputs.record(load);
 
         let mut watch = self.watch();
-        if !watch.follow(&inputs, is_automatic) && is_automatic {
+        let are_files_settled = watch.follow(&inputs, is_automatic);
+        if is_automatic && !are_files_settled {
             return None;
         }
 
         if loaded.is_ok() {
-            let errors = watch.truncated(&inputs);
-            if is_automatic && !errors.is_empty() {
-                return Some(Err(errors));
+            let truncations = watch.truncated(&inputs);
+            if is_automatic && !truncations.is_empty() {
+                return Some(Err(truncations));
             }
+            // Later reads are compared with this one to detect truncation.
             watch.accept(inputs);
         }
         Some(loaded)

@@ -26,7 +26,7 @@ impl<T> BySlot<T> {
     }
 
     pub(super) fn remove(&mut self, slot: Slot) -> Option<T> {
-        self.0.get_mut(slot.index())?.take().map(|it| *it)
+        self.0.get_mut(slot.index())?.take().map(|boxed| *boxed)
     }
 
     pub(super) fn values(&self) -> impl Iterator<Item = &T> {

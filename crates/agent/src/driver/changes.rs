@@ -48,7 +48,10 @@ impl Load {
         }
     }
 
-    /// Logs the load, unless it has changed nothing. `view` and `sections` are the state after it.
+    /// Adds the load to the change log, unless it has changed nothing. `view` and `sections` are the state after it.
+    ///
+    /// Each entry is stored with the file's fingerprint, from which the next start can tell whether the file
+    /// has changed in the meantime.
     pub(super) fn log(
         self,
         handle: &NodeHandle,
@@ -66,11 +69,7 @@ impl Load {
         let mut entry = LoggedChange::default();
         match self {
             Self::Start => {
-                let items = handle.items();
-                let logged_version = items
-                    .latest_change(subject)
-                    .and_then(|latest| items.version(latest.id));
-                if logged_version == Some(&fingerprint.to_string()) {
+                if is_logged(handle, subject, &fingerprint) {
                     return;
                 }
                 entry.source = "start".into();
@@ -87,8 +86,10 @@ impl Load {
                 add_targets(&mut entry, diff, view_before.as_deref(), view);
 
                 if entry.changes.is_empty() {
-                    // The next start must not report this file, which another node may have applied first.
-                    return handle.queue_version(subject, &fingerprint);
+                    // The file may still be new, if another node has applied it first. Store its
+                    // fingerprint, so that the next start does not report it as a change.
+                    handle.queue_version(subject, &fingerprint);
+                    return;
                 }
                 entry.source = "reload".into();
                 entry.by = by;
@@ -96,6 +97,15 @@ impl Load {
         }
         handle.queue_change(subject, entry, &fingerprint);
     }
+}
+
+/// Whether the latest entry about the file has this fingerprint.
+fn is_logged(handle: &NodeHandle, subject: Subject, fingerprint: &Value) -> bool {
+    let items = handle.items();
+    let logged = items
+        .latest_change(subject)
+        .and_then(|latest| items.version(latest.id));
+    logged == Some(&fingerprint.to_string())
 }
 
 /// Identifies the content of a file, so that a start can tell whether it has changed.
@@ -119,20 +129,32 @@ fn change(section: &str, name: Option<&str>, kind: &str, keys: Vec<diff::KeyChan
     }
 }
 
-/// Lists the added, changed and removed items of a section. `keys` compares a changed one.
+/// The names of the items of one section that a load has affected.
+struct Affected<'a> {
+    added: &'a [Arc<str>],
+    changed: &'a [Arc<str>],
+    removed: &'a [Arc<str>],
+}
+
+/// Lists the affected items of a section in `entry`, and only counts those beyond [`LISTED_MAX`].
+/// `compare` returns the changed keys of an item, or `None` unless both of its versions are known.
 fn add_changes(
     entry: &mut LoggedChange,
     section: &str,
-    names: [&[Arc<str>]; 3],
-    keys: impl Fn(&str) -> Option<Vec<diff::KeyChange>>,
+    affected: &Affected<'_>,
+    compare: impl Fn(&str) -> Option<Vec<diff::KeyChange>>,
 ) {
     // Removals come first, because they matter most if the list is cut off.
-    let [added, changed, removed] = names;
-    for (kind, names) in [("removed", removed), ("changed", changed), ("added", added)] {
+    let names_by_kind = [
+        ("removed", affected.removed),
+        ("changed", affected.changed),
+        ("added", affected.added),
+    ];
+    for (kind, names) in names_by_kind {
         let room = LISTED_MAX.saturating_sub(entry.changes.len());
         entry.omitted += names.len().saturating_sub(room);
         for name in names.iter().take(room) {
-            let changed_keys = keys(name).unwrap_or_default();
+            let changed_keys = compare(name).unwrap_or_default();
             entry
                 .changes
                 .push(change(section, Some(name), kind, changed_keys));
@@ -140,6 +162,7 @@ fn add_changes(
     }
 }
 
+/// Lists the sinks, windows, discovery sources and status pages that a load has affected in `entry`.
 fn add_items(
     entry: &mut LoggedChange,
     diff: &Diff,
@@ -147,7 +170,7 @@ fn add_items(
     after: &SectionsByName,
 ) {
     for (section, changes) in &diff.sections {
-        // The changes of the default page are among those of the file's own sections.
+        // Skip the default page, whose changes are already listed with the file's other settings.
         if &**section == STATUS_PAGE {
             continue;
         }
@@ -158,8 +181,12 @@ fn add_items(
                 .find(|item| *item.name == *name)
                 .map(diff::without_image)
         };
-        let names = [&*changes.added, &*changes.changed, &*changes.removed];
-        add_changes(entry, section, names, |name| {
+        let affected = Affected {
+            added: &changes.added,
+            changed: &changes.changed,
+            removed: &changes.removed,
+        };
+        add_changes(entry, section, &affected, |name| {
             let old = find(before, name)?;
             let new = find(after, name)?;
             Some(diff::item(&old, &new))
@@ -167,15 +194,16 @@ fn add_items(
     }
 }
 
+/// Lists the targets that a load has affected in `entry`. Without the view `before` it, no keys are listed.
 fn add_targets(entry: &mut LoggedChange, diff: &Diff, before: Option<&View>, after: &View) {
-    add_changes(
-        entry,
-        "targets",
-        [&diff.added, &diff.changed, &diff.removed],
-        |name| {
-            let old = before?.get(name)?;
-            let new = after.get(name)?;
-            Some(diff::target(&old.definition(), &new.definition()))
-        },
-    );
+    let affected = Affected {
+        added: &diff.added,
+        changed: &diff.changed,
+        removed: &diff.removed,
+    };
+    add_changes(entry, "targets", &affected, |name| {
+        let old = before?.get(name)?;
+        let new = after.get(name)?;
+        Some(diff::target(&old.definition(), &new.definition()))
+    });
 }

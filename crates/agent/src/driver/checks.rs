@@ -16,11 +16,11 @@ impl Driver {
     /// Passes the results of checks to the node.
     pub(super) fn handle_results(&mut self, batch: Vec<Finished>) {
         for mut finished in batch {
-            self.handle
-                .meters()
-                .lag
-                .observe(finished.started.since(finished.check.due));
+            let start_delay = finished.started.since(finished.check.due);
+            self.handle.meters().lag.observe(start_delay);
 
+            // A target that is already down needs no further excerpts of its responses. This flag makes its
+            // next check look up whether it is down.
             let has_failed_with_response =
                 matches!(finished.outcome.result, CheckResult::Failed(_))
                     && finished.outcome.http_status.is_some();
@@ -42,10 +42,12 @@ impl Driver {
 /// Extracts what the node needs to judge a check. The container's state is moved out of `finished`.
 fn finding(finished: &mut Finished) -> Probed {
     let outcome = &finished.outcome;
-    // A status that is up keeps no detail, unless its job has yet to report.
-    let detail = outcome.detail.clone().filter(|detail| {
-        outcome.result != CheckResult::Passed || **detail == *health::FIRST_HEARTBEAT
-    });
+    // A passed check needs no detail, except for the note that a `push` target awaits its first heartbeat.
+    let has_passed = outcome.result == CheckResult::Passed;
+    let detail = outcome
+        .detail
+        .clone()
+        .filter(|detail| !has_passed || **detail == *health::FIRST_HEARTBEAT);
 
     Probed {
         slot: finished.check.slot,

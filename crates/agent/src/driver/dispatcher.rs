@@ -2,6 +2,8 @@
 //!
 //! Each delivery has its own thread and timeout, so a slow sink, template or file delays no check
 //! and no other sink. Every message gets exactly one result.
+//!
+//! A *dead man's switch* is a sink that expects regular calls, and raises its own alarm when they stop.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,7 +15,7 @@ use health::Connection;
 use health::alerting::{Answer, Message};
 use net::Guard;
 use net::http_client::HttpClient;
-use notify::{Alerting, recovery_of, test_message};
+use notify::{Alerting, SinkConfig, recovery_of, test_message};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -29,6 +31,21 @@ const SWITCH_RETRY: Duration = Duration::from_secs(10);
 type Delivery = (Box<Message>, OnResult);
 
 type OnResult = Box<dyn FnOnce(Answer) + Send>;
+
+/// The address rules for a connection test. `None` allows every address.
+#[derive(Default)]
+pub(crate) struct DialGuards {
+    pub(crate) server: Option<Guard>,
+    pub(crate) proxy: Option<Guard>,
+}
+
+/// Returns the sink with this name.
+pub(super) fn find_sink<'a>(alerting: &'a Alerting, name: &str) -> Option<&'a SinkConfig> {
+    alerting
+        .sinks
+        .iter()
+        .find(|configured| *configured.sink.name == *name)
+}
 
 /// The thread that sends alerts.
 pub struct Dispatcher {
@@ -92,29 +109,24 @@ impl Dispatcher {
         self.is_stopping.send_replace(true);
     }
 
-    /// Tests whether a server responds. The guards restrict the server and its proxy. `done` may block.
+    /// Tests whether a server responds. `done` gets the address that was tried and the result, and may block.
     pub(crate) fn test_connection(
         &self,
         dial: health::Dial,
-        server_guard: Option<Guard>,
-        proxy_guard: Option<Guard>,
+        guards: DialGuards,
         done: impl FnOnce((Option<std::net::IpAddr>, Connection)) + Send + 'static,
     ) {
-        let client = self.client.for_delivery().restricted(server_guard);
+        let client = self.client.for_delivery().restricted(guards.server);
         self.runtime.spawn(async move {
-            let result = client.test(&dial, proxy_guard).await;
+            let result = client.test(&dial, guards.proxy).await;
             tokio::task::spawn_blocking(move || done(result));
         });
     }
 
-    /// Sends a test notification. Replies `None` if the sink does not exist.
+    /// Sends a test notification, and replies with its result. Replies `None` if the sink does not exist.
     pub(crate) fn test(&self, sink: &str, now: Wall, reply: oneshot::Sender<Option<Answer>>) {
-        let known = self.config.load();
-        let Some(configured) = known
-            .sinks
-            .iter()
-            .find(|configured| *configured.sink.name == *sink)
-        else {
+        let config = self.config.load();
+        let Some(configured) = find_sink(&config, sink) else {
             let _ = reply.send(None);
             return;
         };
@@ -135,6 +147,7 @@ impl Dispatcher {
     }
 }
 
+/// The state of the dispatcher's thread.
 struct Worker {
     is_stopping: watch::Sender<bool>,
     handle: Arc<NodeHandle>,
@@ -151,18 +164,39 @@ fn dispatch(
     tokio::task::spawn_blocking(move || {
         let runtime = tokio::runtime::Handle::current();
         let run = || runtime.block_on(tokio::time::timeout(timeout, delivery));
-        done(match catch_unwind(AssertUnwindSafe(run)) {
+        let answer = match catch_unwind(AssertUnwindSafe(run)) {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Answer::Lost(format!("no response within {timeout:?}").into()),
-            Err(_) => Answer::Lost("internal error; see the log".into()),
-        });
+            Ok(Err(_timeout)) => Answer::Lost(format!("no response within {timeout:?}").into()),
+            Err(_panic) => Answer::Lost("internal error; see the log".into()),
+        };
+        done(answer);
     });
+}
+
+/// Why a message is sent, which decides how its failure is logged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// An alert, or a call to a dead man's switch. It is retried after a failure.
+    Regular,
+    /// A test that a user has requested.
+    Test,
+}
+
+impl Purpose {
+    fn of(message: &Message) -> Self {
+        if message.items.iter().any(notify::is_test) {
+            Self::Test
+        } else {
+            Self::Regular
+        }
+    }
 }
 
 /// The latest call to a dead man's switch.
 struct Call {
     at: Instant,
     result: oneshot::Receiver<Answer>,
+    /// How long after `at` a failed call is repeated. This is `Duration::MAX` until the call has failed.
     retry_after: Duration,
 }
 
@@ -179,6 +213,8 @@ impl Call {
 }
 
 impl Worker {
+    /// Delivers the messages from `inbox`, and calls the dead man's switches that are due once a second.
+    /// Returns when the dispatcher is dropped.
     async fn work(self: Arc<Self>, mut inbox: UnboundedReceiver<Delivery>) {
         let mut calls = BTreeMap::new();
         let mut second = tokio::time::interval(Duration::from_secs(1));
@@ -187,8 +223,8 @@ impl Worker {
             tokio::select! {
                 delivery = inbox.recv() => match delivery {
                     Some((message, done)) => {
-                        let is_test = message.items.iter().any(notify::is_test);
-                        self.deliver(*message, is_test, done);
+                        let purpose = Purpose::of(&message);
+                        self.deliver(*message, purpose, done);
                     }
                     None => return,
                 },
@@ -198,72 +234,79 @@ impl Worker {
     }
 
     /// Starts to deliver a message. Its result is recorded, and then passed to `done`.
-    fn deliver(self: &Arc<Self>, message: Message, is_test: bool, done: OnResult) {
-        let config = self.config.load();
-        let configured = config
-            .sinks
-            .iter()
-            .find(|configured| configured.sink.name == message.sink)
-            .cloned();
-        let timeout = configured
+    fn deliver(self: &Arc<Self>, message: Message, purpose: Purpose, done: OnResult) {
+        // The sink may have been removed since the message was queued. The delivery is then refused at once.
+        let sink = find_sink(&self.config.load(), &message.sink).cloned();
+        let timeout = sink
             .as_ref()
             .map_or(Duration::MAX, |configured| configured.sink.deadline);
-        let fans_out = configured
+        let has_many_recipients = sink
             .as_ref()
             .is_some_and(|configured| configured.channel.fans_out());
-        let is_restricted = configured
+        let is_from_api = sink
             .as_ref()
             .is_some_and(|configured| configured.is_restricted);
 
-        let guard = is_restricted.then(|| self.handle.sink_guard());
+        let guard = is_from_api.then(|| self.handle.sink_guard());
         let client = Arc::new(self.client.for_delivery().restricted(guard));
-        let origin = self.handle.origin();
+        let message = Arc::new(message);
+        let delivery = self.send_unless_stopping(sink, Arc::clone(&message), Arc::clone(&client));
 
         let worker = Arc::clone(self);
-        let message = Arc::new(message);
-        let sent = Arc::clone(&message);
-        let progress = Arc::clone(&client);
-        let mut is_stopping = self.is_stopping.subscribe();
-        let delivery = async move {
-            let Some(configured) = configured else {
-                return Answer::Refused("the sink is no longer configured".into());
-            };
-            // A shutdown cancels only a delivery that has not begun to send.
-            let cancelled = async {
-                is_stopping.wait_for(|&stopping| stopping).await.is_ok() && !client.may_have_sent()
-            };
-            tokio::select! {
-                biased;
-                true = cancelled => Answer::Refused("the node is stopping".into()),
-                answer = configured.deliver(&sent, &origin, &client) => answer,
-            }
-        };
-
         let started = std::time::Instant::now();
         dispatch(delivery, timeout, move |answer| {
+            // `Lost` means that the message may or may not have arrived. In two cases, more is known.
             let answer = match answer {
                 // Nothing was sent, so the message has certainly not arrived.
-                Answer::Lost(why) if !progress.may_have_sent() => Answer::Refused(why),
+                Answer::Lost(why) if !client.may_have_sent() => Answer::Refused(why),
                 // Some of the recipients may have been reached before the timeout.
-                Answer::Lost(why) if fans_out && started.elapsed() >= timeout => {
+                Answer::Lost(why) if has_many_recipients && started.elapsed() >= timeout => {
                     Answer::Doubtful(Vec::new(), why)
                 }
                 other => other,
             };
-            worker.record(&message, &answer, is_test);
+            worker.record(&message, &answer, purpose);
             done(answer);
         });
     }
 
-    fn record(&self, message: &Message, answer: &Answer, is_test: bool) {
+    /// Returns the future that sends a message to its sink. A shutdown cancels it only if it has not begun to send.
+    fn send_unless_stopping(
+        &self,
+        sink: Option<SinkConfig>,
+        message: Arc<Message>,
+        client: Arc<HttpClient>,
+    ) -> impl Future<Output = Answer> + use<> {
+        let origin = self.handle.origin();
+        let mut is_stopping = self.is_stopping.subscribe();
+        async move {
+            let Some(sink) = sink else {
+                return Answer::Refused("the sink is no longer configured".into());
+            };
+            let is_cancelled = async {
+                let has_stopped = is_stopping.wait_for(|&stopping| stopping).await.is_ok();
+                has_stopped && !client.may_have_sent()
+            };
+
+            // If `is_cancelled` yields `false`, its branch is disabled and the delivery continues.
+            tokio::select! {
+                biased;
+                true = is_cancelled => Answer::Refused("the node is stopping".into()),
+                answer = sink.deliver(&message, &origin, &client) => answer,
+            }
+        }
+    }
+
+    /// Records the result of a delivery in the metrics, in the sink's status and in the log.
+    fn record(&self, message: &Message, answer: &Answer, purpose: Purpose) {
         let sink = &*message.sink;
         let count = message.items.len();
-        let (result, why) = crate::handle::deliveries::result_of(answer);
+        let (result, failure) = crate::handle::deliveries::result_of(answer);
         self.handle.meters().alerted(sink, result);
         let deliveries = self.handle.applied().deliveries();
-        deliveries.record(&message.sink, self.handle.clock().wall(), why);
+        deliveries.record(&message.sink, self.handle.clock().wall(), failure);
 
-        match why {
+        match failure {
             None => {
                 tracing::info!(event = "notification_delivered", sink, count, act = ?message.act, "alert delivered")
             }
@@ -275,7 +318,7 @@ impl Worker {
                 why = &**why,
                 "alert rejected by the sink"
             ),
-            Some(why) if is_test => tracing::warn!(
+            Some(why) if purpose == Purpose::Test => tracing::warn!(
                 event = "notification_failed",
                 sink,
                 count,
@@ -294,52 +337,59 @@ impl Worker {
         }
     }
 
-    /// Calls the dead man's switches that are assigned to this node, while it is ready and all
-    /// that is due has been delivered.
+    /// Calls the dead man's switches that are due and assigned to this node. `calls` has the latest call to each.
+    ///
+    /// A call states that alerting works. It is therefore made only while the node is ready and no sink is failing.
     fn call_switches(self: &Arc<Self>, now: Instant, calls: &mut BTreeMap<Arc<str>, Call>) {
         let config = self.config.load();
         let alert_status = self.handle.alert_status();
-        let is_healthy = alert_status.is_delivered() && self.handle.is_ready();
-        calls.retain(|name, _| {
-            config
-                .sinks
-                .iter()
-                .any(|configured| configured.sink.name == *name)
-        });
+        let does_alerting_work = alert_status.is_delivered() && self.handle.is_ready();
+        calls.retain(|name, _| find_sink(&config, name).is_some());
+        if !does_alerting_work {
+            return;
+        }
 
         for configured in &config.sinks {
-            let Some(every) = configured.every else {
+            // Only a dead man's switch has an interval.
+            let Some(interval) = configured.every else {
+                continue;
+            };
+            let name = &configured.sink.name;
+            let Some(status) = alert_status
+                .sinks
+                .iter()
+                .find(|status| status.name == *name)
+            else {
                 continue;
             };
 
-            let status = alert_status
-                .sinks
-                .iter()
-                .find(|sink| sink.name == configured.sink.name);
-            let is_healthy = is_healthy && status.is_some_and(|status| !status.is_avoided);
-            let is_mine = status.is_some_and(|status| {
-                let sender = status.sender.as_deref();
-                self.handle.view().cluster_view().is_none()
-                    || sender == Some(&*self.handle.identity().name)
-            });
+            // The node avoids a sink that it cannot reach, or for which it does not know yet which alerts are due.
+            if status.is_avoided || !self.is_sender(status.sender.as_deref()) {
+                continue;
+            }
 
-            let last = calls.get_mut(&configured.sink.name);
-            if is_mine && is_healthy && last.is_none_or(|last| last.is_due(now, every)) {
-                let call = self.call_switch(&configured.sink.name, now);
-                calls.insert(Arc::clone(&configured.sink.name), call);
+            let is_due = calls
+                .get_mut(name)
+                .is_none_or(|last| last.is_due(now, interval));
+            if is_due {
+                let call = self.call_switch(name, now);
+                calls.insert(Arc::clone(name), call);
             }
         }
     }
 
+    /// Whether this node is the `sender` of a sink. A standalone node sends to all sinks.
+    fn is_sender(&self, sender: Option<&str>) -> bool {
+        let is_standalone = self.handle.view().cluster_view().is_none();
+        is_standalone || sender == Some(&*self.handle.identity().name)
+    }
+
+    /// Starts one call to a dead man's switch.
     fn call_switch(self: &Arc<Self>, sink: &str, now: Instant) -> Call {
         let (reply, result) = oneshot::channel();
         let message = test_message(sink, self.handle.clock().wall());
-        let is_test = false;
-        self.deliver(
-            message,
-            is_test,
-            Box::new(|answer| drop(reply.send(answer))),
-        );
+        let done: OnResult = Box::new(|answer| drop(reply.send(answer)));
+        self.deliver(message, Purpose::Regular, done);
 
         Call {
             at: now,

@@ -35,10 +35,11 @@ pub(super) struct Faults {
 }
 
 impl Driver {
+    /// Tells the node which faults this process has now: of the disk, the store, discovery and secret files.
     /// Runs once a second.
     pub(super) fn report_faults(&mut self) {
-        let disk = self.disk.state().error().or_else(|| self.history_error());
-        self.report_fault(Fault::Disk, disk.as_slice());
+        let disk_error = self.disk.state().error().or_else(|| self.history_error());
+        self.report_fault(Fault::Disk, disk_error.as_slice());
 
         // Until the node is ready, the lists and files that it needs are unknown, and the absence
         // of an error would end the warnings of the previous process.
@@ -46,8 +47,11 @@ impl Driver {
             return;
         }
 
-        let shortage = origins::fault(self.node.origin_usage());
-        self.report_fault(Fault::Origins, shortage.as_slice());
+        // The store can track only a limited number of origins, and each start of a node adds one.
+        let origin_shortage = origins::fault(self.node.origin_usage());
+        self.report_fault(Fault::Origins, origin_shortage.as_slice());
+
+        // These two are left as they are while their current state is unknown.
         if let Some(errors) = self.discovery_errors() {
             self.report_fault(Fault::Discovery, &errors);
         }
@@ -71,6 +75,7 @@ impl Driver {
         self.report_fault(Fault::Reload, errors.first().map(describe).as_slice());
     }
 
+    /// Passes the state of a fault to the node if it has changed. Without `errors`, the fault is absent.
     fn report_fault(&mut self, fault: Fault, errors: &[String]) {
         let text = describe(errors);
         if self.faults.reported.get(&fault) != Some(&text) {
@@ -89,50 +94,71 @@ impl Driver {
             .then(|| "cannot write the history file; new history is kept in memory".to_owned())
     }
 
-    /// The errors of the lists that this node is responsible for, or that no node can read. `None`
-    /// if there are none so far, but a list has not been tried yet.
+    /// Returns the errors of the discovery lists that this node is responsible for, or that no node can read.
+    /// Returns `None` if there are no errors so far, but a list has not been tried yet.
     fn discovery_errors(&self) -> Option<Vec<String>> {
         let applied = self.handle.applied();
         let items = applied.items();
         let lists = applied.lists();
-        let outcomes = applied.list_errors();
+        let tried_lists = applied.list_errors();
 
-        let mut all = BTreeMap::new();
-        for ((section, name), item) in items.iter() {
-            let is_unserved = **section == *DISCOVER && item.nodes.is_empty();
-            if is_unserved && let Some(error) = &item.error {
-                all.insert(name, error.for_node());
+        let mut errors_by_list = BTreeMap::new();
+        for ((section, name), availability) in items.iter() {
+            let is_unreadable_everywhere = **section == *DISCOVER && availability.nodes.is_empty();
+            if is_unreadable_everywhere && let Some(error) = &availability.error {
+                errors_by_list.insert(name, error.for_node());
             }
         }
-        for (name, outcome) in outcomes.iter() {
-            if let Some(error) = outcome.as_deref() {
-                all.insert(name, error);
+        for (name, error) in tried_lists.iter() {
+            if let Some(error) = error.as_deref() {
+                errors_by_list.insert(name, error);
             }
         }
 
-        let is_known = lists
+        let are_all_tried = lists
             .usable
             .iter()
-            .all(|list| outcomes.contains_key(&list.name));
-        let errors = all
-            .iter()
-            .map(|(name, error)| format!("list '{name}': {error}"));
-        (is_known || !all.is_empty()).then(|| errors.collect())
-    }
-
-    /// The result of a finished test of the secret files. Starts the next test when it is due.
-    fn secret_errors(&mut self) -> Option<Vec<String>> {
-        let faults = &mut self.faults;
-        let now = self.handle.clock().now();
-        if let Some(test) = faults.secret_test.take_if(|test| test.is_finished()) {
-            return test.join().ok();
-        }
-        if faults.secret_test.is_some() || now < faults.secret_test_at {
+            .all(|list| tried_lists.contains_key(&list.name));
+        if errors_by_list.is_empty() && !are_all_tried {
             return None;
         }
-        faults.secret_test_at = now + TEST_SECRETS_EVERY;
+        let errors = errors_by_list
+            .iter()
+            .map(|(name, error)| format!("list '{name}': {error}"));
+        Some(errors.collect())
+    }
 
-        let mut files = faults.secret_files.clone();
+    /// Tests periodically, on a separate thread, whether the secret files in use can still be read. Returns the
+    /// errors of a test that has just finished, and `None` while there is no new result.
+    fn secret_errors(&mut self) -> Option<Vec<String>> {
+        let now = self.handle.clock().now();
+        if let Some(finished) = self.faults.secret_test.take_if(|test| test.is_finished()) {
+            return finished.join().ok();
+        }
+        let is_running = self.faults.secret_test.is_some();
+        if is_running || now < self.faults.secret_test_at {
+            return None;
+        }
+        self.faults.secret_test_at = now + TEST_SECRETS_EVERY;
+
+        let files = self.secret_files_in_use();
+        if files.is_empty() {
+            return Some(Vec::new());
+        }
+
+        let test = move || {
+            // Each error may take a timeout, so stop after one more than a description lists.
+            let errors = files.errors().take(LISTED_MAX + 1);
+            errors.map(|error| error.to_string()).collect()
+        };
+        let thread = std::thread::Builder::new().name("secret-files".into());
+        self.faults.secret_test = thread.spawn(test).ok();
+        None
+    }
+
+    /// Collects the secret files of this node's config file, of other nodes' items, and of the targets checked here.
+    fn secret_files_in_use(&self) -> SecretFiles {
+        let mut files = self.faults.secret_files.clone();
         let of_targets = self
             .defined
             .values()
@@ -140,18 +166,7 @@ impl Driver {
         for more in self.sections.secret_files().chain(of_targets) {
             files.add(more);
         }
-        if files.is_empty() {
-            return Some(Vec::new());
-        }
-
-        // More errors would not be listed, and each may take a timeout.
-        let test = move || {
-            let errors = files.errors().take(LISTED_MAX + 1);
-            errors.map(|error| error.to_string()).collect()
-        };
-        let thread = std::thread::Builder::new().name("secret-files".into());
-        faults.secret_test = thread.spawn(test).ok();
-        None
+        files
     }
 }
 
@@ -161,6 +176,7 @@ fn describe(errors: &[String]) -> Option<Arc<str>> {
     let listed = errors.iter().take(LISTED_MAX).map(String::as_str);
     let text = Vec::from_iter(listed.chain(more)).join("; ");
 
+    // Credentials may occur in URLs and in the values of environment variables.
     let words = text.split_whitespace().map(|word| {
         if word.contains("://") {
             health::redact::url(word)

@@ -12,19 +12,21 @@ use super::{DRAIN, Driver};
 #[derive(Debug, Default)]
 pub(super) struct HistoryBuffer {
     pub(super) recorder: Recorder,
+    /// Whether the next turn flushes, however recent the last flush was.
     pub(super) must_flush: bool,
     flushed_at: Time,
     /// The start of the current or next maintenance window. Checks before it need no lookup.
     next_window: Option<Wall>,
     /// When the shutdown began, while it waits for the history.
     leaving_since: Option<Time>,
+    /// Whether the history thread was told to send everything to the remaining nodes.
     has_begun_handover: bool,
     /// The time before which the journal was last asked to delete incidents.
     expired_before: Option<Wall>,
 }
 
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of notes that triggers an early flush.
+/// The number of collected results and changes that triggers an early flush.
 const NOTES_MAX: usize = 16_384;
 
 impl Driver {
@@ -47,6 +49,7 @@ impl Driver {
     /// Whether the drain can move no more targets away from this node.
     fn is_drain_final(&self) -> bool {
         let Some(cluster_view) = self.node.view().cluster_view() else {
+            // A standalone node has nobody to give targets to.
             return true;
         };
         let mut live = cluster_view
@@ -54,10 +57,11 @@ impl Driver {
             .iter()
             .filter(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
 
-        // A draining node keeps only targets that no other node can take, as in a one-node zone.
-        let is_drained =
+        // Once the view shows this node as draining, it keeps only the targets that no other node can take, as
+        // in a one-node zone. If all live members are draining, none can take any.
+        let is_this_node_draining =
             |member: &MemberView| member.name == self.handle.identity().name && member.is_draining;
-        live.clone().any(is_drained) || live.all(|member| member.is_draining)
+        live.clone().any(is_this_node_draining) || live.all(|member| member.is_draining)
     }
 
     /// During a shutdown, leaves the cluster once peers have the history or [`DRAIN`] has passed.
@@ -66,16 +70,20 @@ impl Driver {
             return;
         };
 
+        // The history is complete, and can be handed over, once no more targets move away.
         if self.is_drain_final() && !self.history.has_begun_handover {
             self.history.has_begun_handover = true;
             self.handle.history().leave();
         }
 
         let remaining = DRAIN.saturating_sub(self.handle.clock().now().since(since));
-        if !self.handle.history().is_handed_over() {
-            if !remaining.is_zero() {
-                return;
-            }
+        let is_handed_over = self.handle.history().is_handed_over();
+        let has_timed_out = remaining.is_zero();
+        let may_leave = is_handed_over || has_timed_out;
+        if !may_leave {
+            return;
+        }
+        if !is_handed_over {
             tracing::warn!(
                 event = "history_handover_timeout",
                 backlog = self.handle.history().totals().backlog,
@@ -88,6 +96,8 @@ impl Driver {
         self.dispatcher.cancel_unsent();
     }
 
+    /// Records the result of a check for the uptime history, together with whether a maintenance window covers
+    /// it.
     pub(super) fn record_check(
         &mut self,
         slot: Slot,
@@ -97,13 +107,15 @@ impl Driver {
     ) {
         let history = &mut self.history;
         let handle = &self.handle;
-        let has_window = history.next_window.is_some_and(|from| from <= at);
-        let is_maintained = |row: &Row| has_window && handle.is_maintained(row, at);
+        // Looking up the windows of a target is costly, so skip it before the next window begins.
+        let has_window_begun = history.next_window.is_some_and(|from| from <= at);
+        let is_maintained = |row: &Row| has_window_begun && handle.is_maintained(row, at);
         let recorder = &mut history.recorder;
         recorder.check(&self.node, slot, (at, result, took), is_maintained);
     }
 
-    /// Passes what was collected to the history thread.
+    /// Records which targets this node has gained or lost, passes what was collected to the history thread, and
+    /// advances a shutdown.
     pub(super) fn update_history(&mut self) {
         let wall = self.handle.clock().wall();
         let recorder = &mut self.history.recorder;
@@ -123,30 +135,39 @@ impl Driver {
         self.history.next_window = windows.map(|window| window.from).min();
     }
 
+    /// Passes the collected results to the history thread, once a second or when there are many.
     fn flush_history_if_due(&mut self) {
         let now = self.handle.clock().now();
-        let is_due =
-            now.since(self.history.flushed_at) >= FLUSH_INTERVAL || self.history.must_flush;
-        if !is_due && !self.history.recorder.is_due(NOTES_MAX) {
+        let has_interval_passed = now.since(self.history.flushed_at) >= FLUSH_INTERVAL;
+        let is_due = has_interval_passed
+            || self.history.must_flush
+            || self.history.recorder.is_due(NOTES_MAX);
+        if !is_due {
             return;
         }
 
         self.history.flushed_at = now;
         self.history.must_flush = false;
         self.find_next_window();
+        self.expire_incidents();
 
-        // Incidents expire with the ledger's months, which a wrong clock cannot erase.
-        let expired = self.handle.history().totals().incidents_expired_before;
-        let previous = std::mem::replace(&mut self.history.expired_before, expired);
-        if previous != expired
-            && let Some(before) = expired
-        {
-            self.feed(Input::Expire(before));
-        }
-
-        if let Err(refused) = self.handle.history().note(self.history.recorder.take()) {
+        // The history thread refuses the results if its queue is full.
+        let notes = self.history.recorder.take();
+        if let Err(refused) = self.handle.history().note(notes) {
             self.handle.meters().history_dropped.add(1);
             self.history.recorder.put_back(refused);
+        }
+    }
+
+    /// Asks the node to delete old incidents whenever their cutoff has changed. The cutoff follows the months
+    /// that the uptime ledger keeps, rather than the clock, so that a wrong clock cannot erase incidents.
+    fn expire_incidents(&mut self) {
+        let cutoff = self.handle.history().totals().incidents_expired_before;
+        let previous = std::mem::replace(&mut self.history.expired_before, cutoff);
+        if previous != cutoff
+            && let Some(before) = cutoff
+        {
+            self.feed(Input::Expire(before));
         }
     }
 }

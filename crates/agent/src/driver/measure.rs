@@ -9,6 +9,8 @@ use super::Driver;
 use crate::telemetry::meters::IGNORED;
 
 impl Driver {
+    /// Copies the current counts of the node, the queues and the disk into the metrics, and logs the shortages
+    /// that they show.
     pub(super) fn update_metrics(&mut self) {
         self.count_dropped();
         self.measure_origins();
@@ -19,9 +21,8 @@ impl Driver {
         meters.skipped.set(totals.skipped);
         meters.queue_in_flight.set(u64::from(totals.in_flight));
         meters.queue_waiting.set(totals.waiting as u64);
-        meters
-            .queue_disk
-            .set(self.last_batch.0 - self.synced_batch.0);
+        let unsynced_batches = self.last_batch.0 - self.synced_batch.0;
+        meters.queue_disk.set(unsynced_batches);
         if let Some(transport) = &self.transport {
             let backlog = transport.backlog();
             meters.queue_streams_in.set(backlog.incoming as u64);
@@ -60,8 +61,10 @@ impl Driver {
             .add(dropped.malformed - before.malformed);
     }
 
+    /// Publishes how many messages from other nodes were ignored for each reason, and logs the first of each.
     fn count_ignored(&self) {
         let dropped = self.node.dropped();
+        // The order is that of the reasons in `IGNORED`.
         let counts = [
             dropped.too_new,
             dropped.malformed,
@@ -76,7 +79,8 @@ impl Driver {
 
         let reasons = IGNORED.into_iter().zip(&self.handle.meters().ignored);
         for ((reason, meter), count) in reasons.zip(counts) {
-            if meter.get() == 0 && count > 0 {
+            let is_first = meter.get() == 0 && count > 0;
+            if is_first {
                 tracing::warn!(
                     event = "peer_message_ignored",
                     reason,

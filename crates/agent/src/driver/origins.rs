@@ -1,4 +1,6 @@
 //! Describes how close the store is to its limit on origins, and logs the messages that the limit drops.
+//!
+//! An *origin* identifies the process that made a write, so each start of a node adds one.
 
 use base::{Duration, Time};
 use health::OriginUsage;
@@ -9,8 +11,9 @@ const LOG_INTERVAL: Duration = Duration::from_mins(10);
 const REMEDY: &str = "stop any crash loop, then take a backup and follow \"Resetting the origins\" in the \
                       backup guide, which uses `roundsman restore --reset-origins`";
 
-/// The description of the fault, which begins at half the limit.
-pub(super) fn fault(OriginUsage { count, limit }: OriginUsage) -> Option<String> {
+/// Describes the shortage of origins, or returns `None` while less than half of the limit is used.
+pub(super) fn fault(usage: OriginUsage) -> Option<String> {
+    let OriginUsage { count, limit } = usage;
     let effect = if count < limit {
         "at the limit, nodes that restart can no longer exchange changes"
     } else {
@@ -31,7 +34,8 @@ pub(super) struct DroppedMessages {
 }
 
 impl DroppedMessages {
-    /// Logs an error if the total, `dropped`, has grown since the last one.
+    /// Logs an error if `dropped`, the total number of dropped messages, has grown since the last error. Does
+    /// so at most once per [`LOG_INTERVAL`].
     pub(super) fn observe(&mut self, now: Time, dropped: u64, usage: OriginUsage) {
         if dropped == self.logged || now < self.silent_until {
             return;

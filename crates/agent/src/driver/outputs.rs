@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use base::{Duration, Slot};
-use health::{ApiItem, Batch, Cause, CheckResult, Event, Input, ItemId, Output, Write};
+use health::{
+    ApiItem, Batch, Cause, CheckResult, Definition, Event, Input, ItemId, Output, Source, View,
+    Write,
+};
 
 use super::writes::UnconfirmedBatch;
 use super::{Driver, ExitReason, Reply};
@@ -11,8 +14,10 @@ use crate::handle::{latency, links};
 use crate::telemetry::node_log;
 
 impl Driver {
+    /// Executes all outputs that the node has queued.
     pub(super) fn execute_outputs(&mut self) {
-        // This is set before the first entry of a peer is published, and cleared after the last.
+        // While a new node receives the cluster's data, readers must know that it is incomplete. The flag is
+        // therefore set before the outputs are published, and cleared only afterwards.
         if self.node.is_syncing() {
             self.handle.set_syncing(true);
         }
@@ -23,19 +28,13 @@ impl Driver {
         self.handle.set_settled(self.node.settled());
     }
 
+    /// Performs the action that one output of the node requests. [`Output`] describes each.
     fn execute(&mut self, output: Output) {
         match output {
             Output::Probe(check) => self.start_check(check),
             Output::Judged(slot, result) => self.record_judged_result(slot, result),
             Output::Persist { batch, writes } => self.persist(batch, writes),
-            Output::View(view) => {
-                if !self.is_leaving
-                    && let Some(cluster_view) = view.cluster_view()
-                {
-                    self.handle.set_ready(cluster_view.is_ready);
-                }
-                self.handle.publish_view(view);
-            }
+            Output::View(view) => self.publish_view(view),
             Output::Send(to, way, bytes) => {
                 // The transport is already closed during shutdown.
                 if let Some(transport) = &self.transport {
@@ -46,6 +45,7 @@ impl Driver {
             Output::Alert(message) => self.send_alert(message),
             Output::Connect(dial) => self.test_connection(*dial),
             Output::Paths(paths) => self.handle.publish_paths(Arc::new(paths)),
+            // The node checks a `push` target itself, so no worker is needed.
             Output::Heartbeat(check, outcome) => {
                 self.complete_locally(check, *outcome, Duration::ZERO)
             }
@@ -63,6 +63,7 @@ impl Driver {
                 node_log::transition(&event);
                 self.history.recorder.transition(&event);
             }
+            // This is the combined result of a target that is checked from each zone. It has no duration.
             Output::Overall(slot, result) => {
                 self.record_check(slot, self.handle.clock().wall(), result, Duration::ZERO);
             }
@@ -71,20 +72,8 @@ impl Driver {
                     .events()
                     .restore(version.origin, version.seq, events)
             }
-            Output::Define(slot, definition, source) => {
-                if source == health::Source::Api {
-                    self.self_check.supersede();
-                }
-                let recorder = &mut self.history.recorder;
-                recorder.define(slot, &definition, self.transport.is_some());
-                self.define(slot, &definition, source);
-            }
-            Output::Undefine(slot) => {
-                self.history.recorder.undefine(slot);
-                self.undefine(slot);
-                self.handle.statistics().forget(slot);
-                self.workers.forget(slot);
-            }
+            Output::Define(slot, definition, source) => self.add_target(slot, &definition, source),
+            Output::Undefine(slot) => self.remove_target(slot),
             Output::Answer(request, answer) => self.answer_client(request, answer),
             Output::RecentResultsWanted(query, slot) => {
                 let results = self.handle.statistics().results(slot);
@@ -95,13 +84,11 @@ impl Driver {
                     let _ = reply.send(result);
                 }
             }
-            // Each `receive` handles the message and returns `true` if it is of its own kind.
-            Output::Posted(from, bytes) if latency::receive(&self.handle, &from, &bytes) => {}
-            Output::Posted(from, bytes) if links::receive(&self.handle, &from, &bytes) => {}
-            Output::Posted(from, bytes) => self.handle.history().receive(from, bytes),
+            Output::Posted(from, bytes) => self.route_post(from, bytes),
             Output::Loaded(diff) => {
                 // A clustered node is ready only once it has also caught up with its peers.
-                if self.transport.is_none() && !self.is_leaving {
+                let is_standalone = !self.is_clustered();
+                if is_standalone && !self.is_leaving {
                     self.handle.set_ready(true);
                 }
                 self.handle_loaded(*diff);
@@ -110,6 +97,45 @@ impl Driver {
             Output::Section(name, section) => self.sections.set(name, section),
             Output::Item(id, item) => self.publish_item(id, item.as_deref()),
             Output::Journal(id, record) => self.handle.set_journal(id, record),
+        }
+    }
+
+    /// Publishes a view to readers. In a cluster, the view also says whether this node is ready.
+    fn publish_view(&self, view: Arc<View>) {
+        if !self.is_leaving
+            && let Some(cluster_view) = view.cluster_view()
+        {
+            self.handle.set_ready(cluster_view.is_ready);
+        }
+        self.handle.publish_view(view);
+    }
+
+    /// Prepares to check a target and to record its history.
+    fn add_target(&mut self, slot: Slot, definition: &Definition, source: Source) {
+        // The built-in target is needed only until the user has added one.
+        if source == Source::Api {
+            self.self_check.supersede();
+        }
+        let is_clustered = self.is_clustered();
+        self.history.recorder.define(slot, definition, is_clustered);
+        self.define(slot, definition, source);
+    }
+
+    /// Drops all state of a target that this node no longer checks.
+    fn remove_target(&mut self, slot: Slot) {
+        self.history.recorder.undefine(slot);
+        self.undefine(slot);
+        self.handle.statistics().forget(slot);
+        self.workers.forget(slot);
+    }
+
+    /// Passes a message from another node to the part of the agent that it is meant for.
+    fn route_post(&self, from: Arc<str>, bytes: Vec<u8>) {
+        // Each `receive` handles the message and returns `true` if it is of its own kind.
+        let is_handled = latency::receive(&self.handle, &from, &bytes)
+            || links::receive(&self.handle, &from, &bytes);
+        if !is_handled {
+            self.handle.history().receive(from, bytes);
         }
     }
 
@@ -124,7 +150,7 @@ impl Driver {
             .get_or_insert_with(|| self.handle.clock().now());
 
         self.disk.write(batch, writes);
-        // A client may be waiting for this write.
+        // Commit at once if a client may be waiting for this write.
         if !self.waiting_clients.is_empty() {
             self.disk.expedite();
         }
@@ -144,8 +170,9 @@ impl Driver {
     /// Publishes a change to an item from the API. `None` means that it was deleted.
     fn publish_item(&mut self, id: ItemId, item: Option<&ApiItem>) {
         // Records of bulletins and the change log are stored as items, but are not configuration.
-        let is_record = *id.section == *crate::handle::bulletins::SECTION;
-        if !is_record && !crate::handle::changes::is_log(&id.section) {
+        let is_record = *id.section == *crate::handle::bulletins::SECTION
+            || crate::handle::changes::is_log(&id.section);
+        if !is_record {
             self.sections.invalidate();
         }
 
@@ -161,14 +188,13 @@ impl Driver {
             .as_ref()
             .expect("the node judges a check only after its result");
 
-        let at = finished.finished;
         let outcome = &finished.outcome;
-        let wall = self.handle.clock().wall_at(at);
-        // A result that arrives after a stall is as old as its check.
-        let checked = at.min(finished.started + finished.timeout);
+        let wall = self.handle.clock().wall_at(finished.finished);
+        // A stall of this process can delay a result, but the check itself was over by its timeout.
+        let checked_at = finished.finished.min(finished.started + finished.timeout);
         self.handle
             .statistics()
-            .record(slot, checked, wall, result, outcome);
+            .record(slot, checked_at, wall, result, outcome);
 
         let took = outcome.phases.total();
         self.record_check(slot, wall, result, took);

@@ -8,7 +8,9 @@ use std::sync::mpsc::{SendError, Sender, channel};
 
 use base::{Duration, Slot};
 use config_reader::secret::SecretFiles;
-use health::{Check, CheckResult, Definition, InconclusiveReason, Outcome, Reason, Source, State};
+use health::{
+    Check, CheckResult, Definition, InconclusiveReason, Outcome, Reason, Source, State, View,
+};
 use net::guard::Trust;
 use probes::{Finished, Job, Prepared, Shared};
 
@@ -36,7 +38,8 @@ pub(super) struct Defined {
     compiled: Option<Compiled>,
     /// Its files are being read.
     is_reading_files: bool,
-    /// It has failed with an HTTP response, and has not been seen in a state other than down since.
+    /// Whether each check must look up if the target is down. This is set by a failure with an HTTP response,
+    /// and cleared once the target is found in another state.
     pub(super) may_be_down: bool,
     /// Its probe needs a [`Job::watch`] in every check.
     needs_watch: bool,
@@ -54,12 +57,7 @@ pub(super) struct Preparer {
 impl Driver {
     /// Adds or replaces the target in `slot`, and compiles it.
     pub(super) fn define(&mut self, slot: Slot, definition: &Definition, source: Source) {
-        // A discovered target's probe comes from the config file, so it is trusted like one. API
-        // clients cannot set this label. A probe from an annotation or a label is not trusted.
-        let is_trusted = crate::handle::found_by(definition).is_some()
-            && !discovery::config::is_restricted(definition);
-        let source = if is_trusted { Source::File } else { source };
-
+        // The statistics of the slot stay valid only if it still has the same target and the same probe.
         let previous = self.defined.remove(slot);
         let is_same_probe = previous.as_ref().is_some_and(|previous| {
             let old = previous.definition();
@@ -70,28 +68,21 @@ impl Driver {
         }
         self.workers.forget(slot);
 
-        let mut defined = Defined {
-            encoded: health::encode_definition(definition).into(),
-            timeout_micros: u64::try_from(definition.timeout.as_micros()).unwrap_or(u64::MAX),
-            wire_version: definition.wire_version(),
-            depends_on_environment: source == Source::Api || probes::reads_outside(definition),
-            // Targets created through the API are not allowed to read files.
-            reads_files: source == Source::File && probes::Probe::of(definition).reads_files(),
-            source,
-            compiled: None,
-            is_reading_files: false,
-            may_be_down: false,
-            needs_watch: probes::needs_node(&definition.probe),
-            secret_files: None,
-        };
+        let mut defined = Defined::new(definition, source);
         self.prepare(slot, &mut defined, definition);
         self.defined.insert(slot, defined);
 
-        // The node recognizes results that belong to the previous definition.
+        // Checks that were held for the previous definition can run too, because the node recognizes their results.
+        self.start_held_checks(slot);
+        // Defining many targets takes long, so show the liveness monitor that there is progress.
+        self.handle.liveness_monitor().count();
+    }
+
+    /// Starts the checks that were waiting for their target to be compiled.
+    fn start_held_checks(&mut self, slot: Slot) {
         for check in self.held_checks.remove(&slot).unwrap_or_default() {
             self.start_check(check);
         }
-        self.handle.liveness_monitor().count();
     }
 
     /// Removes a target. Its held checks end as inconclusive.
@@ -113,29 +104,25 @@ impl Driver {
             .get_mut(check.slot)
             .expect("the node defines a slot before it checks it");
 
-        let mut down_with = Reason::None;
-        if defined.may_be_down {
-            let row = self.node.view().find(&defined.definition().name);
-            match row {
-                Some(row) if row.state() == State::Down => down_with = row.status().reason,
-                _ => defined.may_be_down = false,
-            }
-        }
-
+        let down_with = defined.down_reason(self.node.view());
         let timeout = Duration::from_micros(defined.timeout_micros);
+
         match &defined.compiled {
             None => self.held_checks.entry(check.slot).or_default().push(check),
             Some(Ok(prepared)) => {
                 let prepared = Arc::clone(prepared);
-                let watch = defined
-                    .needs_watch
-                    .then(|| self.node.container_watch(check.slot));
+                // The check of a container needs what the node remembers about it from earlier checks.
+                let watch = if defined.needs_watch {
+                    self.node.container_watch(check.slot).map(Box::new)
+                } else {
+                    None
+                };
                 self.unsubmitted_jobs.push(Job {
                     check,
                     timeout,
                     prepared,
                     down_with,
-                    watch: watch.flatten().map(Box::new),
+                    watch,
                 });
             }
             Some(Err(why)) => {
@@ -178,22 +165,24 @@ impl Driver {
         )
     }
 
-    /// Compiles a target. If that needs files, the previous result is used until they are read.
+    /// Compiles a target, and stores the result in `defined`. A target that reads files is compiled in the
+    /// background, and keeps its previous result until then.
     fn prepare(&mut self, slot: Slot, defined: &mut Defined, definition: &Definition) {
-        // Only its per-zone checks are probed.
+        // A target that is checked from each zone has no probe of its own. Its per-zone checks have.
         if definition.is_overall() {
             return;
         }
 
-        // Such a target remains from the time before the node joined a cluster. Any node could own it.
-        if self.transport.is_some()
-            && probes::needs_node(&definition.probe)
-            && definition.node().is_none()
-        {
-            return defined.set_compiled(Err(probes::target::NEEDS_NODE.into()));
+        // In a cluster, a target such as a container must name its node, or any node could check it. A target
+        // without that name remains from the time before this node joined the cluster.
+        let must_name_node = self.is_clustered() && probes::needs_node(&definition.probe);
+        if must_name_node && definition.node().is_none() {
+            defined.set_compiled(Err(probes::target::NEEDS_NODE.into()));
+            return;
         }
 
-        if defined.reads_files && self.compile_in_background(slot, &defined.encoded) {
+        // If the background thread cannot start, the files are read on this thread instead.
+        if defined.reads_files && self.compile_in_background(slot, &defined.encoded).is_ok() {
             defined.is_reading_files = true;
             return;
         }
@@ -217,41 +206,48 @@ impl Driver {
         self.defined.insert(slot, defined);
     }
 
-    /// Passes a target to the thread that reads files. Returns `false` if the thread cannot start.
-    fn compile_in_background(&mut self, slot: Slot, encoded: &Encoded) -> bool {
+    /// Passes a target to the thread that reads files, which responds with [`Message::Prepared`]. Starts that
+    /// thread if it is not running, and fails if it cannot be started.
+    fn compile_in_background(&mut self, slot: Slot, encoded: &Encoded) -> std::io::Result<()> {
         let mut job = (slot, Arc::clone(encoded));
-        if let Some(preparer) = &self.preparer.jobs {
-            match preparer.send(job) {
-                Ok(()) => return true,
+        if let Some(jobs) = &self.preparer.jobs {
+            match jobs.send(job) {
+                Ok(()) => return Ok(()),
                 // The thread has ended, so another one is started below.
                 Err(SendError(unsent)) => job = unsent,
             }
         }
 
-        let (preparer, jobs) = channel::<(Slot, Encoded)>();
-        let shared = Arc::clone(&self.probe_state);
+        let jobs = self.start_preparer()?;
+        jobs.send(job).expect("the thread has just started");
+        self.preparer.jobs = Some(jobs);
+        Ok(())
+    }
+
+    /// Starts the thread that compiles the targets that read files, and returns its queue.
+    fn start_preparer(&self) -> std::io::Result<Sender<(Slot, Encoded)>> {
+        let (sender, jobs) = channel::<(Slot, Encoded)>();
+        let probe_state = Arc::clone(&self.probe_state);
         let queue = self.queue.clone();
         let work = move || {
             for (slot, encoded) in jobs {
+                // Record which secret files are read, so that the driver can test them later.
                 let definition = decode(&encoded);
                 let mut files = SecretFiles::default();
-                let compiled = files.record(|| compile(&definition, Trust::File, &shared));
-                if queue
-                    .send(Message::Prepared(slot, encoded, compiled, files))
-                    .is_err()
-                {
+                let compiled = files.record(|| compile(&definition, Trust::File, &probe_state));
+
+                let result = Message::Prepared(slot, encoded, compiled, files);
+                if queue.send(result).is_err() {
+                    // The driver has stopped.
                     return;
                 }
             }
         };
 
-        let thread = std::thread::Builder::new().name("prepare".into());
-        if thread.spawn(work).is_err() {
-            return false;
-        }
-        preparer.send(job).expect("the thread has just started");
-        self.preparer.jobs = Some(preparer);
-        true
+        std::thread::Builder::new()
+            .name("prepare".into())
+            .spawn(work)?;
+        Ok(sender)
     }
 
     /// Takes the result of the thread that reads files, and starts the checks that waited for it.
@@ -263,30 +259,28 @@ impl Driver {
         files: &SecretFiles,
     ) {
         // The target may have been removed or redefined in the meantime.
-        let Some(defined) = self
-            .defined
-            .get_mut(slot)
-            .filter(|defined| Arc::ptr_eq(&defined.encoded, encoded))
-        else {
+        let Some(defined) = self.defined.get_mut(slot) else {
             return;
         };
+        let is_same_definition = Arc::ptr_eq(&defined.encoded, encoded);
+        if !is_same_definition {
+            return;
+        }
 
         if !files.is_empty() {
             defined.secret_files.get_or_insert_default().add(files);
         }
         defined.set_compiled(compiled);
-        for check in self.held_checks.remove(&slot).unwrap_or_default() {
-            self.start_check(check);
-        }
+        self.start_held_checks(slot);
     }
 
     /// Recompiles the targets that depend on files, the environment or `api.allow_targets`, any of
     /// which may have changed.
     pub(super) fn recompile_for_reload(&mut self) {
         let mut defined = std::mem::take(&mut self.defined);
-        for (slot, one) in defined.iter_mut() {
-            if one.depends_on_environment {
-                self.prepare(slot, one, &one.definition());
+        for (slot, target) in defined.iter_mut() {
+            if target.depends_on_environment {
+                self.prepare(slot, target, &target.definition());
             }
         }
         self.defined = defined;
@@ -294,6 +288,49 @@ impl Driver {
 }
 
 impl Defined {
+    /// Describes a target that is not compiled yet.
+    fn new(definition: &Definition, source: Source) -> Self {
+        // Discovery stores its targets as the API does. Their probes normally come from the config file, so
+        // they are trusted like its own. API clients cannot forge the label that marks a target as discovered.
+        let is_discovered = crate::handle::found_by(definition).is_some();
+        let has_probe_from_file = is_discovered && !discovery::config::is_restricted(definition);
+        let source = if has_probe_from_file {
+            Source::File
+        } else {
+            source
+        };
+
+        Self {
+            encoded: health::encode_definition(definition).into(),
+            timeout_micros: u64::try_from(definition.timeout.as_micros()).unwrap_or(u64::MAX),
+            wire_version: definition.wire_version(),
+            depends_on_environment: source == Source::Api || probes::reads_outside(definition),
+            // Targets created through the API are not allowed to read files.
+            reads_files: source == Source::File && probes::Probe::of(definition).reads_files(),
+            source,
+            compiled: None,
+            is_reading_files: false,
+            may_be_down: false,
+            needs_watch: probes::needs_node(&definition.probe),
+            secret_files: None,
+        }
+    }
+
+    /// Returns why the target is down, or [`Reason::None`] if it is not. The probe then skips the excerpt of
+    /// another failure for that reason. Most targets need no lookup, because `may_be_down` is not set.
+    fn down_reason(&mut self, view: &View) -> Reason {
+        if !self.may_be_down {
+            return Reason::None;
+        }
+        match view.find(&self.definition().name) {
+            Some(row) if row.state() == State::Down => row.status().reason,
+            _ => {
+                self.may_be_down = false;
+                Reason::None
+            }
+        }
+    }
+
     pub(super) fn definition(&self) -> Definition {
         decode(&self.encoded)
     }

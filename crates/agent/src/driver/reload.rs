@@ -46,11 +46,13 @@ struct FileRead {
     loader: Loader,
     handle: Arc<NodeHandle>,
     auto_reload: Option<AutoReload>,
-    /// A change to the files has caused the read.
-    is_automatic: bool,
-    /// The read is a reload. Otherwise the node only wants content that it has read before.
-    is_applied: bool,
-    is_forced: bool,
+    cause: Cause,
+}
+
+/// Whether a read is a reload, which puts the file into effect. With [`Cause::Wanted`], the node only needs the
+/// targets that it has read before, in order to publish them to the cluster.
+fn is_reload(cause: Cause) -> bool {
+    cause != Cause::Wanted
 }
 
 impl FileRead {
@@ -58,19 +60,21 @@ impl FileRead {
     fn run(&self) -> Message {
         let mut secret_files = SecretFiles::default();
         let loaded = secret_files.record(|| match &self.auto_reload {
-            Some(files) => files.load(self.is_automatic, || self.load()),
+            Some(auto_reload) => auto_reload.load(self.cause, || self.load()),
             None => Some(self.load()),
         });
+        // The trusted certificates are read again too.
         net::tls::trust::reload();
 
         let outcome = loaded.map(|loaded| loaded.and_then(|config| self.check_and_encode(config)));
         Message::Reloaded(outcome, secret_files)
     }
 
+    /// Reads and validates the file, and reports its warnings. A panic of the parser becomes an error.
     fn load(&self) -> Result<Config, Vec<ConfigError>> {
         let read = || {
             let config = (self.loader)(&self.path)?;
-            if self.is_applied {
+            if is_reload(self.cause) {
                 self.handle.report_config_warnings(&config);
             }
             Ok(config)
@@ -83,7 +87,7 @@ impl FileRead {
 
     fn check_and_encode(&self, config: Config) -> ReadResult {
         match self.reason_to_refuse(&config) {
-            Some(error) if self.is_applied => Err(vec![file_error(&self.path, &error)]),
+            Some(error) if is_reload(self.cause) => Err(vec![file_error(&self.path, &error)]),
             Some(_) | None => Ok(encode(config)),
         }
     }
@@ -95,7 +99,10 @@ impl FileRead {
         if let Err(error) = compat::require_config(&view, config) {
             return Some(error);
         }
-        renames::conflict(&view, &config.targets).filter(|_| !self.is_forced)
+        if self.cause == Cause::Forced {
+            return None;
+        }
+        renames::conflict(&view, &config.targets)
     }
 }
 
@@ -116,12 +123,15 @@ fn encode(mut config: Config) -> Box<(Config, File)> {
 }
 
 impl Driver {
-    /// Reads the config file on a separate thread, so that a large file delays no check.
+    /// Reads the config file on a separate thread, so that a large file delays no check. If a read is already
+    /// running, another one follows it.
     pub(super) fn reload(&mut self, cause: Cause) {
-        if cause != Cause::Wanted {
+        if is_reload(cause) {
+            // Tell the service manager that a reload has begun.
             self.handle.supervisor().reloads();
         }
-        self.reload_cause = Some(strongest(self.reload_cause, cause));
+        let merged_cause = strongest(self.reload_cause, cause);
+        self.reload_cause = Some(merged_cause);
 
         if self.is_reading_file {
             self.must_read_again = true;
@@ -130,7 +140,7 @@ impl Driver {
         self.is_reading_file = true;
 
         match self.config_path.clone() {
-            Some(path) => self.start_reading(path),
+            Some(path) => self.start_reading(path, merged_cause),
             None => self.reload_without_file(cause),
         }
     }
@@ -139,7 +149,7 @@ impl Driver {
     fn reload_without_file(&mut self, cause: Cause) {
         let is_admin = true;
         if let Some(instructions) = self.handle.config_source().instructions(is_admin)
-            && cause != Cause::Wanted
+            && is_reload(cause)
         {
             tracing::warn!(event = "reload_without_config", "{instructions}");
         }
@@ -149,18 +159,15 @@ impl Driver {
     }
 
     /// Starts the thread that reads the file and responds with [`Message::Reloaded`].
-    fn start_reading(&mut self, path: PathBuf) {
-        let unread = file_error(&path, "cannot start a thread");
-        let is_applied = self.reload_cause != Some(Cause::Wanted);
+    fn start_reading(&mut self, path: PathBuf, cause: Cause) {
+        let spawn_error = file_error(&path, "cannot start a thread");
         let file_read = FileRead {
             path,
             loader: Arc::clone(&self.loader),
             handle: Arc::clone(&self.handle),
-            // A read that applies nothing must not hide a change.
-            auto_reload: self.auto_reload.clone().filter(|_| is_applied),
-            is_automatic: self.reload_cause == Some(Cause::Changed),
-            is_applied,
-            is_forced: self.reload_cause == Some(Cause::Forced),
+            // Only a reload may mark a change of the files as seen, or that change would never be applied.
+            auto_reload: self.auto_reload.clone().filter(|_| is_reload(cause)),
+            cause,
         };
 
         let queue = self.queue.clone();
@@ -172,11 +179,12 @@ impl Driver {
             self.has_reload_failed = true;
             self.handle.meters().reload_ok.set(0);
             self.handle.supervisor().has_reloaded();
-            self.report_load(&[unread]);
+            self.report_load(&[spawn_error]);
         }
     }
 
-    /// Handles the result of a read. `None` means that the file was still being written.
+    /// Applies or rejects the config that a read has returned. `outcome` is `None` if the file was still being
+    /// written, in which case a later automatic reload reads it again.
     pub(super) fn handle_file_read(
         &mut self,
         outcome: Option<ReadResult>,
@@ -184,20 +192,21 @@ impl Driver {
     ) {
         self.is_reading_file = false;
         if std::mem::take(&mut self.must_read_again) {
-            // This read may have missed a change. `Wanted` is the weakest cause, so the next read
-            // keeps the pending one.
+            // Discard this read, which may have missed a change. `Wanted` is the weakest cause, so the next
+            // read keeps the pending one.
             self.reload(Cause::Wanted);
             return;
         }
 
         let cause = self.reload_cause.take().unwrap_or_default();
         let Some(outcome) = outcome else {
-            return self.handle.supervisor().has_reloaded();
+            self.handle.supervisor().has_reloaded();
+            return;
         };
-        if cause == Cause::Wanted {
+        if !is_reload(cause) {
+            // The node has asked for the file, and applies only content that it has read before. Nobody has
+            // requested a reload, so the settings stay as they are and errors are not reported.
             if let Ok(read) = outcome {
-                // No reload was requested, so the node applies only content that it has read
-                // before.
                 let (_config, file) = *read;
                 self.begin_load(File { cause, ..file }, Vec::new(), None);
             }
@@ -205,11 +214,11 @@ impl Driver {
         }
 
         self.has_reload_failed = outcome.is_err();
-        let by = std::mem::take(&mut self.reloaded_by);
+        let author = std::mem::take(&mut self.reloaded_by);
         match outcome {
             Ok(read) => {
                 let (config, file) = *read;
-                self.apply_config(config, File { cause, ..file }, secret_files, by);
+                self.apply_config(config, File { cause, ..file }, secret_files, author);
             }
             Err(errors) => self.reject_config(&errors),
         }
@@ -220,12 +229,14 @@ impl Driver {
         // The change log compares with the config in effect, so this must precede any change.
         let logged = Load::reload(&self.handle, by);
         self.faults.secret_files = secret_files;
+        // Reporting no errors ends the fault of an earlier failed reload.
         self.report_load(&[]);
         self.warn_about_restart_settings(&config);
 
         let settings = Settings::of(&config);
         self.load_sections(LocalFile::of(&config));
         self.rekey(config.cluster.keyring);
+        // Without a file, `config` has only built-in values, so the settings from the start stay.
         if self.config_path.is_some() {
             self.handle.publish_settings(Arc::new(settings));
             self.target_guard = guard(&self.handle);
@@ -233,6 +244,7 @@ impl Driver {
         }
         self.recompile_for_reload();
 
+        // The node applies the targets in slices, and the clients wait until it has finished.
         let clients = std::mem::take(&mut self.reload_clients);
         self.begin_load(file, clients, Some(logged));
         self.apply_sections();
@@ -281,6 +293,7 @@ impl Driver {
         }
     }
 
+    /// Reports, in the log and as a metric, the changed settings that take effect only after a restart.
     fn warn_about_restart_settings(&self, config: &Config) {
         if self.config_path.is_none() {
             return;
@@ -327,7 +340,8 @@ impl Driver {
                  them, or set `targets: []` to delete their history"
             );
         }
-        // The response to a reload has the warnings.
+
+        // Update the warnings now, because the response to a reload includes them.
         self.report_missing_secrets();
         diff.sections = self.sections.changes();
 
@@ -336,26 +350,26 @@ impl Driver {
         if self.pending_loads.is_empty() {
             self.handle.supervisor().has_reloaded();
         }
+        let unix_seconds = self.handle.clock().wall().0 / 1_000;
         meters
             .reloaded_at
-            .set(u64::try_from(self.handle.clock().wall().0 / 1_000).unwrap_or(0));
+            .set(u64::try_from(unix_seconds).unwrap_or(0));
 
         log_diff(&diff);
         self.finish_load(diff, clients, logged);
     }
 
-    /// Finishes a load with the steps whose cost grows with the number of targets.
+    /// Warns about unchecked targets, writes the change log and answers the clients of a load. The cost of
+    /// these steps grows with the number of targets, so a large load uses a separate thread.
     fn finish_load(&self, diff: Diff, clients: Vec<ReloadReply>, logged: Option<Load>) {
         let handle = Arc::clone(&self.handle);
         let sections = self.sections.current();
         let view = Arc::clone(self.node.view());
         let is_large = view.len() + diff.removed.len() > REPORT_INLINE_MAX;
-        let standalone_zone = self
-            .transport
-            .is_none()
-            .then(|| Arc::clone(&self.handle.identity().zone));
+        let is_standalone = !self.is_clustered();
+        let standalone_zone = is_standalone.then(|| Arc::clone(&self.handle.identity().zone));
 
-        let respond = move || {
+        let finish = move || {
             if let Some(zone) = standalone_zone {
                 warn_about_other_zones(&view, &zone);
             }
@@ -367,18 +381,17 @@ impl Driver {
             }
         };
 
-        if !is_large {
-            return respond();
+        if is_large {
+            // If the thread cannot start, the clients get an error, although the load is in effect.
+            let thread = std::thread::Builder::new().name("reload".into());
+            let _ = thread.spawn(finish);
+        } else {
+            finish();
         }
-        // Without a thread the clients get an error, although the load is in effect.
-        drop(
-            std::thread::Builder::new()
-                .name("reload".into())
-                .spawn(respond),
-        );
     }
 }
 
+/// Logs how many targets a load has affected and, at debug level, the names of the first ones.
 fn log_diff(diff: &Diff) {
     for (what, names) in [
         ("added", &diff.added),
@@ -400,9 +413,11 @@ fn log_diff(diff: &Diff) {
     );
 }
 
-/// A standalone node cannot leave the targets of other zones to other nodes.
+/// Warns about the targets whose `from` setting excludes this node's `zone`. On a standalone node, nobody
+/// checks them.
 fn warn_about_other_zones(view: &View, zone: &Arc<str>) {
     let mut unchecked = view.rows(None).filter_map(|row| {
+        // Consider only the targets that name zones, and not those of one node.
         let from = row.locations().filter(|from| from.node().is_none())?;
         let zones = Arc::clone(from.named()?);
         (!zones.contains(zone)).then_some((row.name(), zones))

@@ -22,6 +22,7 @@ impl RequestQueue for Queue {
     }
 }
 
+/// The channel on which a client waits for the node's answer.
 #[derive(Debug)]
 pub(super) enum Reply {
     Put(Sender<PutOutcome>),
@@ -32,6 +33,8 @@ pub(super) enum Reply {
 }
 
 impl Driver {
+    /// Passes a request to the node, or to the part of the driver that can answer it. The node's answer arrives
+    /// later, as an output.
     pub(super) fn handle_request(&mut self, request: NodeRequest) {
         // While the disk fails, writes are refused by dropping the reply channel.
         if self.disk.state().is_failing.load(Relaxed) && self.needs_disk(&request) {
@@ -47,6 +50,7 @@ impl Driver {
             NodeRequest::Item(id, item, reply) => {
                 self.submit(reply, |request| Input::Item(request, id, item))
             }
+            // A pause is refused while a member with an older release would ignore it.
             NodeRequest::Pause(selectors, pause, reply) => match self.pauses_too_new() {
                 Some(error) => drop(reply.send(Err(vec![error]))),
                 None => {
@@ -55,24 +59,27 @@ impl Driver {
                 }
             },
             NodeRequest::Resume(selectors, reply) => {
-                self.submit(reply, |id| Input::Resume(id, selectors));
+                self.submit(reply, |request| Input::Resume(request, selectors));
             }
             NodeRequest::Drain(reply) => self.submit(reply, Input::Drain),
-            NodeRequest::Forget(name, reply) => self.submit(reply, |id| Input::Forget(id, name)),
+            NodeRequest::Forget(name, reply) => {
+                self.submit(reply, |request| Input::Forget(request, name))
+            }
             NodeRequest::Leave(reply) => self.leave_on_request(reply),
             NodeRequest::OwnerStats(name, reply) => {
                 let request = self.register_client(Reply::OwnerStats(reply));
                 self.feed(Input::StatsRequest(request, name));
             }
             NodeRequest::Silence(silences, reply) => {
-                self.submit(reply, |id| Input::Silence(id, silences))
+                self.submit(reply, |request| Input::Silence(request, silences))
             }
             NodeRequest::OpenAlerts(query, reply) => {
                 drop(reply.send(self.node.open_alerts(&query)))
             }
+            // The heartbeats wait in the handle's inbox, and this request only wakes the driver.
             NodeRequest::Heartbeats(_) => self.feed_heartbeats(),
             NodeRequest::ChangeNotice(change, reply) => {
-                self.submit(reply, |id| Input::ChangeNotice(id, change))
+                self.submit(reply, |request| Input::ChangeNotice(request, change))
             }
             NodeRequest::Test(sink, reply) => self.test_sink(&sink, reply),
             NodeRequest::Backup(reply) => self.disk.snapshot(reply),
@@ -92,7 +99,8 @@ impl Driver {
             NodeRequest::Put(definition, _) => found_by(definition).is_none(),
             NodeRequest::Delete(name, _) => {
                 let row = self.node.view().get(name);
-                row.is_none_or(|row| found_by(&row.definition()).is_none())
+                let is_discovered = row.is_some_and(|row| found_by(&row.definition()).is_some());
+                !is_discovered
             }
             NodeRequest::Pause(..)
             | NodeRequest::Item(..)
@@ -104,7 +112,7 @@ impl Driver {
     }
 
     fn leave_on_request(&mut self, reply: Sender<Answer>) {
-        if self.transport.is_some() {
+        if self.is_clustered() {
             let _ = reply.send(Answer::Accepted);
             self.drain_and_leave();
         } else {
@@ -142,14 +150,16 @@ impl Driver {
         self.last_request
     }
 
+    /// Sends the node's answer to the client that waits for this request, if there is one.
     pub(super) fn answer_client(&mut self, request: Request, answer: Answer) {
-        // The write may not be on disk. Dropping the reply signals to the client that it is unconfirmed.
+        // Update the metric first, so that it already shows a failure when the client notices it.
         let is_failing = self.disk.state().is_failing.load(Relaxed);
         self.handle
             .meters()
             .store_failing
             .set(u64::from(is_failing));
         if is_failing {
+            // The write may not be on disk. Dropping the reply signals to the client that it is unconfirmed.
             self.waiting_clients.remove(&request);
             return;
         }
@@ -159,6 +169,7 @@ impl Driver {
             Some(Reply::Delete(reply)) => send_outcome(reply, DeleteOutcome::of(answer)),
             Some(Reply::Pause(reply)) => drop(reply.send(Ok(answer))),
             Some(Reply::Other(reply)) => drop(reply.send(answer)),
+            // Statistics arrive in an output of their own.
             Some(Reply::OwnerStats(_)) | None => {}
         }
     }

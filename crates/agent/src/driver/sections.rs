@@ -3,6 +3,9 @@
 //! Items of this node's file were resolved when it was read. Those of other nodes are resolved on a
 //! separate thread, because they may refer to files. Items from the API apply unless a file has their name
 //! in an item that has its secrets.
+//!
+//! An *item* is one entry of a section, such as a sink. *Resolving* it fills in its secrets and parses it. An
+//! item is *foreign* if it comes from another node's file, and this node's file does not have it.
 
 mod pages;
 
@@ -32,6 +35,7 @@ pub(super) use pages::api_pages;
 /// How often other nodes' items are resolved again: a secret file may appear or change.
 const RESOLVE_EVERY: Duration = Duration::from_secs(10);
 
+/// The result of resolving each item, by its id.
 type Results = BTreeMap<u64, Result<Resolved, String>>;
 /// The secret files that were read, by item.
 type Files = BTreeMap<u64, SecretFiles>;
@@ -45,14 +49,14 @@ pub struct LocalFile {
 }
 
 impl LocalFile {
-    /// Takes the sections from `config`.
+    /// Takes the items from `config`, each paired with the form that the parser has already resolved.
     pub fn of(config: &Config) -> Self {
         let sinks = config.alerting.sinks.iter().cloned().map(Box::new);
         let windows = config.alerting.windows.iter().cloned().map(Box::new);
         let lists = config.discover.iter().flat_map(|lists| lists.iter());
         let pages = config.status_pages.iter().cloned();
 
-        // A valid config has one item for each of them, in the same order.
+        // A valid config has one item for each resolved sink, window, list and page, in the same order.
         let ids = |section| config.shared.items(section).iter().map(Item::id);
         let resolved = ids(ALERTS)
             .zip(sinks.map(Resolved::Sink))
@@ -92,14 +96,18 @@ pub(super) struct Sections {
     /// `current` at the time when the file was last read.
     before_load: BTreeMap<Arc<str>, Arc<Section>>,
     foreign_results: Results,
-    /// A file stays listed after it has vanished. One that this node never had is no fault.
+    /// The secret files of foreign items. A file stays listed after it has vanished, which makes that a fault.
+    /// A file that this node has never read is not listed.
     foreign_files: Files,
     resolver: Option<JoinHandle<(Results, Files)>>,
     next_resolve_at: Time,
+    /// The discovery lists that this node has failed to read, with the errors.
     unreadable_lists: BTreeMap<Arc<str>, String>,
+    /// Whether the sections must be applied again.
     is_changed: bool,
     /// The named pages that have existed since the last search for deleted ones.
     seen_pages: BTreeSet<Arc<str>>,
+    /// Whether pages were published since that search.
     may_have_lost_page: bool,
     /// Sinks that this node leaves to others.
     pub(super) sinks_elsewhere: Vec<Arc<str>>,
@@ -168,6 +176,7 @@ impl Sections {
             self.next_resolve_at = Time::ZERO;
         }
 
+        // Pending items are not in effect, but pending status pages must be resolved too; see `pages.rs`.
         let pending_before = self.current.get(&name).map(|old| &old.pending);
         let pending_after = section.as_ref().map(|new| &new.pending);
         if pending_before != pending_after {
@@ -190,20 +199,20 @@ impl Sections {
         self.is_changed = true;
     }
 
-    /// The changes of the last load, for the sections that have any.
+    /// Returns the changes of the last load, for the sections that have any.
     pub(super) fn changes(&self) -> BTreeMap<Arc<str>, Changes> {
-        let all = [ALERTS, MAINTENANCE, DISCOVER, STATUS_PAGE, STATUS_PAGES]
-            .into_iter()
-            .map(|name| {
-                let before = items(self.before_load.get(name));
-                let after = items(self.current.get(name));
-                (
-                    name.into(),
-                    Changes::between(before, after, self.local.file.shared.items(name)),
-                )
-            });
-        all.filter(|(_, changes)| *changes != Changes::default())
-            .collect()
+        let mut changed_sections = BTreeMap::new();
+        for name in [ALERTS, MAINTENANCE, DISCOVER, STATUS_PAGE, STATUS_PAGES] {
+            let before = items(self.before_load.get(name));
+            let after = items(self.current.get(name));
+            let in_file = self.local.file.shared.items(name);
+
+            let changes = Changes::between(before, after, in_file);
+            if changes != Changes::default() {
+                changed_sections.insert(name.into(), changes);
+            }
+        }
+        changed_sections
     }
 
     fn items_in_effect(&self) -> impl Iterator<Item = (&Arc<str>, &Section, &Item)> {
@@ -236,7 +245,7 @@ impl Sections {
         self.foreign_files.values()
     }
 
-    /// Collects the resolver's results and starts it when it is due.
+    /// Collects the results of the thread that resolves foreign items, and starts it again when it is due.
     fn poll_resolver(&mut self, now: Time) {
         let finished = self.resolver.take_if(|thread| thread.is_finished());
         if let Some((results, files)) = finished.and_then(|thread| thread.join().ok()) {
@@ -258,9 +267,9 @@ impl Sections {
         }
 
         let local = Arc::clone(&self.local);
-        let known = self.foreign_files.clone();
+        let known_files = self.foreign_files.clone();
         let thread = std::thread::Builder::new().name("sections".into());
-        match thread.spawn(move || resolve_all(foreign, &local, known)) {
+        match thread.spawn(move || resolve_all(foreign, &local, known_files)) {
             Ok(thread) => self.resolver = Some(thread),
             Err(error) => {
                 tracing::error!(event = "config_section_failed", %error, "cannot start a thread to apply the cluster's config")
@@ -276,6 +285,7 @@ impl Sections {
             .map(|(name, section, item)| ForeignItem {
                 section: Arc::clone(name),
                 item: item.clone(),
+                // Such an item may use the name of a secret that means something else in this node's file.
                 needs_check: section.unrelated.contains(&item.name)
                     || section.pending.contains(item),
             })
@@ -291,7 +301,8 @@ impl Sections {
             .or_else(|| self.foreign_results.get(&id))
     }
 
-    /// This node's action for each item; `None` until all are resolved.
+    /// Decides what this node does with each item in effect: use it, or leave it to other nodes. Returns `None`
+    /// until all items are resolved. `is_member` says whether this node belongs to a cluster.
     fn assign(&self, handle: &NodeHandle, is_member: bool) -> Option<Assignment> {
         let settings = handle.settings();
         let machine = Machine {
@@ -299,101 +310,134 @@ impl Sections {
             is_member,
             daemons: settings.daemons.clone(),
         };
+        let zone = &handle.identity().zone;
 
+        // The items of files come first, because they take precedence over those from the API.
         let mut assignment = Assignment::default();
-        let stored = handle.items();
-        let in_effect = self
-            .items_in_effect()
-            .filter(|(kind, _, item)| !self.yields_to_api(kind, item, &stored));
-        for (kind, section, item) in in_effect {
-            self.assign_item(
-                &mut assignment,
-                kind,
+        let api_items = handle.items();
+        for (section_name, section, item) in self.items_in_effect() {
+            if self.yields_to_api(section_name, item, &api_items) {
+                continue;
+            }
+            let result = self.result_of(item)?;
+            let resolved = ResolvedItem {
+                section_name,
                 section,
                 item,
-                &machine,
-                &handle.identity().zone,
-            )?;
+                result,
+            };
+            self.assign_item(&mut assignment, &resolved, &machine, zone);
         }
+        assignment.add_api_items(&api_items);
 
-        assignment.add_api_items(&stored);
-        assignment.lists.is_applied = true;
         if settings.discovers_containers {
             let defaults = settings.defaults.clone().unwrap_or_else(Defaults::built_in);
             assignment.add_daemons(&machine, &defaults);
         }
-
-        let lists = self.current.get(DISCOVER).filter(|lists| lists.is_complete);
-        assignment.lists.all = lists.map(|lists| {
-            lists
-                .items
-                .iter()
-                .map(|item| Arc::clone(&item.name))
-                .collect()
-        });
+        assignment.lists.is_applied = true;
+        assignment.lists.all = self.all_list_names();
         Some(assignment)
     }
 
-    /// Adds an item of the section named `kind` to `all`. Returns `None` if it is not resolved yet.
+    /// Returns the names of all discovery lists, or `None` if the file of some member is still unknown.
+    fn all_list_names(&self) -> Option<Vec<Arc<str>>> {
+        let section = self
+            .current
+            .get(DISCOVER)
+            .filter(|section| section.is_complete)?;
+        let names = section.items.iter().map(|item| Arc::clone(&item.name));
+        Some(names.collect())
+    }
+
+    /// Adds one item of a file to `assignment`, and records whether this node can use it.
     fn assign_item(
         &self,
         assignment: &mut Assignment,
-        kind: &Arc<str>,
-        section: &Section,
-        item: &Item,
+        resolved: &ResolvedItem<'_>,
         machine: &Machine,
         zone: &Arc<str>,
-    ) -> Option<()> {
-        let name = Arc::clone(&item.name);
-        let result = self.result_of(item)?;
-        let nodes = section.nodes_for(item);
-        // This file's version of a sink is better than no alert.
-        let may_fall_back = **kind == *ALERTS && (nodes.is_empty() || !section.is_file_replaced);
-        let fallback = || self.local.item(ALERTS, &name).filter(|_| may_fall_back);
+    ) {
+        let name = Arc::clone(&resolved.item.name);
+        let mut availability = Availability {
+            nodes: resolved.section.nodes_for(resolved.item),
+            error: resolved.result.as_ref().err().cloned().map(Into::into),
+            is_for_other_nodes: false,
+        };
 
-        let mut error = result.as_ref().err().cloned();
-        let mut is_for_other_nodes = false;
-        match result.as_ref().ok().or_else(fallback).cloned() {
+        match self.version_to_use(resolved, &availability.nodes).cloned() {
             Some(Resolved::Sink(sink)) => assignment.alerting.sinks.push(*sink),
             Some(Resolved::Window(window)) => assignment.alerting.windows.push(*window),
-            // `pages.rs` publishes them.
-            Some(Resolved::Page(_)) => {}
-            Some(Resolved::List(ref list))
-                if let Some(zones) = list.zones().filter(|zones| !zones.contains(zone)) =>
-            {
-                let zones = zones.join(" or ");
-                error = Some(format!(
-                    "the source has 'from', so only nodes with 'node.zone' {zones} read it"
-                ));
-                is_for_other_nodes = true;
-            }
-            Some(Resolved::List(list)) => match list.on(machine) {
+            Some(Resolved::List(list)) => match list_for_node(*list, machine, zone) {
                 Ok(list) => {
-                    error = self.unreadable_lists.get(&name).cloned();
+                    // The list stays in use after a failed read, so that discovery tries it again.
+                    availability.error = self.unreadable_lists.get(&name).cloned().map(Into::into);
                     assignment.lists.usable.push(list);
                 }
-                Err(lacks_daemon) => {
-                    error = Some(lacks_daemon);
-                    is_for_other_nodes = true;
+                Err(why) => {
+                    availability.error = Some(why.into());
+                    availability.is_for_other_nodes = true;
                 }
             },
-            None if **kind == *ALERTS => assignment.sinks_elsewhere.push(Arc::clone(&name)),
-            None => {}
+            None if resolved.is_sink() => assignment.sinks_elsewhere.push(Arc::clone(&name)),
+            // `pages.rs` publishes the pages.
+            Some(Resolved::Page(_)) | None => {}
         }
 
-        if error.is_some() {
-            assignment.unusable.insert(item.id());
+        if availability.error.is_some() {
+            assignment.unusable.insert(resolved.item.id());
         }
-        assignment.items.insert(
-            (Arc::clone(kind), name),
-            Availability {
-                nodes,
-                error: error.map(Into::into),
-                is_for_other_nodes,
-            },
-        );
-        Some(())
+        let key = (Arc::clone(resolved.section_name), name);
+        assignment.items.insert(key, availability);
     }
+
+    /// Returns the version of an item that this node uses, if any. `able_nodes` are the nodes that can use the item.
+    ///
+    /// For a sink that this node cannot resolve, its own file's version is better than no alert. That version
+    /// is skipped only if the cluster has replaced this node's file, and some node can use the current one.
+    fn version_to_use<'a>(
+        &'a self,
+        resolved: &ResolvedItem<'a>,
+        able_nodes: &[Arc<str>],
+    ) -> Option<&'a Resolved> {
+        if let Ok(version) = resolved.result {
+            return Some(version);
+        }
+
+        let is_superseded = resolved.section.is_file_replaced && !able_nodes.is_empty();
+        if resolved.is_sink() && !is_superseded {
+            self.local.item(ALERTS, &resolved.item.name)
+        } else {
+            None
+        }
+    }
+}
+
+/// An item in effect, with the result of resolving it on this node.
+struct ResolvedItem<'a> {
+    section_name: &'a Arc<str>,
+    section: &'a Section,
+    item: &'a Item,
+    result: &'a Result<Resolved, String>,
+}
+
+impl ResolvedItem<'_> {
+    fn is_sink(&self) -> bool {
+        **self.section_name == *ALERTS
+    }
+}
+
+/// Returns a discovery list as this node reads it, or the reason why it is meant for other nodes.
+fn list_for_node(list: Discovery, machine: &Machine, zone: &Arc<str>) -> Result<Discovery, String> {
+    if let Some(zones) = list.zones()
+        && !zones.contains(zone)
+    {
+        let zones = zones.join(" or ");
+        return Err(format!(
+            "the source has 'from', so only nodes with 'node.zone' {zones} read it"
+        ));
+    }
+    // This fails if the list needs a container daemon that this machine lacks.
+    list.on(machine)
 }
 
 /// What this node does with the items in effect.
@@ -402,7 +446,9 @@ struct Assignment {
     alerting: Alerting,
     sinks_elsewhere: Vec<Arc<str>>,
     lists: Lists,
+    /// The ids of the items that this node cannot use.
     unusable: BTreeSet<u64>,
+    /// Who can use each item of a file, by section and name.
     items: BTreeMap<(Arc<str>, Arc<str>), Availability>,
 }
 
@@ -421,7 +467,7 @@ impl Assignment {
         }
     }
 
-    /// Adds the items from the API whose names no file has.
+    /// Adds the sinks and maintenance windows from the API, except for those whose names a file already uses.
     fn add_api_items(&mut self, from_api: &ApiItems) {
         for section in [ALERTS, MAINTENANCE] {
             for (name, item) in from_api.section(section) {
@@ -434,6 +480,7 @@ impl Assignment {
                         window.by = Arc::clone(&item.by);
                         self.alerting.windows.push(*window);
                     }
+                    // A sink that this node cannot resolve is left to other nodes.
                     None if section == ALERTS => self.sinks_elsewhere.push(Arc::clone(name)),
                     Some(Resolved::List(_) | Resolved::Page(_)) | None => {}
                 }
@@ -459,16 +506,19 @@ impl Driver {
         }));
     }
 
-    /// Passes changed sections on to alerting and discovery.
+    /// Puts changes of the sections into effect: publishes the config and the status pages, and passes sinks,
+    /// windows and lists on to alerting and discovery. Runs in every turn.
     pub(super) fn apply_sections(&mut self) {
-        let published = self.handle.applied().running().targets_written;
-        if self.sections.is_changed || published != self.node.targets_written() {
+        // `targets_written` is a hash of the config text that defined the targets.
+        let published_hash = self.handle.applied().running().targets_written;
+        if self.sections.is_changed || published_hash != self.node.targets_written() {
             self.publish_running();
         }
 
         let sections = &mut self.sections;
         let applied = self.handle.applied();
         sections.poll_resolver(self.handle.clock().now());
+        // A list that discovery fails to read counts as unusable on this node.
         if sections.unreadable_lists != *applied.unreadable() {
             sections.unreadable_lists.clone_from(&applied.unreadable());
             sections.is_changed = true;
@@ -480,8 +530,9 @@ impl Driver {
         }
         self.withdraw_notices();
 
+        // If some items are not resolved yet, the resolver's results mark the sections as changed again.
         if is_changed
-            && let Some(assignment) = self.sections.assign(&self.handle, self.transport.is_some())
+            && let Some(assignment) = self.sections.assign(&self.handle, self.is_clustered())
         {
             self.apply_assignment(assignment);
         }
@@ -490,10 +541,10 @@ impl Driver {
     /// Publishes what this node does with each item, and informs alerting and the node.
     fn apply_assignment(&mut self, assignment: Assignment) {
         let applied = self.handle.applied();
-        for ((section, name), now) in &assignment.items {
+        for ((section, name), after) in &assignment.items {
             let before = applied.get(section, name);
             let source = self.handle.config_source();
-            log_availability(source, section, name, before, now);
+            log_availability(source, section, name, before, after);
         }
         applied.publish_items(Arc::new(assignment.items));
         if **applied.lists() != assignment.lists {
@@ -512,24 +563,24 @@ fn log_availability(
     section: &str,
     name: &str,
     before: Option<Availability>,
-    now: &Availability,
+    after: &Availability,
 ) {
-    let was_usable = before
-        .as_ref()
-        .is_none_or(|before| !before.nodes.is_empty());
-    if was_usable && now.nodes.is_empty() {
+    let is_unusable = |availability: &Availability| availability.nodes.is_empty();
+    let was_unusable = before.as_ref().is_some_and(is_unusable);
+    if is_unusable(after) && !was_unusable {
         tracing::error!(
             event = "config_item_unusable",
             section,
             name,
-            error = now.error.as_ref().map(health::Private::for_log),
+            error = after.error.as_ref().map(health::Private::for_log),
             "no live node can use this config item"
         );
     }
 
+    // The error of an item that is meant for other nodes is expected, and is not logged.
     let previous_error = before.and_then(|before| before.error);
-    if !now.is_for_other_nodes && previous_error != now.error {
-        match now.error.as_ref().map(health::Private::for_log) {
+    if !after.is_for_other_nodes && previous_error != after.error {
+        match after.error.as_ref().map(health::Private::for_log) {
             Some(error) => tracing::warn!(
                 event = "config_item_skipped",
                 section,

@@ -11,6 +11,7 @@ use super::Driver;
 use super::sections::api_pages;
 use crate::handle::NodeHandle;
 
+/// The state of the built-in target, with which a node without a config checks itself.
 #[derive(Debug)]
 pub(super) enum SelfCheck {
     /// The node has a config file or a cluster.
@@ -36,19 +37,21 @@ impl SelfCheck {
         }
     }
 
-    /// Returns the file that removes a superseded target, once, unless a status page lists the target.
+    /// Retires the built-in target if another target has superseded it and no status page lists it. In that
+    /// case, returns the empty file that the node must load in order to remove it.
     pub(super) fn retire(&mut self, handle: &NodeHandle) -> Option<File> {
         let Self::Superseded(target) = self else {
             return None;
         };
         // Without a config file, all pages come from the API.
         let pages = api_pages(handle);
-        if pages
+        let is_on_page = pages
             .iter()
-            .any(|page| page.targets.contains_key(&target.name))
-        {
+            .any(|page| page.targets.contains_key(&target.name));
+        if is_on_page {
             return None;
         }
+
         *self = Self::Retired;
         Some(File::from(Vec::new()))
     }

@@ -11,8 +11,10 @@ use super::{Driver, Message};
 const FLUSH: Duration = Duration::from_secs(2);
 
 impl Driver {
-    /// Waits for notifications in flight and flushes pending writes, for at most [`FLUSH`].
+    /// Stops the node, the history and the transport. Then waits for notifications in flight and pending
+    /// writes, for at most [`FLUSH`].
     pub(super) fn shut_down(mut self, messages: &Receiver<Message>) {
+        // Stop acknowledging pings, and give the node all remaining inputs before it stops.
         self.urgent.set_responder(None);
         self.feed(Input::Persisted(self.synced_batch));
         self.feed_heartbeats();
@@ -28,17 +30,18 @@ impl Driver {
             transport.close(Duration::from_millis(300));
         }
 
-        let end = self.handle.clock().now() + FLUSH;
+        // Only the results of writes and notifications still matter, so other messages are dropped.
+        let deadline = self.handle.clock().now() + FLUSH;
         while self.synced_batch < self.last_batch || self.node.is_notifying() {
             self.disk.expedite();
-            match messages.recv_timeout(end.since(self.handle.clock().now())) {
+            match messages.recv_timeout(deadline.since(self.handle.clock().now())) {
                 Ok(Message::Persisted(batch)) => {
                     self.synced_batch = batch;
                     self.feed(Input::Persisted(batch));
                 }
                 Ok(Message::Alerted(id, answer)) => self.feed(Input::Alerted(id, answer)),
                 Ok(_) => {}
-                Err(_) => return,
+                Err(_timeout) => return,
             }
         }
     }

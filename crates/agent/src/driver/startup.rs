@@ -122,18 +122,22 @@ impl Driver {
         };
         driver.faults.secret_files = parts.secret_files;
 
+        // Give the node its environment, and then the records from the disk.
         driver.apply_node_settings();
         driver.update_wall_clock();
         driver.feed(Input::Restored(records));
         driver.report_unreadable_records();
 
         driver.handle_urgent_packets();
+
+        // Load the config.
         driver.load_sections(parts.local);
-        // The restored records may already include a target that supersedes the built-in one.
+        // If the restored records include a target, the built-in one is retired, and an empty file is loaded.
         let file = driver.self_check.retire(&driver.handle).unwrap_or(file);
         driver.begin_load(file, Vec::new(), Some(changes::Load::Start));
         driver.initial_load_batch = driver.last_batch;
         driver.apply_sections();
+        // The config has loaded without errors, which ends any such fault of the previous process.
         driver.report_load(&[]);
         driver
     }

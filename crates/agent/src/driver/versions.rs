@@ -31,36 +31,47 @@ impl Driver {
         compat::require_sinks(self.node.view(), sinks).err()
     }
 
-    /// Reports such features if they exist anyway: after a downgrade, or from the file at startup.
+    /// Logs an error if the cluster uses a feature that a member with an older release lacks. Edits and reloads
+    /// refuse such features, but they can still exist after a downgrade, or come from the file at startup.
     pub(super) fn report_too_new(&mut self) {
-        let older = || compat::lacking(self.node.view(), Feature::Target(health::WIRE)).next();
-        if self.handle.clock().now() < self.next_too_new_log_at || older().is_none() {
+        if self.handle.clock().now() < self.next_too_new_log_at || !self.has_older_member() {
             return;
         }
 
-        // No node checks a target whose zones have only older members.
+        let has_pauses = self.node.view().pauses().iter().next().is_some();
+        let error = self
+            .targets_too_new(&self.most_demanding_targets())
+            .or_else(|| self.sinks_too_new())
+            .or_else(|| self.pauses_too_new().filter(|_| has_pauses));
+        if let Some(error) = error {
+            self.log_too_new(&format!(
+                "{error}; until then, alerts may be missing or false"
+            ));
+        }
+    }
+
+    /// Whether some member has an older wire version than this node.
+    fn has_older_member(&self) -> bool {
+        let mut older = compat::lacking(self.node.view(), Feature::Target(health::WIRE));
+        older.next().is_some()
+    }
+
+    /// Picks the targets that are most likely to be too new, so that not all need to be decoded.
+    fn most_demanding_targets(&self) -> Vec<Arc<Definition>> {
+        // A target that is restricted to some zones may have only older members there, so that no node checks it.
         let restricted = self
             .node
             .view()
             .rows(None)
             .find(|row| row.locations().is_some());
         let restricted = restricted.map(health::Row::definition);
-        let newest = self
+
+        let newest_checked_here = self
             .defined
             .values()
             .max_by_key(|target| target.wire_version);
-        let checked = newest.map(|target| Arc::new(target.definition()));
-        let pause = self.node.view().pauses().iter().next();
-
-        let error = self
-            .targets_too_new(restricted.iter().chain(&checked))
-            .or_else(|| self.sinks_too_new())
-            .or_else(|| pause.and(self.pauses_too_new()));
-        if let Some(error) = error {
-            self.log_too_new(&format!(
-                "{error}; until then, alerts may be missing or false"
-            ));
-        }
+        let newest_checked_here = newest_checked_here.map(|target| Arc::new(target.definition()));
+        restricted.into_iter().chain(newest_checked_here).collect()
     }
 
     pub(super) fn log_too_new(&mut self, error: &str) {

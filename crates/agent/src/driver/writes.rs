@@ -36,40 +36,44 @@ impl Driver {
 
     /// Informs the node of the batches that are on disk, up to about [`CONFIRMED_MAX`] writes.
     pub(super) fn confirm_writes(&mut self) {
-        let mut last = None;
-        let mut count = 0;
-        while count < CONFIRMED_MAX
+        let mut last_batch = None;
+        let mut writes = 0;
+        while writes < CONFIRMED_MAX
             && let Some(confirmed) = self
                 .unconfirmed
                 .pop_front_if(|oldest| oldest.batch <= self.synced_batch)
         {
-            last = Some(confirmed.batch);
-            count += confirmed.writes;
+            last_batch = Some(confirmed.batch);
+            writes += confirmed.writes;
         }
 
         // Confirming a batch also confirms all before it.
-        if let Some(batch) = last {
+        if let Some(batch) = last_batch {
             self.feed(Input::Persisted(batch));
         }
     }
 
-    /// Treats the writes of a hanging disk as done, so that it cannot hide outages from readers.
+    /// Marks the disk as failing if it has confirmed no write for too long, and treats its pending writes as
+    /// done. Readers see a change only once it counts as being on disk, so a hanging disk would otherwise hide
+    /// outages.
     pub(super) fn detect_hung_disk(&mut self) {
         let now = self.handle.clock().now();
         let previous_check = std::mem::replace(&mut self.disk_checked_at, now);
-        if now.since(previous_check) > DISK_TIMEOUT {
-            // This thread was busy, so the disk's confirmation may be waiting in its queue.
-            self.unsynced_since = self.unsynced_since.and(Some(now));
-        }
-
-        let Some(waited) = self.unsynced_since.map(|since| now.since(since)) else {
+        let Some(unsynced_since) = self.unsynced_since else {
             return;
         };
+
+        // If this thread was busy, the disk's confirmation may be waiting in its queue, so restart the timeout.
+        if now.since(previous_check) > DISK_TIMEOUT {
+            self.unsynced_since = Some(now);
+            return;
+        }
+        let waited = now.since(unsynced_since);
         if waited <= DISK_TIMEOUT {
             return;
         }
 
-        // The disk thread commits all waiting batches together.
+        // The disk thread commits all waiting batches together, so allow more time for each of their writes.
         let unsynced_writes: usize = self
             .unconfirmed
             .iter()

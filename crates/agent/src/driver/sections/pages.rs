@@ -24,6 +24,7 @@ struct Version {
     /// The page, or its stand-in if this node has not resolved it.
     page: Arc<StatusPage>,
     has_password: bool,
+    /// Whether the result of resolving the page is still outstanding.
     is_resolving: bool,
 }
 
@@ -39,6 +40,8 @@ impl Sections {
             })
     }
 
+    /// Describes one definition of a page. If this node has not resolved it, the page is unavailable, and its
+    /// raw settings show whether it has a password.
     fn version(&self, section: &str, item: &Item) -> Version {
         let result = self.result_of(item);
         let (page, has_password) = match result {
@@ -57,76 +60,79 @@ impl Sections {
         }
     }
 
-    /// The versions that are not in effect. This node's own come first, so that it uses its own password.
-    fn other_versions(&self, stored: &ApiItems) -> Vec<Version> {
-        let is_replaced = |name: &str| {
-            self.current
-                .get(name)
-                .is_some_and(|section| section.is_file_replaced)
-        };
-        let mut all: Vec<(&str, &Item)> = Vec::new();
-        for section in SECTIONS.into_iter().filter(|name| !is_replaced(name)) {
-            for item in self.local.file.shared.items(section) {
-                all.push((section, item));
+    /// Returns the versions that may yet take effect: those in this node's file, and the pending ones of other
+    /// nodes. This node's own come first, so that it uses its own password.
+    fn other_versions(&self, api_items: &ApiItems) -> Vec<Version> {
+        let mut candidates: Vec<(&str, &Item)> = Vec::new();
+        for section in SECTIONS {
+            // This node's file no longer counts once the cluster has replaced this section of it.
+            let is_replaced = self
+                .current
+                .get(section)
+                .is_some_and(|current| current.is_file_replaced);
+            if !is_replaced {
+                let own_items = self.local.file.shared.items(section);
+                candidates.extend(own_items.iter().map(|item| (section, item)));
             }
         }
-        all.extend(self.pending_pages().map(|(name, _, item)| (&**name, item)));
+        candidates.extend(
+            self.pending_pages()
+                .map(|(section, _, item)| (&**section, item)),
+        );
+        candidates.retain(|(section, item)| !self.yields_to_api(section, item, api_items));
 
-        all.retain(|(section, item)| !self.yields_to_api(section, item, stored));
-        all.sort_by_cached_key(|(_, item)| !self.local.resolved.contains_key(&item.id()));
-        let version = |(section, item)| self.version(section, item);
-        all.into_iter().map(version).collect()
+        let is_foreign = |item: &Item| !self.local.resolved.contains_key(&item.id());
+        candidates.sort_by_cached_key(|(_, item)| is_foreign(item));
+        candidates
+            .into_iter()
+            .map(|(section, item)| self.version(section, item))
+            .collect()
     }
 
-    /// Does not wait for the resolver, because a new password or host must apply at once.
-    pub(super) fn publish_pages(&mut self, handle: &NodeHandle) {
-        let before = handle.pages();
-        let from_api = api_pages(handle);
-        let stored = handle.items();
-
-        let mut in_effect = Vec::new();
+    /// Returns the versions from config files that are in effect.
+    fn versions_in_effect(&self, api_items: &ApiItems) -> Vec<Version> {
+        let mut versions = Vec::new();
         for section in SECTIONS {
-            let items = items(self.current.get(section)).iter();
-            let items = items.filter(|item| !self.yields_to_api(section, item, &stored));
-            in_effect.extend(items.map(|item| self.version(section, item)));
+            for item in items(self.current.get(section)) {
+                if !self.yields_to_api(section, item, api_items) {
+                    versions.push(self.version(section, item));
+                }
+            }
         }
-        let others = self.other_versions(&stored);
-        let versions = || in_effect.iter().chain(&others);
+        versions
+    }
+
+    /// Publishes the status pages of the config files and the API. This does not wait until all pages are
+    /// resolved, because a new password or host must apply at once.
+    pub(super) fn publish_pages(&mut self, handle: &NodeHandle) {
+        let published = handle.pages();
+        let from_api = api_pages(handle);
+        let api_items = handle.items();
+
+        let in_effect = self.versions_in_effect(&api_items);
+        let others = self.other_versions(&api_items);
+        let all_versions = || in_effect.iter().chain(&others);
 
         // The name and host of every version are reserved, whether or not it is in effect.
-        let reserved = versions()
+        let reserved = all_versions()
             .map(|version| &version.page)
             .chain(&from_api)
             .filter(|page| page.name.is_some() || page.host.is_some())
             .map(|page| stand_in(page));
         handle.publish_reserved_pages(Arc::new(reserved.collect()));
 
-        // A page stays as it was while its next version is resolved, so that an edit causes no errors.
-        let from_files = in_effect.iter().map(|version| {
-            if version.is_resolving
-                && let Some(previous) = before.iter().find(|page| page.name == version.page.name)
-            {
-                previous
-            } else {
-                &version.page
-            }
-        });
-        let is_overridden = |page: &StatusPage| {
-            in_effect
-                .iter()
-                .any(|version| version.page.name == page.name)
-        };
-        let pages = from_files.chain(from_api.iter().filter(|page| !is_overridden(page)));
-
+        // The default page is the one without a name.
+        let pages = pages_to_serve(&in_effect, &from_api, &published);
         let (named, mut unnamed): (Vec<_>, Vec<_>) =
-            pages.cloned().partition(|page| page.name.is_some());
+            pages.into_iter().partition(|page| page.name.is_some());
         let default = unnamed.pop().unwrap_or_default();
-        handle.publish_status_page(with_any_password(default, versions()));
+        handle.publish_status_page(with_any_password(default, all_versions()));
         let named = named
             .into_iter()
-            .map(|page| with_any_password(page, versions()));
+            .map(|page| with_any_password(page, all_versions()));
         handle.publish_named_pages(Arc::new(named.collect()));
 
+        // Remember which pages exist, so that `withdraw_notices` can find those that are deleted.
         let reserved = handle.reserved_pages();
         self.seen_pages
             .extend(reserved.iter().filter_map(|page| page.name.clone()));
@@ -134,39 +140,76 @@ impl Sections {
     }
 }
 
+/// Chooses the definition of each page. That of a file takes precedence over that of the API. `published` are
+/// the pages that are served so far.
+fn pages_to_serve(
+    from_files: &[Version],
+    from_api: &[Arc<StatusPage>],
+    published: &[Arc<StatusPage>],
+) -> Vec<Arc<StatusPage>> {
+    let mut pages = Vec::new();
+    for version in from_files {
+        // A page stays as it was while its next version is resolved, so that an edit causes no errors.
+        if version.is_resolving
+            && let Some(previous) = published.iter().find(|page| page.name == version.page.name)
+        {
+            pages.push(Arc::clone(previous));
+        } else {
+            pages.push(Arc::clone(&version.page));
+        }
+    }
+
+    for page in from_api {
+        let is_overridden = from_files
+            .iter()
+            .any(|version| version.page.name == page.name);
+        if !is_overridden {
+            pages.push(Arc::clone(page));
+        }
+    }
+    pages
+}
+
 impl Driver {
-    /// Withdraws the notices of the pages that have been deleted, from a file or through the API.
+    /// Withdraws the incident notices of the pages that have been deleted, from a file or through the API.
     pub(super) fn withdraw_notices(&mut self) {
-        let is_partial = self
-            .sections
-            .current
-            .get(STATUS_PAGES)
-            .is_some_and(|section| !section.is_complete);
-        let can_withdraw = !is_partial
-            && self.handle.is_marked_ready()
-            && !self.disk.state().is_failing.load(Relaxed);
-        if !can_withdraw || !std::mem::take(&mut self.sections.may_have_lost_page) {
+        let is_due = self.sections.may_have_lost_page && self.can_withdraw_notices();
+        if !is_due {
             return;
         }
+        self.sections.may_have_lost_page = false;
 
         let pages = self.handle.reserved_pages();
-        let names = BTreeSet::from_iter(pages.iter().filter_map(|page| page.name.clone()));
-        let seen = std::mem::replace(&mut self.sections.seen_pages, names);
+        let existing = BTreeSet::from_iter(pages.iter().filter_map(|page| page.name.clone()));
+        let seen_before = std::mem::replace(&mut self.sections.seen_pages, existing);
 
-        // In a cluster, a notice may arrive before its page, so a member must have seen the page. A
-        // standalone node does not see one that was removed from its file before a restart.
         let is_deleted = |name: &str| {
-            name != DEFAULT
-                && !self.sections.seen_pages.contains(name)
-                && (self.transport.is_none() || seen.contains(name))
+            let exists = name == DEFAULT || self.sections.seen_pages.contains(name);
+            // In a cluster, a notice may arrive before its page, so a page counts as deleted only if this node
+            // has seen it. A standalone node needs no such proof, and would lack it for a page that was removed
+            // from its file before a restart.
+            let may_arrive_later = self.is_clustered() && !seen_before.contains(name);
+            !exists && !may_arrive_later
         };
         for (id, item) in deleted_pages::writes(&self.handle, is_deleted) {
+            // Nobody waits for the answer.
             let (reply, _) = tokio::sync::oneshot::channel();
             self.handle_request(NodeRequest::Item(id, item, reply));
         }
     }
+
+    /// Whether this node knows all pages, and can store the withdrawals.
+    fn can_withdraw_notices(&self) -> bool {
+        let section = self.sections.current.get(STATUS_PAGES);
+        let knows_all_files = section.is_none_or(|section| section.is_complete);
+        knows_all_files
+            && self.handle.is_marked_ready()
+            && !self.disk.state().is_failing.load(Relaxed)
+    }
 }
 
+/// Returns the status pages that were created through the API. A page that this node cannot resolve is
+/// unavailable.
 pub(in crate::driver) fn api_pages(handle: &NodeHandle) -> Vec<Arc<StatusPage>> {
     let stored = handle.items();
     let mut pages = Vec::new();
@@ -190,6 +233,7 @@ fn unavailable(section: &str, name: &str, settings: &Value) -> Arc<StatusPage> {
     Arc::new(StatusPage::unavailable(id, settings))
 }
 
+/// Returns an unavailable page with the same name and addresses as `page`.
 fn stand_in(page: &StatusPage) -> Arc<StatusPage> {
     Arc::new(StatusPage {
         name: page.name.clone(),
