@@ -266,11 +266,12 @@ impl Driver {
         }
 
         let now = self.handle.clock().now();
-        let wake = self.node.deadline().map_or(self.next_wall_clock_at, |due| {
-            due.min(self.next_wall_clock_at)
-        });
+        let wake_at = match self.node.deadline() {
+            Some(node_deadline) => node_deadline.min(self.next_wall_clock_at),
+            None => self.next_wall_clock_at,
+        };
         // Sleep at least one tick, so that due checks start in groups.
-        wake.since(now).max(TICK)
+        wake_at.since(now).max(TICK)
     }
 
     /// Performs all work that is due. This runs after each batch of messages.

@@ -172,6 +172,10 @@ impl Driver {
 
 /// Joins errors into one line without credentials; `None` if there are no errors.
 fn describe(errors: &[String]) -> Option<Arc<str>> {
+    if errors.is_empty() {
+        return None;
+    }
+
     let more = (errors.len() > LISTED_MAX).then_some("and more");
     let listed = errors.iter().take(LISTED_MAX).map(String::as_str);
     let text = Vec::from_iter(listed.chain(more)).join("; ");
@@ -185,5 +189,5 @@ fn describe(errors: &[String]) -> Option<Arc<str>> {
         }
     });
     let text = Vec::from_iter(words).join(" ");
-    (!errors.is_empty()).then(|| ENVIRONMENT.redact(&text).into())
+    Some(ENVIRONMENT.redact(&text).into())
 }

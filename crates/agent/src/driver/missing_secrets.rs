@@ -23,11 +23,14 @@ impl Driver {
             names.add(plural(section), name);
         }
 
+        // There is one warning for each kind of item, which lists their names.
         let warnings = Vec::from_iter(names.lines().map(|list| warning(&list)));
         let applied = self.handle.applied();
-        let before = applied.replace_missing_secrets(Arc::new(warnings.clone()));
-        for warning in warnings.iter().filter(|warning| !before.contains(warning)) {
-            tracing::warn!(event = "config_warning", "{}", warning.for_log());
+        let already_logged = applied.replace_missing_secrets(Arc::new(warnings.clone()));
+        for warning in &warnings {
+            if !already_logged.contains(warning) {
+                tracing::warn!(event = "config_warning", "{}", warning.for_log());
+            }
         }
     }
 }

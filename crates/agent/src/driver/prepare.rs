@@ -339,10 +339,10 @@ impl Defined {
     fn set_compiled(&mut self, compiled: Compiled) {
         self.is_reading_files = false;
 
-        let previous_error = self
-            .compiled
-            .as_ref()
-            .and_then(|previous| previous.as_ref().err());
+        let previous_error = match &self.compiled {
+            Some(Err(error)) => Some(error),
+            Some(Ok(_)) | None => None,
+        };
         if let Err(error) = &compiled
             && Some(error) != previous_error
         {

@@ -254,7 +254,8 @@ impl Sections {
             self.foreign_files = files;
         }
 
-        if now < self.next_resolve_at || self.resolver.is_some() {
+        let is_running = self.resolver.is_some();
+        if is_running || now < self.next_resolve_at {
             return;
         }
         self.next_resolve_at = now + RESOLVE_EVERY;
@@ -553,6 +554,7 @@ impl Driver {
 
         self.apply_alerting(assignment.alerting, assignment.sinks_elsewhere);
         self.handle.note_subscriptions();
+        // The node tells its peers which items it cannot use.
         self.feed(Input::Unusable(assignment.unusable));
     }
 }

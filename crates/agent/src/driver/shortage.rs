@@ -19,6 +19,7 @@ pub struct Capacity {
 #[derive(Debug)]
 pub(super) struct Shortage {
     capacity: Capacity,
+    /// The total number of skipped checks at the last observation.
     skipped: u64,
     silent_until: Time,
 }
@@ -46,10 +47,10 @@ impl Shortage {
     }
 
     fn should_warn(&mut self, now: Time, totals: &Totals) -> bool {
-        let before = std::mem::replace(&mut self.skipped, totals.skipped);
-        let is_full = totals.in_flight >= self.capacity.in_flight && totals.waiting > 0;
-        let is_short = totals.skipped > before && is_full;
-        if !is_short || now < self.silent_until {
+        let skipped_before = std::mem::replace(&mut self.skipped, totals.skipped);
+        let is_at_capacity = totals.in_flight >= self.capacity.in_flight && totals.waiting > 0;
+        let has_skipped_at_capacity = totals.skipped > skipped_before && is_at_capacity;
+        if !has_skipped_at_capacity || now < self.silent_until {
             return false;
         }
         self.silent_until = now + LOG_INTERVAL;
