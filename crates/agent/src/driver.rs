@@ -250,7 +250,8 @@ impl Driver {
             batch_size += 1;
         }
 
-        // The channel cannot report its length. The messages behind the first are a lower bound for it.
+        // The channel cannot report its length. The messages behind the first are a lower bound for
+        // it.
         self.handle.meters().queue_driver.set(batch_size as u64 - 1);
         flow
     }
@@ -365,7 +366,8 @@ impl Driver {
             return;
         };
 
-        // While the driver is busy, the cluster thread acknowledges pings with this responder. Keep it up to date.
+        // While the driver is busy, the cluster thread acknowledges pings with this responder. Keep
+        // it up to date.
         let responder = self.node.responder();
         let previous = std::mem::replace(&mut self.responder, responder);
         if previous != responder {

@@ -24,8 +24,8 @@ enum PlanCause {
 }
 
 impl Driver {
-    /// Puts sinks and maintenance windows into effect, unless they are unchanged. `sinks_elsewhere` names the
-    /// sinks that this node cannot use, and leaves to other nodes.
+    /// Puts sinks and maintenance windows into effect, unless they are unchanged. `sinks_elsewhere`
+    /// names the sinks that this node cannot use, and leaves to other nodes.
     pub(super) fn apply_alerting(&mut self, alerting: Alerting, sinks_elsewhere: Vec<Arc<str>>) {
         let is_unchanged = *self.dispatcher.alerting() == alerting
             && self.sections.sinks_elsewhere == sinks_elsewhere;
@@ -58,8 +58,8 @@ impl Driver {
         self.update_alerting_plan(PlanCause::NewConfig);
     }
 
-    /// Computes the alerting plan, which lists the sinks and the current and upcoming maintenance windows, and
-    /// passes it to the node.
+    /// Computes the alerting plan, which lists the sinks and the current and upcoming maintenance
+    /// windows, and passes it to the node.
     fn update_alerting_plan(&mut self, cause: PlanCause) {
         let is_new = cause == PlanCause::NewConfig;
         self.next_plan_at = self.handle.clock().now() + LOOK_UP_EVERY;
@@ -69,8 +69,8 @@ impl Driver {
             .plan(self.handle.clock().wall(), is_new);
         plan.elsewhere.clone_from(&self.sections.sinks_elsewhere);
 
-        // Publish the windows now. The node would do so only when it next evaluates its alerts, which may
-        // be after the first checks.
+        // Publish the windows now. The node would do so only when it next evaluates its alerts,
+        // which may be after the first checks.
         let mut alert_status = Arc::unwrap_or_clone(self.handle.alert_status_owned());
         let windows = plan.windows.iter().cloned().map(Arc::new);
         Arc::make_mut(&mut alert_status.quiet).windows = windows.collect();
@@ -88,8 +88,8 @@ impl Driver {
         }
     }
 
-    /// Sends a test notification, and replies with its result or with the reason why this node cannot use the
-    /// sink. Replies `None` if the sink does not exist.
+    /// Sends a test notification, and replies with its result or with the reason why this node
+    /// cannot use the sink. Replies `None` if the sink does not exist.
     pub(super) fn test_sink(&mut self, sink: &str, reply: oneshot::Sender<Option<Answer>>) {
         // Apply pending changes first, because the sink may have been stored in this turn.
         self.apply_sections();
@@ -109,8 +109,8 @@ impl Driver {
         }
     }
 
-    /// Tests whether a server responds, which tells the node whether its network works. The result arrives as
-    /// [`Message::Connected`].
+    /// Tests whether a server responds, which tells the node whether its network works. The result
+    /// arrives as [`Message::Connected`].
     pub(super) fn test_connection(&self, dial: health::Dial) {
         let tested = Box::new(dial.clone());
         let queue = self.queue.clone();
@@ -122,8 +122,9 @@ impl Driver {
         self.dispatcher.test_connection(dial, guards, on_result);
     }
 
-    /// Chooses the address rules for a connection test. Whatever the operator has configured is trusted. Any
-    /// other server or proxy may come from an API client, so it gets the rules for sinks from the API.
+    /// Chooses the address rules for a connection test. Whatever the operator has configured is
+    /// trusted. Any other server or proxy may come from an API client, so it gets the rules for
+    /// sinks from the API.
     fn guards_for(&self, dial: &health::Dial) -> DialGuards {
         let server = &dial.server;
         let alerting = self.dispatcher.alerting();

@@ -41,8 +41,8 @@ impl AutoReload {
 
     /// Calls `load` and watches the files that it opens from now on.
     ///
-    /// A reload that a change has caused may have seen a partial write. It is postponed, with the result `None`,
-    /// if the files are still changing, and it fails if a file has lost its end.
+    /// A reload that a change has caused may have seen a partial write. It is postponed, with the
+    /// result `None`, if the files are still changing, and it fails if a file has lost its end.
     pub(super) fn load(
         &self,
         cause: Cause,

@@ -48,10 +48,11 @@ impl Load {
         }
     }
 
-    /// Adds the load to the change log, unless it has changed nothing. `view` and `sections` are the state after it.
+    /// Adds the load to the change log, unless it has changed nothing. `view` and `sections` are
+    /// the state after it.
     ///
-    /// Each entry is stored with the file's fingerprint, from which the next start can tell whether the file
-    /// has changed in the meantime.
+    /// Each entry is stored with the file's fingerprint, from which the next start can tell whether
+    /// the file has changed in the meantime.
     pub(super) fn log(
         self,
         handle: &NodeHandle,
@@ -162,7 +163,8 @@ fn add_changes(
     }
 }
 
-/// Lists the sinks, windows, discovery sources and status pages that a load has affected in `entry`.
+/// Lists the sinks, windows, discovery sources and status pages that a load has affected in
+/// `entry`.
 fn add_items(
     entry: &mut LoggedChange,
     diff: &Diff,
@@ -194,7 +196,8 @@ fn add_items(
     }
 }
 
-/// Lists the targets that a load has affected in `entry`. Without the view `before` it, no keys are listed.
+/// Lists the targets that a load has affected in `entry`. Without the view `before` it, no keys are
+/// listed.
 fn add_targets(entry: &mut LoggedChange, diff: &Diff, before: Option<&View>, after: &View) {
     let affected = Affected {
         added: &diff.added,

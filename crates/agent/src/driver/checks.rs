@@ -19,8 +19,8 @@ impl Driver {
             let start_delay = finished.started.since(finished.check.due);
             self.handle.meters().lag.observe(start_delay);
 
-            // A target that is already down needs no further excerpts of its responses. This flag makes its
-            // next check look up whether it is down.
+            // A target that is already down needs no further excerpts of its responses. This flag
+            // makes its next check look up whether it is down.
             let has_failed_with_response =
                 matches!(finished.outcome.result, CheckResult::Failed(_))
                     && finished.outcome.http_status.is_some();
@@ -42,7 +42,8 @@ impl Driver {
 /// Extracts what the node needs to judge a check. The container's state is moved out of `finished`.
 fn finding(finished: &mut Finished) -> Probed {
     let outcome = &finished.outcome;
-    // A passed check needs no detail, except for the note that a `push` target awaits its first heartbeat.
+    // A passed check needs no detail, except for the note that a `push` target awaits its first
+    // heartbeat.
     let has_passed = outcome.result == CheckResult::Passed;
     let detail = outcome
         .detail

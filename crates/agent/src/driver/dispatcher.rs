@@ -3,7 +3,8 @@
 //! Each delivery has its own thread and timeout, so a slow sink, template or file delays no check
 //! and no other sink. Every message gets exactly one result.
 //!
-//! A *dead man's switch* is a sink that expects regular calls, and raises its own alarm when they stop.
+//! A *dead man's switch* is a sink that expects regular calls, and raises its own alarm when they
+//! stop.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -109,7 +110,8 @@ impl Dispatcher {
         self.is_stopping.send_replace(true);
     }
 
-    /// Tests whether a server responds. `done` gets the address that was tried and the result, and may block.
+    /// Tests whether a server responds. `done` gets the address that was tried and the result, and
+    /// may block.
     pub(crate) fn test_connection(
         &self,
         dial: health::Dial,
@@ -123,7 +125,8 @@ impl Dispatcher {
         });
     }
 
-    /// Sends a test notification, and replies with its result. Replies `None` if the sink does not exist.
+    /// Sends a test notification, and replies with its result. Replies `None` if the sink does not
+    /// exist.
     pub(crate) fn test(&self, sink: &str, now: Wall, reply: oneshot::Sender<Option<Answer>>) {
         let config = self.config.load();
         let Some(configured) = find_sink(&config, sink) else {
@@ -196,7 +199,8 @@ impl Purpose {
 struct Call {
     at: Instant,
     result: oneshot::Receiver<Answer>,
-    /// How long after `at` a failed call is repeated. This is `Duration::MAX` until the call has failed.
+    /// How long after `at` a failed call is repeated. This is `Duration::MAX` until the call has
+    /// failed.
     retry_after: Duration,
 }
 
@@ -213,8 +217,8 @@ impl Call {
 }
 
 impl Worker {
-    /// Delivers the messages from `inbox`, and calls the dead man's switches that are due once a second.
-    /// Returns when the dispatcher is dropped.
+    /// Delivers the messages from `inbox`, and calls the dead man's switches that are due once a
+    /// second. Returns when the dispatcher is dropped.
     async fn work(self: Arc<Self>, mut inbox: UnboundedReceiver<Delivery>) {
         let mut calls = BTreeMap::new();
         let mut second = tokio::time::interval(Duration::from_secs(1));
@@ -235,7 +239,8 @@ impl Worker {
 
     /// Starts to deliver a message. Its result is recorded, and then passed to `done`.
     fn deliver(self: &Arc<Self>, message: Message, purpose: Purpose, done: OnResult) {
-        // The sink may have been removed since the message was queued. The delivery is then refused at once.
+        // The sink may have been removed since the message was queued. The delivery is then refused
+        // at once.
         let sink = find_sink(&self.config.load(), &message.sink).cloned();
         let timeout = sink
             .as_ref()
@@ -255,7 +260,8 @@ impl Worker {
         let worker = Arc::clone(self);
         let started = std::time::Instant::now();
         dispatch(delivery, timeout, move |answer| {
-            // `Lost` means that the message may or may not have arrived. In two cases, more is known.
+            // `Lost` means that the message may or may not have arrived. In two cases, more is
+            // known.
             let answer = match answer {
                 // Nothing was sent, so the message has certainly not arrived.
                 Answer::Lost(why) if !client.may_have_sent() => Answer::Refused(why),
@@ -270,7 +276,8 @@ impl Worker {
         });
     }
 
-    /// Returns the future that sends a message to its sink. A shutdown cancels it only if it has not begun to send.
+    /// Returns the future that sends a message to its sink. A shutdown cancels it only if it has
+    /// not begun to send.
     fn send_unless_stopping(
         &self,
         sink: Option<SinkConfig>,
@@ -337,9 +344,11 @@ impl Worker {
         }
     }
 
-    /// Calls the dead man's switches that are due and assigned to this node. `calls` has the latest call to each.
+    /// Calls the dead man's switches that are due and assigned to this node. `calls` has the latest
+    /// call to each.
     ///
-    /// A call states that alerting works. It is therefore made only while the node is ready and no sink is failing.
+    /// A call states that alerting works. It is therefore made only while the node is ready and no
+    /// sink is failing.
     fn call_switches(self: &Arc<Self>, now: Instant, calls: &mut BTreeMap<Arc<str>, Call>) {
         let config = self.config.load();
         let alert_status = self.handle.alert_status();
@@ -363,7 +372,8 @@ impl Worker {
                 continue;
             };
 
-            // The node avoids a sink that it cannot reach, or for which it does not know yet which alerts are due.
+            // The node avoids a sink that it cannot reach, or for which it does not know yet which
+            // alerts are due.
             if status.is_avoided || !self.is_sender(status.sender.as_deref()) {
                 continue;
             }

@@ -35,8 +35,8 @@ pub(super) struct Faults {
 }
 
 impl Driver {
-    /// Tells the node which faults this process has now: of the disk, the store, discovery and secret files.
-    /// Runs once a second.
+    /// Tells the node which faults this process has now: of the disk, the store, discovery and
+    /// secret files. Runs once a second.
     pub(super) fn report_faults(&mut self) {
         let disk_error = self.disk.state().error().or_else(|| self.history_error());
         self.report_fault(Fault::Disk, disk_error.as_slice());
@@ -75,7 +75,8 @@ impl Driver {
         self.report_fault(Fault::Reload, errors.first().map(describe).as_slice());
     }
 
-    /// Passes the state of a fault to the node if it has changed. Without `errors`, the fault is absent.
+    /// Passes the state of a fault to the node if it has changed. Without `errors`, the fault is
+    /// absent.
     fn report_fault(&mut self, fault: Fault, errors: &[String]) {
         let text = describe(errors);
         if self.faults.reported.get(&fault) != Some(&text) {
@@ -94,8 +95,8 @@ impl Driver {
             .then(|| "cannot write the history file; new history is kept in memory".to_owned())
     }
 
-    /// Returns the errors of the discovery lists that this node is responsible for, or that no node can read.
-    /// Returns `None` if there are no errors so far, but a list has not been tried yet.
+    /// Returns the errors of the discovery lists that this node is responsible for, or that no node
+    /// can read. Returns `None` if there are no errors so far, but a list has not been tried yet.
     fn discovery_errors(&self) -> Option<Vec<String>> {
         let applied = self.handle.applied();
         let items = applied.items();
@@ -128,8 +129,9 @@ impl Driver {
         Some(errors.collect())
     }
 
-    /// Tests periodically, on a separate thread, whether the secret files in use can still be read. Returns the
-    /// errors of a test that has just finished, and `None` while there is no new result.
+    /// Tests periodically, on a separate thread, whether the secret files in use can still be read.
+    /// Returns the errors of a test that has just finished, and `None` while there is no new
+    /// result.
     fn secret_errors(&mut self) -> Option<Vec<String>> {
         let now = self.handle.clock().now();
         if let Some(finished) = self.faults.secret_test.take_if(|test| test.is_finished()) {
@@ -156,7 +158,8 @@ impl Driver {
         None
     }
 
-    /// Collects the secret files of this node's config file, of other nodes' items, and of the targets checked here.
+    /// Collects the secret files of this node's config file, of other nodes' items, and of the
+    /// targets checked here.
     fn secret_files_in_use(&self) -> SecretFiles {
         let mut files = self.faults.secret_files.clone();
         let of_targets = self

@@ -5,7 +5,8 @@ use health::Input;
 use super::Driver;
 
 impl Driver {
-    /// Passes the waiting heartbeats to the node. Unlike other writes, heartbeats count even while the disk fails.
+    /// Passes the waiting heartbeats to the node. Unlike other writes, heartbeats count even while
+    /// the disk fails.
     pub(super) fn feed_heartbeats(&mut self) {
         for (target, waiting) in self.handle.heartbeats().take() {
             for (heartbeat, reply) in waiting {

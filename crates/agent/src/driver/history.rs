@@ -57,8 +57,8 @@ impl Driver {
             .iter()
             .filter(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
 
-        // Once the view shows this node as draining, it keeps only the targets that no other node can take, as
-        // in a one-node zone. If all live members are draining, none can take any.
+        // Once the view shows this node as draining, it keeps only the targets that no other node
+        // can take, as in a one-node zone. If all live members are draining, none can take any.
         let is_this_node_draining =
             |member: &MemberView| member.name == self.handle.identity().name && member.is_draining;
         live.clone().any(is_this_node_draining) || live.all(|member| member.is_draining)
@@ -96,8 +96,8 @@ impl Driver {
         self.dispatcher.cancel_unsent();
     }
 
-    /// Records the result of a check for the uptime history, together with whether a maintenance window covers
-    /// it.
+    /// Records the result of a check for the uptime history, together with whether a maintenance
+    /// window covers it.
     pub(super) fn record_check(
         &mut self,
         slot: Slot,
@@ -114,8 +114,8 @@ impl Driver {
         recorder.check(&self.node, slot, (at, result, took), is_maintained);
     }
 
-    /// Records which targets this node has gained or lost, passes what was collected to the history thread, and
-    /// advances a shutdown.
+    /// Records which targets this node has gained or lost, passes what was collected to the history
+    /// thread, and advances a shutdown.
     pub(super) fn update_history(&mut self) {
         let wall = self.handle.clock().wall();
         let recorder = &mut self.history.recorder;
@@ -159,8 +159,9 @@ impl Driver {
         }
     }
 
-    /// Asks the node to delete old incidents whenever their cutoff has changed. The cutoff follows the months
-    /// that the uptime ledger keeps, rather than the clock, so that a wrong clock cannot erase incidents.
+    /// Asks the node to delete old incidents whenever their cutoff has changed. The cutoff follows
+    /// the months that the uptime ledger keeps, rather than the clock, so that a wrong clock cannot
+    /// erase incidents.
     fn expire_incidents(&mut self) {
         let cutoff = self.handle.history().totals().incidents_expired_before;
         let previous = std::mem::replace(&mut self.history.expired_before, cutoff);

@@ -19,7 +19,8 @@ impl Driver {
         self.feed(Input::Uplink(settings.uplink.clone()));
     }
 
-    /// Tells the node the wall-clock time, and refreshes the maintenance windows and the subnets if they are due.
+    /// Tells the node the wall-clock time, and refreshes the maintenance windows and the subnets if
+    /// they are due.
     pub(super) fn update_wall_clock(&mut self) {
         let wall = self.handle.clock().wall();
         self.next_wall_clock_at = self.handle.clock().now() + WALL_CLOCK_EVERY;

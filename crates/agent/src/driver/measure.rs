@@ -9,8 +9,8 @@ use super::Driver;
 use crate::telemetry::meters::IGNORED;
 
 impl Driver {
-    /// Copies the current counts of the node, the queues and the disk into the metrics, and logs the shortages
-    /// that they show.
+    /// Copies the current counts of the node, the queues and the disk into the metrics, and logs
+    /// the shortages that they show.
     pub(super) fn update_metrics(&mut self) {
         self.count_dropped();
         self.measure_origins();
@@ -61,7 +61,8 @@ impl Driver {
             .add(dropped.malformed - before.malformed);
     }
 
-    /// Publishes how many messages from other nodes were ignored for each reason, and logs the first of each.
+    /// Publishes how many messages from other nodes were ignored for each reason, and logs the
+    /// first of each.
     fn count_ignored(&self) {
         let dropped = self.node.dropped();
         // The order is that of the reasons in `IGNORED`.

@@ -12,8 +12,8 @@ use health::section::MAINTENANCE;
 use super::Driver;
 
 impl Driver {
-    /// Publishes warnings about the targets and items of config files that lack a secret, and for which the
-    /// API's versions therefore stay in effect. Logs the warnings that are new.
+    /// Publishes warnings about the targets and items of config files that lack a secret, and for
+    /// which the API's versions therefore stay in effect. Logs the warnings that are new.
     pub(super) fn report_missing_secrets(&self) {
         let mut names = Warnings::default();
         for target in self.node.targets_set_aside() {

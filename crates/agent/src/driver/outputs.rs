@@ -16,8 +16,8 @@ use crate::telemetry::node_log;
 impl Driver {
     /// Executes all outputs that the node has queued.
     pub(super) fn execute_outputs(&mut self) {
-        // While a new node receives the cluster's data, readers must know that it is incomplete. The flag is
-        // therefore set before the outputs are published, and cleared only afterwards.
+        // While a new node receives the cluster's data, readers must know that it is incomplete.
+        // The flag is therefore set before the outputs are published, and cleared only afterwards.
         if self.node.is_syncing() {
             self.handle.set_syncing(true);
         }
@@ -63,7 +63,8 @@ impl Driver {
                 node_log::transition(&event);
                 self.history.recorder.transition(&event);
             }
-            // This is the combined result of a target that is checked from each zone. It has no duration.
+            // This is the combined result of a target that is checked from each zone. It has no
+            // duration.
             Output::Overall(slot, result) => {
                 self.record_check(slot, self.handle.clock().wall(), result, Duration::ZERO);
             }

@@ -38,8 +38,8 @@ pub(super) struct Defined {
     compiled: Option<Compiled>,
     /// Its files are being read.
     is_reading_files: bool,
-    /// Whether each check must look up if the target is down. This is set by a failure with an HTTP response,
-    /// and cleared once the target is found in another state.
+    /// Whether each check must look up if the target is down. This is set by a failure with an HTTP
+    /// response, and cleared once the target is found in another state.
     pub(super) may_be_down: bool,
     /// Its probe needs a [`Job::watch`] in every check.
     needs_watch: bool,
@@ -57,7 +57,8 @@ pub(super) struct Preparer {
 impl Driver {
     /// Adds or replaces the target in `slot`, and compiles it.
     pub(super) fn define(&mut self, slot: Slot, definition: &Definition, source: Source) {
-        // The statistics of the slot stay valid only if it still has the same target and the same probe.
+        // The statistics of the slot stay valid only if it still has the same target and the same
+        // probe.
         let previous = self.defined.remove(slot);
         let is_same_probe = previous.as_ref().is_some_and(|previous| {
             let old = previous.definition();
@@ -72,7 +73,8 @@ impl Driver {
         self.prepare(slot, &mut defined, definition);
         self.defined.insert(slot, defined);
 
-        // Checks that were held for the previous definition can run too, because the node recognizes their results.
+        // Checks that were held for the previous definition can run too, because the node
+        // recognizes their results.
         self.start_held_checks(slot);
         // Defining many targets takes long, so show the liveness monitor that there is progress.
         self.handle.liveness_monitor().count();
@@ -111,7 +113,8 @@ impl Driver {
             None => self.held_checks.entry(check.slot).or_default().push(check),
             Some(Ok(prepared)) => {
                 let prepared = Arc::clone(prepared);
-                // The check of a container needs what the node remembers about it from earlier checks.
+                // The check of a container needs what the node remembers about it from earlier
+                // checks.
                 let watch = if defined.needs_watch {
                     self.node.container_watch(check.slot).map(Box::new)
                 } else {
@@ -165,16 +168,17 @@ impl Driver {
         )
     }
 
-    /// Compiles a target, and stores the result in `defined`. A target that reads files is compiled in the
-    /// background, and keeps its previous result until then.
+    /// Compiles a target, and stores the result in `defined`. A target that reads files is compiled
+    /// in the background, and keeps its previous result until then.
     fn prepare(&mut self, slot: Slot, defined: &mut Defined, definition: &Definition) {
-        // A target that is checked from each zone has no probe of its own. Its per-zone checks have.
+        // A target that is checked from each zone has no probe of its own. Its per-zone checks
+        // have.
         if definition.is_overall() {
             return;
         }
 
-        // In a cluster, a target such as a container must name its node, or any node could check it. A target
-        // without that name remains from the time before this node joined the cluster.
+        // In a cluster, a target such as a container must name its node, or any node could check
+        // it. A target without that name remains from the time before this node joined the cluster.
         let must_name_node = self.is_clustered() && probes::needs_node(&definition.probe);
         if must_name_node && definition.node().is_none() {
             defined.set_compiled(Err(probes::target::NEEDS_NODE.into()));
@@ -206,8 +210,8 @@ impl Driver {
         self.defined.insert(slot, defined);
     }
 
-    /// Passes a target to the thread that reads files, which responds with [`Message::Prepared`]. Starts that
-    /// thread if it is not running, and fails if it cannot be started.
+    /// Passes a target to the thread that reads files, which responds with [`Message::Prepared`].
+    /// Starts that thread if it is not running, and fails if it cannot be started.
     fn compile_in_background(&mut self, slot: Slot, encoded: &Encoded) -> std::io::Result<()> {
         let mut job = (slot, Arc::clone(encoded));
         if let Some(jobs) = &self.preparer.jobs {
@@ -290,8 +294,9 @@ impl Driver {
 impl Defined {
     /// Describes a target that is not compiled yet.
     fn new(definition: &Definition, source: Source) -> Self {
-        // Discovery stores its targets as the API does. Their probes normally come from the config file, so
-        // they are trusted like its own. API clients cannot forge the label that marks a target as discovered.
+        // Discovery stores its targets as the API does. Their probes normally come from the config
+        // file, so they are trusted like its own. API clients cannot forge the label that marks a
+        // target as discovered.
         let is_discovered = crate::handle::found_by(definition).is_some();
         let has_probe_from_file = is_discovered && !discovery::config::is_restricted(definition);
         let source = if has_probe_from_file {
@@ -316,8 +321,9 @@ impl Defined {
         }
     }
 
-    /// Returns why the target is down, or [`Reason::None`] if it is not. The probe then skips the excerpt of
-    /// another failure for that reason. Most targets need no lookup, because `may_be_down` is not set.
+    /// Returns why the target is down, or [`Reason::None`] if it is not. The probe then skips the
+    /// excerpt of another failure for that reason. Most targets need no lookup, because
+    /// `may_be_down` is not set.
     fn down_reason(&mut self, view: &View) -> Reason {
         if !self.may_be_down {
             return Reason::None;

@@ -49,8 +49,8 @@ struct FileRead {
     cause: Cause,
 }
 
-/// Whether a read is a reload, which puts the file into effect. With [`Cause::Wanted`], the node only needs the
-/// targets that it has read before, in order to publish them to the cluster.
+/// Whether a read is a reload, which puts the file into effect. With [`Cause::Wanted`], the node
+/// only needs the targets that it has read before, in order to publish them to the cluster.
 fn is_reload(cause: Cause) -> bool {
     cause != Cause::Wanted
 }
@@ -70,7 +70,8 @@ impl FileRead {
         Message::Reloaded(outcome, secret_files)
     }
 
-    /// Reads and validates the file, and reports its warnings. A panic of the parser becomes an error.
+    /// Reads and validates the file, and reports its warnings. A panic of the parser becomes an
+    /// error.
     fn load(&self) -> Result<Config, Vec<ConfigError>> {
         let read = || {
             let config = (self.loader)(&self.path)?;
@@ -123,8 +124,8 @@ fn encode(mut config: Config) -> Box<(Config, File)> {
 }
 
 impl Driver {
-    /// Reads the config file on a separate thread, so that a large file delays no check. If a read is already
-    /// running, another one follows it.
+    /// Reads the config file on a separate thread, so that a large file delays no check. If a read
+    /// is already running, another one follows it.
     pub(super) fn reload(&mut self, cause: Cause) {
         if is_reload(cause) {
             // Tell the service manager that a reload has begun.
@@ -165,7 +166,8 @@ impl Driver {
             path,
             loader: Arc::clone(&self.loader),
             handle: Arc::clone(&self.handle),
-            // Only a reload may mark a change of the files as seen, or that change would never be applied.
+            // Only a reload may mark a change of the files as seen, or that change would never be
+            // applied.
             auto_reload: self.auto_reload.clone().filter(|_| is_reload(cause)),
             cause,
         };
@@ -183,8 +185,8 @@ impl Driver {
         }
     }
 
-    /// Applies or rejects the config that a read has returned. `outcome` is `None` if the file was still being
-    /// written, in which case a later automatic reload reads it again.
+    /// Applies or rejects the config that a read has returned. `outcome` is `None` if the file was
+    /// still being written, in which case a later automatic reload reads it again.
     pub(super) fn handle_file_read(
         &mut self,
         outcome: Option<ReadResult>,
@@ -192,8 +194,8 @@ impl Driver {
     ) {
         self.is_reading_file = false;
         if std::mem::take(&mut self.must_read_again) {
-            // Discard this read, which may have missed a change. `Wanted` is the weakest cause, so the next
-            // read keeps the pending one.
+            // Discard this read, which may have missed a change. `Wanted` is the weakest cause, so
+            // the next read keeps the pending one.
             self.reload(Cause::Wanted);
             return;
         }
@@ -204,8 +206,9 @@ impl Driver {
             return;
         };
         if !is_reload(cause) {
-            // The node has asked for the file, and applies only content that it has read before. Nobody has
-            // requested a reload, so the settings stay as they are and errors are not reported.
+            // The node has asked for the file, and applies only content that it has read before.
+            // Nobody has requested a reload, so the settings stay as they are and errors are not
+            // reported.
             if let Ok(read) = outcome {
                 let (_config, file) = *read;
                 self.begin_load(File { cause, ..file }, Vec::new(), None);
@@ -293,7 +296,8 @@ impl Driver {
         }
     }
 
-    /// Reports, in the log and as a metric, the changed settings that take effect only after a restart.
+    /// Reports, in the log and as a metric, the changed settings that take effect only after a
+    /// restart.
     fn warn_about_restart_settings(&self, config: &Config) {
         if self.config_path.is_none() {
             return;
@@ -359,8 +363,9 @@ impl Driver {
         self.finish_load(diff, clients, logged);
     }
 
-    /// Warns about unchecked targets, writes the change log and answers the clients of a load. The cost of
-    /// these steps grows with the number of targets, so a large load uses a separate thread.
+    /// Warns about unchecked targets, writes the change log and answers the clients of a load. The
+    /// cost of these steps grows with the number of targets, so a large load uses a separate
+    /// thread.
     fn finish_load(&self, diff: Diff, clients: Vec<ReloadReply>, logged: Option<Load>) {
         let handle = Arc::clone(&self.handle);
         let sections = self.sections.current();
@@ -413,8 +418,8 @@ fn log_diff(diff: &Diff) {
     );
 }
 
-/// Warns about the targets whose `from` setting excludes this node's `zone`. On a standalone node, nobody
-/// checks them.
+/// Warns about the targets whose `from` setting excludes this node's `zone`. On a standalone node,
+/// nobody checks them.
 fn warn_about_other_zones(view: &View, zone: &Arc<str>) {
     let mut unchecked = view.rows(None).filter_map(|row| {
         // Consider only the targets that name zones, and not those of one node.

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use config_reader::quote;
 use health::{Definition, Row, Source, View};
 
-/// Checks the `targets` of a reloaded file against those in effect. Returns an error message if one would take
-/// the name or title of a target from the API, or would detach a renamed target from its history.
+/// Checks the `targets` of a reloaded file against those in effect. Returns an error message if one
+/// would take the name or title of a target from the API, or would detach a renamed target from its
+/// history.
 ///
-/// A target's *name* is its permanent key, and its *title* is what it is shown as. Users may refer to it by either.
+/// A target's *name* is its permanent key, and its *title* is what it is shown as. Users may refer
+/// to it by either.
 pub(super) fn conflict(view: &View, targets: &[Arc<Definition>]) -> Option<String> {
     let names_in_file =
         LazyCell::new(|| HashSet::<&str>::from_iter(targets.iter().map(|target| &*target.name)));
@@ -35,8 +37,8 @@ pub(super) fn conflict(view: &View, targets: &[Arc<Definition>]) -> Option<Strin
     None
 }
 
-/// Decides whether `target` may use `text` as its name or title, although `text` now refers to `other`, which
-/// the new file does not have. Returns an error message if not.
+/// Decides whether `target` may use `text` as its name or title, although `text` now refers to
+/// `other`, which the new file does not have. Returns an error message if not.
 fn describe_conflict(view: &View, target: &Definition, text: &str, other: &Row) -> Option<String> {
     let is_name = *text == *target.name;
     let is_current_title = !is_name && view.title_of(&target.name) == text;

@@ -33,8 +33,8 @@ pub(super) enum Reply {
 }
 
 impl Driver {
-    /// Passes a request to the node, or to the part of the driver that can answer it. The node's answer arrives
-    /// later, as an output.
+    /// Passes a request to the node, or to the part of the driver that can answer it. The node's
+    /// answer arrives later, as an output.
     pub(super) fn handle_request(&mut self, request: NodeRequest) {
         // While the disk fails, writes are refused by dropping the reply channel.
         if self.disk.state().is_failing.load(Relaxed) && self.needs_disk(&request) {
@@ -159,7 +159,8 @@ impl Driver {
             .store_failing
             .set(u64::from(is_failing));
         if is_failing {
-            // The write may not be on disk. Dropping the reply signals to the client that it is unconfirmed.
+            // The write may not be on disk. Dropping the reply signals to the client that it is
+            // unconfirmed.
             self.waiting_clients.remove(&request);
             return;
         }

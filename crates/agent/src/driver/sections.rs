@@ -4,8 +4,9 @@
 //! separate thread, because they may refer to files. Items from the API apply unless a file has their name
 //! in an item that has its secrets.
 //!
-//! An *item* is one entry of a section, such as a sink. *Resolving* it fills in its secrets and parses it. An
-//! item is *foreign* if it comes from another node's file, and this node's file does not have it.
+//! An *item* is one entry of a section, such as a sink. *Resolving* it fills in its secrets and
+//! parses it. An item is *foreign* if it comes from another node's file, and this node's file does
+//! not have it.
 
 mod pages;
 
@@ -49,14 +50,16 @@ pub struct LocalFile {
 }
 
 impl LocalFile {
-    /// Takes the items from `config`, each paired with the form that the parser has already resolved.
+    /// Takes the items from `config`, each paired with the form that the parser has already
+    /// resolved.
     pub fn of(config: &Config) -> Self {
         let sinks = config.alerting.sinks.iter().cloned().map(Box::new);
         let windows = config.alerting.windows.iter().cloned().map(Box::new);
         let lists = config.discover.iter().flat_map(|lists| lists.iter());
         let pages = config.status_pages.iter().cloned();
 
-        // A valid config has one item for each resolved sink, window, list and page, in the same order.
+        // A valid config has one item for each resolved sink, window, list and page, in the same
+        // order.
         let ids = |section| config.shared.items(section).iter().map(Item::id);
         let resolved = ids(ALERTS)
             .zip(sinks.map(Resolved::Sink))
@@ -96,8 +99,8 @@ pub(super) struct Sections {
     /// `current` at the time when the file was last read.
     before_load: BTreeMap<Arc<str>, Arc<Section>>,
     foreign_results: Results,
-    /// The secret files of foreign items. A file stays listed after it has vanished, which makes that a fault.
-    /// A file that this node has never read is not listed.
+    /// The secret files of foreign items. A file stays listed after it has vanished, which makes
+    /// that a fault. A file that this node has never read is not listed.
     foreign_files: Files,
     resolver: Option<JoinHandle<(Results, Files)>>,
     next_resolve_at: Time,
@@ -176,7 +179,8 @@ impl Sections {
             self.next_resolve_at = Time::ZERO;
         }
 
-        // Pending items are not in effect, but pending status pages must be resolved too; see `pages.rs`.
+        // Pending items are not in effect, but pending status pages must be resolved too; see
+        // `pages.rs`.
         let pending_before = self.current.get(&name).map(|old| &old.pending);
         let pending_after = section.as_ref().map(|new| &new.pending);
         if pending_before != pending_after {
@@ -245,7 +249,8 @@ impl Sections {
         self.foreign_files.values()
     }
 
-    /// Collects the results of the thread that resolves foreign items, and starts it again when it is due.
+    /// Collects the results of the thread that resolves foreign items, and starts it again when it
+    /// is due.
     fn poll_resolver(&mut self, now: Time) {
         let finished = self.resolver.take_if(|thread| thread.is_finished());
         if let Some((results, files)) = finished.and_then(|thread| thread.join().ok()) {
@@ -286,7 +291,8 @@ impl Sections {
             .map(|(name, section, item)| ForeignItem {
                 section: Arc::clone(name),
                 item: item.clone(),
-                // Such an item may use the name of a secret that means something else in this node's file.
+                // Such an item may use the name of a secret that means something else in this
+                // node's file.
                 needs_check: section.unrelated.contains(&item.name)
                     || section.pending.contains(item),
             })
@@ -302,8 +308,9 @@ impl Sections {
             .or_else(|| self.foreign_results.get(&id))
     }
 
-    /// Decides what this node does with each item in effect: use it, or leave it to other nodes. Returns `None`
-    /// until all items are resolved. `is_member` says whether this node belongs to a cluster.
+    /// Decides what this node does with each item in effect: use it, or leave it to other nodes.
+    /// Returns `None` until all items are resolved. `is_member` says whether this node belongs to a
+    /// cluster.
     fn assign(&self, handle: &NodeHandle, is_member: bool) -> Option<Assignment> {
         let settings = handle.settings();
         let machine = Machine {
@@ -340,7 +347,8 @@ impl Sections {
         Some(assignment)
     }
 
-    /// Returns the names of all discovery lists, or `None` if the file of some member is still unknown.
+    /// Returns the names of all discovery lists, or `None` if the file of some member is still
+    /// unknown.
     fn all_list_names(&self) -> Option<Vec<Arc<str>>> {
         let section = self
             .current
@@ -391,10 +399,12 @@ impl Sections {
         assignment.items.insert(key, availability);
     }
 
-    /// Returns the version of an item that this node uses, if any. `able_nodes` are the nodes that can use the item.
+    /// Returns the version of an item that this node uses, if any. `able_nodes` are the nodes that
+    /// can use the item.
     ///
-    /// For a sink that this node cannot resolve, its own file's version is better than no alert. That version
-    /// is skipped only if the cluster has replaced this node's file, and some node can use the current one.
+    /// For a sink that this node cannot resolve, its own file's version is better than no alert.
+    /// That version is skipped only if the cluster has replaced this node's file, and some node can
+    /// use the current one.
     fn version_to_use<'a>(
         &'a self,
         resolved: &ResolvedItem<'a>,
@@ -468,7 +478,8 @@ impl Assignment {
         }
     }
 
-    /// Adds the sinks and maintenance windows from the API, except for those whose names a file already uses.
+    /// Adds the sinks and maintenance windows from the API, except for those whose names a file
+    /// already uses.
     fn add_api_items(&mut self, from_api: &ApiItems) {
         for section in [ALERTS, MAINTENANCE] {
             for (name, item) in from_api.section(section) {
@@ -507,8 +518,8 @@ impl Driver {
         }));
     }
 
-    /// Puts changes of the sections into effect: publishes the config and the status pages, and passes sinks,
-    /// windows and lists on to alerting and discovery. Runs in every turn.
+    /// Puts changes of the sections into effect: publishes the config and the status pages, and
+    /// passes sinks, windows and lists on to alerting and discovery. Runs in every turn.
     pub(super) fn apply_sections(&mut self) {
         // `targets_written` is a hash of the config text that defined the targets.
         let published_hash = self.handle.applied().running().targets_written;
@@ -531,7 +542,8 @@ impl Driver {
         }
         self.withdraw_notices();
 
-        // If some items are not resolved yet, the resolver's results mark the sections as changed again.
+        // If some items are not resolved yet, the resolver's results mark the sections as changed
+        // again.
         if is_changed
             && let Some(assignment) = self.sections.assign(&self.handle, self.is_clustered())
         {

@@ -37,8 +37,8 @@ impl SelfCheck {
         }
     }
 
-    /// Retires the built-in target if another target has superseded it and no status page lists it. In that
-    /// case, returns the empty file that the node must load in order to remove it.
+    /// Retires the built-in target if another target has superseded it and no status page lists it.
+    /// In that case, returns the empty file that the node must load in order to remove it.
     pub(super) fn retire(&mut self, handle: &NodeHandle) -> Option<File> {
         let Self::Superseded(target) = self else {
             return None;

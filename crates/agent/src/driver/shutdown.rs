@@ -11,8 +11,8 @@ use super::{Driver, Message};
 const FLUSH: Duration = Duration::from_secs(2);
 
 impl Driver {
-    /// Stops the node, the history and the transport. Then waits for notifications in flight and pending
-    /// writes, for at most [`FLUSH`].
+    /// Stops the node, the history and the transport. Then waits for notifications in flight and
+    /// pending writes, for at most [`FLUSH`].
     pub(super) fn shut_down(mut self, messages: &Receiver<Message>) {
         // Stop acknowledging pings, and give the node all remaining inputs before it stops.
         self.urgent.set_responder(None);

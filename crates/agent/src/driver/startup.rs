@@ -132,7 +132,8 @@ impl Driver {
 
         // Load the config.
         driver.load_sections(parts.local);
-        // If the restored records include a target, the built-in one is retired, and an empty file is loaded.
+        // If the restored records include a target, the built-in one is retired, and an empty file
+        // is loaded.
         let file = driver.self_check.retire(&driver.handle).unwrap_or(file);
         driver.begin_load(file, Vec::new(), Some(changes::Load::Start));
         driver.initial_load_batch = driver.last_batch;

@@ -39,8 +39,8 @@ impl Default for Urgent {
 }
 
 impl Urgent {
-    /// Queues a packet, and acknowledges it at once if it is a ping and the driver has been busy for a while.
-    /// The caller must then wake the driver.
+    /// Queues a packet, and acknowledges it at once if it is a ping and the driver has been busy
+    /// for a while. The caller must then wake the driver.
     pub fn push(&self, now: Time, arrival: Arrival) {
         // While the driver sleeps, `busy_since` is in the future, so this is zero.
         let busy_for = now.since(Time(self.busy_since.load(Relaxed)));

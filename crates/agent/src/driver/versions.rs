@@ -31,8 +31,9 @@ impl Driver {
         compat::require_sinks(self.node.view(), sinks).err()
     }
 
-    /// Logs an error if the cluster uses a feature that a member with an older release lacks. Edits and reloads
-    /// refuse such features, but they can still exist after a downgrade, or come from the file at startup.
+    /// Logs an error if the cluster uses a feature that a member with an older release lacks. Edits
+    /// and reloads refuse such features, but they can still exist after a downgrade, or come from
+    /// the file at startup.
     pub(super) fn report_too_new(&mut self) {
         if self.handle.clock().now() < self.next_too_new_log_at || !self.has_older_member() {
             return;
@@ -58,7 +59,8 @@ impl Driver {
 
     /// Picks the targets that are most likely to be too new, so that not all need to be decoded.
     fn most_demanding_targets(&self) -> Vec<Arc<Definition>> {
-        // A target that is restricted to some zones may have only older members there, so that no node checks it.
+        // A target that is restricted to some zones may have only older members there, so that no
+        // node checks it.
         let restricted = self
             .node
             .view()

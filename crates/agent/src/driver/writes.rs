@@ -53,9 +53,9 @@ impl Driver {
         }
     }
 
-    /// Marks the disk as failing if it has confirmed no write for too long, and treats its pending writes as
-    /// done. Readers see a change only once it counts as being on disk, so a hanging disk would otherwise hide
-    /// outages.
+    /// Marks the disk as failing if it has confirmed no write for too long, and treats its pending
+    /// writes as done. Readers see a change only once it counts as being on disk, so a hanging disk
+    /// would otherwise hide outages.
     pub(super) fn detect_hung_disk(&mut self) {
         let now = self.handle.clock().now();
         let previous_check = std::mem::replace(&mut self.disk_checked_at, now);
@@ -63,7 +63,8 @@ impl Driver {
             return;
         };
 
-        // If this thread was busy, the disk's confirmation may be waiting in its queue, so restart the timeout.
+        // If this thread was busy, the disk's confirmation may be waiting in its queue, so restart
+        // the timeout.
         if now.since(previous_check) > DISK_TIMEOUT {
             self.unsynced_since = Some(now);
             return;
@@ -73,7 +74,8 @@ impl Driver {
             return;
         }
 
-        // The disk thread commits all waiting batches together, so allow more time for each of their writes.
+        // The disk thread commits all waiting batches together, so allow more time for each of
+        // their writes.
         let unsynced_writes: usize = self
             .unconfirmed
             .iter()

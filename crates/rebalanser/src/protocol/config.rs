@@ -306,7 +306,8 @@ impl Config {
         self.stop_timeout.unwrap_or(self.ttl)
     }
 
-    /// Returns whether a test has injected `defect`, a deliberate bug. This is always `false` in production.
+    /// Returns whether a test has injected `defect`, a deliberate bug. This is always `false` in
+    /// production.
     pub(crate) fn has_test_defect(&self, defect: Defect) -> bool {
         self.defect == Some(defect)
     }

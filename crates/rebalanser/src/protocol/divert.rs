@@ -1,10 +1,12 @@
 //! Moves resources away from members on which their work keeps failing.
 //!
-//! When the plan is balanced, a moved resource counts as load of the member on which it first failed. Without
-//! this rule, a broken member would look idle. It would be given one healthy resource after another, and
-//! would interrupt the work on each. The member whose load a resource counts as is its *nominal owner*.
+//! When the plan is balanced, a moved resource counts as load of the member on which it first
+//! failed. Without this rule, a broken member would look idle. It would be given one healthy
+//! resource after another, and would interrupt the work on each. The member whose load a resource
+//! counts as is its *nominal owner*.
 //!
-//! In this file, a member has *released* a resource if it has asked to move it because its work kept failing.
+//! In this file, a member has *released* a resource if it has asked to move it because its work
+//! kept failing.
 
 use std::collections::BTreeMap;
 
@@ -30,8 +32,8 @@ pub(crate) fn plan_around(
     let mut best = current.clone();
     let mut best_cost = draft.cost(current);
 
-    // Propose plans until one is no improvement. One proposal is not enough, because failures or limits may
-    // forbid some of its moves. Planning again from the result then changes nothing.
+    // Propose plans until one is no improvement. One proposal is not enough, because failures or
+    // limits may forbid some of its moves. Planning again from the result then changes nothing.
     loop {
         let next = propose_plan(draft.clone(), balance, candidates, &best);
         let cost = draft.cost(&next);
@@ -57,8 +59,8 @@ struct Cost {
     imbalance: u128,
 }
 
-/// Proposes the plan that follows `current`: balances the nominal owners, and then follows that result as far
-/// as failures and resource limits allow. `draft` must have no assignments yet.
+/// Proposes the plan that follows `current`: balances the nominal owners, and then follows that
+/// result as far as failures and resource limits allow. `draft` must have no assignments yet.
 fn propose_plan(
     mut draft: DraftPlan<'_>,
     balance: Balance,
@@ -67,11 +69,13 @@ fn propose_plan(
 ) -> Assignments {
     let balanced = balance(candidates, draft.weights, &draft.nominal_owners(current));
 
-    // Members may reach their resource limits, so first reserve room for the resources that stay in place.
+    // Members may reach their resource limits, so first reserve room for the resources that stay in
+    // place.
     draft.keep_diverted(current);
     draft.keep_unmoved(current, &balanced);
 
-    // Each other resource goes where the balanced plan wants it, or else to any member that can take it.
+    // Each other resource goes where the balanced plan wants it, or else to any member that can
+    // take it.
     for names in draft.by_priority(current) {
         draft.follow_balanced(&names, &balanced);
         for name in names {
@@ -214,8 +218,8 @@ impl<'a> DraftPlan<'a> {
         }
     }
 
-    /// Rates a plan; a lower cost is better. This draft must have no assignments yet, because each member's
-    /// `room` is read as its limit.
+    /// Rates a plan; a lower cost is better. This draft must have no assignments yet, because each
+    /// member's `room` is read as its limit.
     fn cost(&self, plan: &Assignments) -> Cost {
         let mut cost = Cost {
             unassigned: self.weights.len(),
@@ -253,8 +257,8 @@ impl<'a> DraftPlan<'a> {
         cost
     }
 
-    /// Sums the squared loads, each divided by its member's share. The sum is smallest if the loads are
-    /// proportional to the shares.
+    /// Sums the squared loads, each divided by its member's share. The sum is smallest if the loads
+    /// are proportional to the shares.
     fn imbalance(&self, loads: BTreeMap<&Name, u128>) -> u128 {
         let mut sum: u128 = 0;
         for (member, load) in loads {
@@ -302,7 +306,8 @@ impl<'a> DraftPlan<'a> {
             return;
         }
 
-        // The current owner is among the choices again, because moving is pointless if the work fails everywhere.
+        // The current owner is among the choices again, because moving is pointless if the work
+        // fails everywhere.
         self.takers.retain(|member| self.loads[member].room > 0);
         let untried = self.least_loaded_untried(name);
         let any_taker = self.takers.first().copied();

@@ -30,7 +30,8 @@ pub(crate) struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// Replaces the known heartbeats with the `entries` that were read at `now`. Skips unreadable entries.
+    /// Replaces the known heartbeats with the `entries` that were read at `now`. Skips unreadable
+    /// entries.
     pub(crate) fn handle_read(&mut self, keys: &Keys, now: Duration, entries: &[Entry]) {
         let before = std::mem::take(&mut self.latest);
         self.read_at = now;

@@ -40,7 +40,8 @@ impl View {
             return None;
         }
 
-        // Group the present members by the hash of their list, which is `None` if they declare no list.
+        // Group the present members by the hash of their list, which is `None` if they declare no
+        // list.
         let mut by_list = BTreeMap::<Option<u64>, Vec<&Name>>::new();
         for (name, record) in self.members() {
             if let Some(session) = record.session() {

@@ -93,9 +93,9 @@ const PAST_SESSIONS: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The member is not in the group, and may not join until `not_before`. For an evicted member, that is one
-    /// TTL after the eviction. The member reads the others' heartbeats while it waits, so that it does not
-    /// need another TTL to detect a crash.
+    /// The member is not in the group, and may not join until `not_before`. For an evicted member,
+    /// that is one TTL after the eviction. The member reads the others' heartbeats while it waits,
+    /// so that it does not need another TTL to detect a crash.
     Joining { not_before: Duration },
     /// The member is in the group.
     Present,
@@ -423,8 +423,8 @@ impl Member {
 
     /// Lets the sequencer interpret the response to a write, and acts on the outcome.
     fn handle_write_response(&mut self, ticket: Ticket, response: Response) {
-        // The sequencer reports errors only for the writes that it still remembers. If the registry is
-        // unreachable, an error may arrive after that, so log it here.
+        // The sequencer reports errors only for the writes that it still remembers. If the registry
+        // is unreachable, an error may arrive after that, so log it here.
         if let Response::Failed(why) = &response
             && !self.sequencer.is_unsettled(ticket)
         {
@@ -436,7 +436,8 @@ impl Member {
             .handle_response(self.now.long, ticket, response);
         self.handle_outcome(outcome);
 
-        // Starts are postponed while a write that may have released their lock has an unknown outcome.
+        // Starts are postponed while a write that may have released their lock has an unknown
+        // outcome.
         if !self.sequencer.has_unknown_outcome() {
             self.work.resume_after_outcome();
         }

@@ -86,8 +86,9 @@ pub fn plan(candidates: &[Candidate], weights: &Weights, current: &Assignments) 
     } else {
         planner.place_by_weight();
         loop {
-            // Repeat until a pass moves nothing, because a move can help a member that the pass has already
-            // given up on. The next plan starts with the same pass, so it then moves nothing either.
+            // Repeat until a pass moves nothing, because a move can help a member that the pass has
+            // already given up on. The next plan starts with the same pass, so it then moves
+            // nothing either.
             let has_moved = planner.level_loads();
             if !has_moved {
                 break;
@@ -109,8 +110,8 @@ pub fn adopt(candidates: &[Candidate], weights: &Weights, current: &Assignments)
     spread(weights, current, planner.assignments(candidates, current))
 }
 
-/// Returns the *pressure* on a member: its load divided by its share, as a fixed-point number. The scale
-/// exceeds every share, so any change of the load changes the result.
+/// Returns the *pressure* on a member: its load divided by its share, as a fixed-point number. The
+/// scale exceeds every share, so any change of the load changes the result.
 fn pressure(load: u64, share: u64) -> u128 {
     (u128::from(load) << u32::BITS) / u128::from(share.max(1))
 }
@@ -179,7 +180,8 @@ impl<'a> Planner<'a> {
             let weight = u64::from((*weight).max(1));
             planner.items.push(Item { name, weight });
 
-            // The current owner keeps the resource, unless that owner is gone, must give everything up, or is full.
+            // The current owner keeps the resource, unless that owner is gone, must give everything
+            // up, or is full.
             if let Some(owner_name) = current.get(name)
                 && let Some(&owner) = index_by_name.get(&**owner_name)
                 && candidates[owner].eligibility() != Eligibility::Out
@@ -202,7 +204,8 @@ impl<'a> Planner<'a> {
         self.load[to] += self.items[item].weight;
     }
 
-    /// Gives each open candidate exactly its quota of resources, for a plan in which all weights are equal.
+    /// Gives each open candidate exactly its quota of resources, for a plan in which all weights
+    /// are equal.
     fn even_out(&mut self) {
         let quotas = self.quotas();
 
@@ -212,7 +215,8 @@ impl<'a> Planner<'a> {
             self.orphans.extend(self.items_of[candidate].drain(keeps..));
         }
 
-        // Candidates below their quota are filled up with the surplus and the other unowned resources.
+        // Candidates below their quota are filled up with the surplus and the other unowned
+        // resources.
         let mut orphans = std::mem::take(&mut self.orphans).into_iter();
         for (&candidate, &quota) in self.open.iter().zip(&quotas) {
             let missing = quota - self.items_of[candidate].len();
@@ -262,8 +266,8 @@ impl<'a> Planner<'a> {
         quotas
     }
 
-    /// Divides `remaining` resources among the `unfilled` candidates in proportion to their shares, and rounds the
-    /// results to whole `quotas`. `shares` is the sum of those shares.
+    /// Divides `remaining` resources among the `unfilled` candidates in proportion to their shares,
+    /// and rounds the results to whole `quotas`. `shares` is the sum of those shares.
     fn round_quotas(
         &self,
         quotas: &mut [usize],
@@ -286,8 +290,9 @@ impl<'a> Planner<'a> {
             });
         }
 
-        // The spare resources go to the largest remainders. In a tie, prefer a candidate that already has the
-        // extra resource, which saves a move, and then one with few resources like those to be placed.
+        // The spare resources go to the largest remainders. In a tie, prefer a candidate that
+        // already has the extra resource, which saves a move, and then one with few resources like
+        // those to be placed.
         claims.sort_by_cached_key(|claim| {
             let similar = self.count_like_first_orphan(claim.slot);
             (
@@ -305,8 +310,9 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Counts the resources of a candidate that are of the same [`Kind`] as the first unowned resource. Without
-    /// this tie-breaker, kinds that are added in turn would give each member only one kind.
+    /// Counts the resources of a candidate that are of the same [`Kind`] as the first unowned
+    /// resource. Without this tie-breaker, kinds that are added in turn would give each member only
+    /// one kind.
     fn count_like_first_orphan(&self, slot: usize) -> usize {
         let kind_of = |item: &usize| Kind::of(self.items[*item].name);
         let Some(kind) = self.orphans.first().map(kind_of) else {
@@ -328,7 +334,8 @@ impl<'a> Planner<'a> {
         pressure(self.load[candidate], self.share[candidate])
     }
 
-    /// Returns the open candidates as `(pressure, candidate)`, so that the least loaded comes first.
+    /// Returns the open candidates as `(pressure, candidate)`, so that the least loaded comes
+    /// first.
     fn by_pressure(&self) -> BTreeSet<(u128, usize)> {
         let open = self.open.iter();
         open.map(|&candidate| (self.pressure(candidate), candidate))
@@ -422,9 +429,9 @@ impl<'a> Planner<'a> {
         self.give(item, to);
     }
 
-    /// Picks the resource to move from `from` to `to`, as an index into `items_of[from]`. The best move leaves
-    /// the two candidates most evenly loaded. Returns `None` if every move would raise the pressure of `to` to
-    /// `pressure_limit` or more.
+    /// Picks the resource to move from `from` to `to`, as an index into `items_of[from]`. The best
+    /// move leaves the two candidates most evenly loaded. Returns `None` if every move would raise
+    /// the pressure of `to` to `pressure_limit` or more.
     fn best_move(&self, from: usize, to: usize, pressure_limit: u128) -> Option<usize> {
         let giver_after =
             |item: usize| pressure(self.load[from] - self.items[item].weight, self.share[from]);

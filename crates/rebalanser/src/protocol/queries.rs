@@ -7,8 +7,8 @@ use super::divert::{Balance, Released, plan_around};
 use super::plan::{Assignments, Candidate, Eligibility, Weights, adopt, plan};
 use super::record::{MemberRecord, Name, SessionId};
 
-/// Among shares of at most this many resources, a new member that has received a part of its share cannot be
-/// distinguished from a member of a balanced group.
+/// Among shares of at most this many resources, a new member that has received a part of its share
+/// cannot be distinguished from a member of a balanced group.
 const SMALL_SHARE: usize = 3;
 
 /// Whether a plan moves resources only to even out the load.
@@ -121,7 +121,8 @@ impl View {
         let mut current = self.plan();
         self.unassign_from_silent(&mut current);
 
-        // `adopt` assigns only the resources without an eligible owner, whereas `plan` also evens out the load.
+        // `adopt` assigns only the resources without an eligible owner, whereas `plan` also evens
+        // out the load.
         let is_paused = self.settings().is_some_and(|settings| settings.paused);
         if is_paused {
             return adopt(candidates, &weights, &current);
@@ -149,8 +150,9 @@ impl View {
         }
     }
 
-    /// Unassigns the resources that are planned for a silent member but that it does not hold, so that they can
-    /// go to other members. A silent member (`Silence::Wait`) keeps the locks that it has.
+    /// Unassigns the resources that are planned for a silent member but that it does not hold, so
+    /// that they can go to other members. A silent member (`Silence::Wait`) keeps the locks that it
+    /// has.
     fn unassign_from_silent(&self, current: &mut Assignments) {
         for &session in self.silent.keys() {
             let Some(member) = self.name_of(session) else {
@@ -175,8 +177,8 @@ impl View {
 
         let departing_owners = owners.iter().filter(|owner| !self.is_staying(owner));
         for owner in departing_owners {
-            // Choose the fullest successor that stays within the limit with this owner's resources. A member
-            // without resources always qualifies.
+            // Choose the fullest successor that stays within the limit with this owner's resources.
+            // A member without resources always qualifies.
             let incoming = self.share_size(owner).max(SMALL_SHARE);
             let largest_eligible = size_limit.saturating_sub(incoming);
             let fullest = successors
@@ -193,8 +195,9 @@ impl View {
         }
     }
 
-    /// Returns how many resources a successor may have after it has taken over a share: one more than the
-    /// largest share of these `owners`. A large plan takes several writes, so a new member may already have a part.
+    /// Returns how many resources a successor may have after it has taken over a share: one more
+    /// than the largest share of these `owners`. A large plan takes several writes, so a new member
+    /// may already have a part.
     ///
     /// If all shares are small, returns 0, so that only members without any resources count as new.
     fn successor_size_limit(&self, owners: &BTreeSet<Name>) -> usize {
@@ -210,7 +213,8 @@ impl View {
         &self,
         candidates: &'a [Candidate],
     ) -> BTreeSet<(usize, &'a Name)> {
-        // Leave out the members on which work keeps failing. They have few resources, but are not new.
+        // Leave out the members on which work keeps failing. They have few resources, but are not
+        // new.
         let failing: BTreeSet<&Name> = self
             .failing
             .values()
@@ -242,8 +246,8 @@ impl View {
             .collect()
     }
 
-    /// Decides whether a member must give up its resources (`Out`), keeps them but gains none (`Shut`), or
-    /// takes part in balancing (`Open`).
+    /// Decides whether a member must give up its resources (`Out`), keeps them but gains none
+    /// (`Shut`), or takes part in balancing (`Open`).
     fn eligibility(&self, member: &Name, record: &MemberRecord) -> Eligibility {
         // A leaving member with a grace period is expected to return, so it keeps its assignments.
         let leaves_for_good = record.leaving && record.grace_ms == 0;

@@ -239,10 +239,12 @@ pub struct GroupSettings {
 }
 
 impl GroupSettings {
-    /// Decodes the group's settings, which another protocol version may store in an unreadable format.
+    /// Decodes the group's settings, which another protocol version may store in an unreadable
+    /// format.
     ///
-    /// Unreadable settings are returned as those of a closed group with another version, so that the member
-    /// refuses to join. If they counted as absent, a new member would try to create them forever.
+    /// Unreadable settings are returned as those of a closed group with another version, so that
+    /// the member refuses to join. If they counted as absent, a new member would try to create them
+    /// forever.
     pub(crate) fn read(value: &[u8]) -> Self {
         if let Some(settings) = read(value) {
             return settings;
@@ -411,8 +413,8 @@ impl Keys {
         format!("{}s/{kind}{}", self.root, encode(name)).into()
     }
 
-    /// Returns the record that a key names, or `None` if the key is malformed, of an unknown kind, or not among
-    /// the keys of this group that all members watch.
+    /// Returns the record that a key names, or `None` if the key is malformed, of an unknown kind,
+    /// or not among the keys of this group that all members watch.
     pub(crate) fn parse(&self, key: &str) -> Option<RecordId> {
         let rest = key.strip_prefix(&self.root)?.strip_prefix("s/")?;
         let Some((kind, name)) = rest.split_once('/') else {

@@ -36,7 +36,8 @@ pub(crate) enum Purpose {
     Leave,
 }
 
-/// The changes that a member wants to make, and the conditions under which the registry may apply them.
+/// The changes that a member wants to make, and the conditions under which the registry may apply
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WriteRequest {
     pub purpose: Purpose,
@@ -228,9 +229,9 @@ impl WriteSequencer {
         }
     }
 
-    /// Builds the registry operation that applies `request` and renews the lease, and remembers it as
-    /// unsettled. `next_token` is the fencing token that the member would issue now, which the heartbeat
-    /// records for backups.
+    /// Builds the registry operation that applies `request` and renews the lease, and remembers it
+    /// as unsettled. `next_token` is the fencing token that the member would issue now, which the
+    /// heartbeat records for backups.
     pub(crate) fn write(
         &mut self,
         now: Duration,
@@ -360,8 +361,8 @@ impl WriteSequencer {
         Outcome::Applied(sent.request, revision)
     }
 
-    /// Finds out why the write at `index` in `unsettled` was refused. `present` holds the current entry of each
-    /// key that the write compared, starting with the session's heartbeat.
+    /// Finds out why the write at `index` in `unsettled` was refused. `present` holds the current
+    /// entry of each key that the write compared, starting with the session's heartbeat.
     fn handle_refused(
         &mut self,
         index: usize,

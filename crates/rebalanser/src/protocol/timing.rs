@@ -29,13 +29,14 @@ pub(crate) struct Timing {
 }
 
 impl Timing {
-    /// Chooses the intervals so that work keeps running while the registry is unavailable for `failover`, if
-    /// the TTL is long enough for that.
+    /// Chooses the intervals so that work keeps running while the registry is unavailable for
+    /// `failover`, if the TTL is long enough for that.
     pub(crate) fn new(config: &Config, failover: Duration) -> Self {
         let ttl = config.ttl;
         let window = (ttl - ttl / 100).saturating_sub(config.stop_budget);
         let reconnect = RECONNECT.min(failover / 3);
-        // This is what remains for the heartbeat interval, the write timeout and the retry delay together.
+        // This is what remains for the heartbeat interval, the write timeout and the retry delay
+        // together.
         let spare = window.saturating_sub(failover + reconnect);
 
         // If `spare` is below a sixth of the TTL, surviving the slowest failover would take about ten or more

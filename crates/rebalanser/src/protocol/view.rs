@@ -1,7 +1,7 @@
 //! A member's local copy of the keys that all members watch.
 //!
-//! This file has the state and simple lookups. `view/update.rs` keeps it up to date, and `queries.rs` derives
-//! plans from it.
+//! This file has the state and simple lookups. `view/update.rs` keeps it up to date, and
+//! `queries.rs` derives plans from it.
 
 mod update;
 
@@ -31,8 +31,8 @@ pub(crate) enum ReplanTrigger {
     /// The change does not affect the plan.
     #[default]
     Nothing,
-    /// A lock, or another record that may become unused, changed. A new plan is needed only if some resources
-    /// are waiting for others to move first.
+    /// A lock, or another record that may become unused, changed. A new plan is needed only if some
+    /// resources are waiting for others to move first.
     Lock,
     /// The group has changed, but no resource has lost its owner. For example, a member has joined.
     Gain,
@@ -68,7 +68,8 @@ pub struct View {
     pub(crate) stopped: Records<Round>,
     /// The largest fencing token of any deleted lock.
     pub(crate) floor: Option<Versioned<Floor>>,
-    /// The sessions that have stopped their heartbeats, but keep their locks because of `Silence::Wait`.
+    /// The sessions that have stopped their heartbeats, but keep their locks because of
+    /// `Silence::Wait`.
     pub(crate) silent: BTreeMap<SessionId, Versioned<Silent>>,
     /// For each resource, the sessions in which the resource's work keeps failing.
     pub(crate) failing: BTreeMap<Name, BTreeMap<SessionId, Versioned<Failing>>>,
@@ -206,8 +207,8 @@ impl View {
         self.shares.get(name).map_or(0, BTreeSet::len)
     }
 
-    /// Counts the resources that are not [served](Self::is_served), without visiting each resource. A removed
-    /// resource whose work is still stopping makes the result too low by one.
+    /// Counts the resources that are not [served](Self::is_served), without visiting each resource.
+    /// A removed resource whose work is still stopping makes the result too low by one.
     pub(crate) fn unserved(&self) -> usize {
         let served = self.count_held() - self.count_held_but_unserved();
         self.resources.len().saturating_sub(served)

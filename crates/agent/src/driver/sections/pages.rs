@@ -40,8 +40,8 @@ impl Sections {
             })
     }
 
-    /// Describes one definition of a page. If this node has not resolved it, the page is unavailable, and its
-    /// raw settings show whether it has a password.
+    /// Describes one definition of a page. If this node has not resolved it, the page is
+    /// unavailable, and its raw settings show whether it has a password.
     fn version(&self, section: &str, item: &Item) -> Version {
         let result = self.result_of(item);
         let (page, has_password) = match result {
@@ -60,8 +60,8 @@ impl Sections {
         }
     }
 
-    /// Returns the versions that may yet take effect: those in this node's file, and the pending ones of other
-    /// nodes. This node's own come first, so that it uses its own password.
+    /// Returns the versions that may yet take effect: those in this node's file, and the pending
+    /// ones of other nodes. This node's own come first, so that it uses its own password.
     fn other_versions(&self, api_items: &ApiItems) -> Vec<Version> {
         let mut candidates: Vec<(&str, &Item)> = Vec::new();
         for section in SECTIONS {
@@ -102,8 +102,8 @@ impl Sections {
         versions
     }
 
-    /// Publishes the status pages of the config files and the API. This does not wait until all pages are
-    /// resolved, because a new password or host must apply at once.
+    /// Publishes the status pages of the config files and the API. This does not wait until all
+    /// pages are resolved, because a new password or host must apply at once.
     pub(super) fn publish_pages(&mut self, handle: &NodeHandle) {
         let published = handle.pages();
         let from_api = api_pages(handle);
@@ -140,8 +140,8 @@ impl Sections {
     }
 }
 
-/// Chooses the definition of each page. That of a file takes precedence over that of the API. `published` are
-/// the pages that are served so far.
+/// Chooses the definition of each page. That of a file takes precedence over that of the API.
+/// `published` are the pages that are served so far.
 fn pages_to_serve(
     from_files: &[Version],
     from_api: &[Arc<StatusPage>],
@@ -149,7 +149,8 @@ fn pages_to_serve(
 ) -> Vec<Arc<StatusPage>> {
     let mut pages = Vec::new();
     for version in from_files {
-        // A page stays as it was while its next version is resolved, so that an edit causes no errors.
+        // A page stays as it was while its next version is resolved, so that an edit causes no
+        // errors.
         if version.is_resolving
             && let Some(previous) = published.iter().find(|page| page.name == version.page.name)
         {
@@ -171,7 +172,8 @@ fn pages_to_serve(
 }
 
 impl Driver {
-    /// Withdraws the incident notices of the pages that have been deleted, from a file or through the API.
+    /// Withdraws the incident notices of the pages that have been deleted, from a file or through
+    /// the API.
     pub(super) fn withdraw_notices(&mut self) {
         let is_due = self.sections.may_have_lost_page && self.can_withdraw_notices();
         if !is_due {
@@ -185,9 +187,9 @@ impl Driver {
 
         let is_deleted = |name: &str| {
             let exists = name == DEFAULT || self.sections.seen_pages.contains(name);
-            // In a cluster, a notice may arrive before its page, so a page counts as deleted only if this node
-            // has seen it. A standalone node needs no such proof, and would lack it for a page that was removed
-            // from its file before a restart.
+            // In a cluster, a notice may arrive before its page, so a page counts as deleted only
+            // if this node has seen it. A standalone node needs no such proof, and would lack it
+            // for a page that was removed from its file before a restart.
             let may_arrive_later = self.is_clustered() && !seen_before.contains(name);
             !exists && !may_arrive_later
         };
@@ -208,8 +210,8 @@ impl Driver {
     }
 }
 
-/// Returns the status pages that were created through the API. A page that this node cannot resolve is
-/// unavailable.
+/// Returns the status pages that were created through the API. A page that this node cannot resolve
+/// is unavailable.
 pub(in crate::driver) fn api_pages(handle: &NodeHandle) -> Vec<Arc<StatusPage>> {
     let stored = handle.items();
     let mut pages = Vec::new();

@@ -51,7 +51,8 @@ impl Collector {
 }
 
 impl Member {
-    /// Returns the coordinator's write that deletes the next batch of unused keys, if there are any.
+    /// Returns the coordinator's write that deletes the next batch of unused keys, if there are
+    /// any.
     pub(super) fn collection_write(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
             return None;
@@ -81,7 +82,8 @@ impl Member {
             }
         }
 
-        // Save the largest token of the deleted locks in the same write, so that no token is issued twice.
+        // Save the largest token of the deleted locks in the same write, so that no token is issued
+        // twice.
         self.raise_floor(largest_token, &mut write);
         if write.changes.is_empty() {
             return None;

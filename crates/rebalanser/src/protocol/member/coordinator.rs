@@ -56,8 +56,8 @@ pub(super) struct Coordinator {
 }
 
 impl Member {
-    /// Schedules the tasks that a change of the view calls for: a scan for unused keys, a comparison of the
-    /// declared resources, and a new plan.
+    /// Schedules the tasks that a change of the view calls for: a scan for unused keys, a
+    /// comparison of the declared resources, and a new plan.
     pub(super) fn schedule_plan(&mut self, trigger: ReplanTrigger) {
         let now = self.now.long;
         if trigger != ReplanTrigger::Nothing {
@@ -96,8 +96,8 @@ impl Member {
         self.renewal_write()
     }
 
-    /// Returns the coordinator's write, if one is due, that ends a new group's startup delay or removes an
-    /// absent member.
+    /// Returns the coordinator's write, if one is due, that ends a new group's startup delay or
+    /// removes an absent member.
     pub(super) fn housekeeping_write(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
             return None;
@@ -152,11 +152,12 @@ impl Member {
         Some(absence.since + Duration::from_millis(record.value.grace_ms))
     }
 
-    /// Returns the write that makes this member the coordinator, if the role is vacant and it is this member's
-    /// turn. The member first waits [`STAGGER`] for each member that ranks before it.
+    /// Returns the write that makes this member the coordinator, if the role is vacant and it is
+    /// this member's turn. The member first waits [`STAGGER`] for each member that ranks before it.
     ///
-    /// The role also counts as vacant if the coordinator is silent but cannot be evicted (`Silence::Wait`), so
-    /// that planning continues. The write increments the epoch, which makes the old coordinator's writes fail.
+    /// The role also counts as vacant if the coordinator is silent but cannot be evicted
+    /// (`Silence::Wait`), so that planning continues. The write increments the epoch, which makes
+    /// the old coordinator's writes fail.
     fn candidacy_write(&mut self) -> Option<WriteRequest> {
         let incumbent = self.view.coordinator();
         let is_present = incumbent.is_some_and(|session| self.view.has_session(session));
@@ -198,7 +199,8 @@ impl Member {
         }
     }
 
-    /// Returns the write that rewrites the coordinator record, to show that the coordinator is alive.
+    /// Returns the write that rewrites the coordinator record, to show that the coordinator is
+    /// alive.
     fn renewal_write(&self) -> Option<WriteRequest> {
         let lead = self.view.lead.as_ref()?;
         let compares = vec![self.unchanged(&RecordId::Lead, Some(lead.revision))];
@@ -222,8 +224,8 @@ impl Member {
         }
     }
 
-    /// Returns the write that ends a new group's startup delay, one TTL after this member first saw the group's
-    /// settings. If the settings are missing, returns the write that creates them.
+    /// Returns the write that ends a new group's startup delay, one TTL after this member first saw
+    /// the group's settings. If the settings are missing, returns the write that creates them.
     fn opening_write(&mut self) -> Option<WriteRequest> {
         let stored_settings = self.view.charter.clone();
         let closed_settings = stored_settings.filter(|settings| !settings.value.open);
@@ -252,8 +254,8 @@ impl Member {
         })
     }
 
-    /// Returns the write that removes one member that has been absent for longer than its grace period, if
-    /// there is one.
+    /// Returns the write that removes one member that has been absent for longer than its grace
+    /// period, if there is one.
     fn absent_removal_write(&mut self) -> Option<WriteRequest> {
         self.track_absences();
 
@@ -300,8 +302,8 @@ impl Member {
         self.next_plan_batch()
     }
 
-    /// Computes the next plan, and queues its differences from the stored plan. They are then written in
-    /// batches.
+    /// Computes the next plan, and queues its differences from the stored plan. They are then
+    /// written in batches.
     fn compute_plan(&mut self) {
         // While rebalancing is delayed, move nothing only to even out the load. Plan again when the delay ends.
         let delay = self.options.rebalance_delay;
@@ -380,8 +382,8 @@ impl Member {
             .count()
     }
 
-    /// Returns the write that stores the next batch of changed assignments. They stay queued until the write is
-    /// applied.
+    /// Returns the write that stores the next batch of changed assignments. They stay queued until
+    /// the write is applied.
     fn next_plan_batch(&self) -> Option<WriteRequest> {
         // The write is refused if another member has become the coordinator.
         let lead = self.view.lead.as_ref()?.revision;

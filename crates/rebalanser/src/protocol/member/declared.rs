@@ -63,7 +63,8 @@ impl Member {
 
         let published_digest = self.view.declared_digest(self.session);
         let write = if published_digest != Some(list.digest()) {
-            // Publish the hash of the list first. Otherwise, the other members would remove its new resources again.
+            // Publish the hash of the list first. Otherwise, the other members would remove its new
+            // resources again.
             self.member_record_write(Purpose::Housekeeping)?
         } else if self.view.first_to_declare(list.digest()) == Some(self.session) {
             self.correction_write(&list)?
@@ -73,12 +74,14 @@ impl Member {
             return None;
         };
 
-        // Schedule another comparison, which finds the same differences if the write is not applied.
+        // Schedule another comparison, which finds the same differences if the write is not
+        // applied.
         self.schedule_list_comparison();
         Some(write)
     }
 
-    /// Returns the write that adds, reweights or removes the next batch of resources that differ from `list`.
+    /// Returns the write that adds, reweights or removes the next batch of resources that differ
+    /// from `list`.
     fn correction_write(&mut self, list: &ResourceList) -> Option<WriteRequest> {
         let comparison = Comparison {
             view: &self.view,
@@ -145,8 +148,8 @@ impl Comparison<'_> {
             return self.declared.contains_key(name);
         };
 
-        // Leave a record alone until the watch has reached it. It may come from a member with another list
-        // that is not in the view yet.
+        // Leave a record alone until the watch has reached it. It may come from a member with
+        // another list that is not in the view yet.
         let is_synced = stored.revision <= self.view.synced_revision();
         let differs = self.declared.get(name) != Some(&stored.value.weight);
         self.is_agreed && is_synced && differs

@@ -30,8 +30,8 @@ pub(super) struct RebalanceDelay {
 }
 
 impl RebalanceDelay {
-    /// Begins, extends or ends the delay according to `view`. Returns the time until which running work stays
-    /// in place, or `None` if it may move now.
+    /// Begins, extends or ends the delay according to `view`. Returns the time until which running
+    /// work stays in place, or `None` if it may move now.
     pub(super) fn until(
         &mut self,
         now: Duration,

@@ -109,8 +109,8 @@ impl Failures {
         }
     }
 
-    /// Returns how long a failing resource stays away from this member. The time doubles if the work fails soon
-    /// after the last backoff has ended, and starts over if it fails much later.
+    /// Returns how long a failing resource stays away from this member. The time doubles if the
+    /// work fails soon after the last backoff has ended, and starts over if it fails much later.
     fn next_backoff(&mut self, now: Duration, ttl: Duration) -> Duration {
         if let Some(expired) = self.last_expired.take() {
             let failed_again = now < expired.expires + LONG_RUN * (FAILURES_TO_REPORT + 1);
@@ -145,7 +145,8 @@ impl Member {
 
     /// Marks a resource whose work has failed `count` times in a row, and restarts its backoff.
     fn mark_failing(&mut self, name: &Name, count: u32) {
-        // Once this member has asked to move the resource, it keeps asking for as long as the mark lasts.
+        // Once this member has asked to move the resource, it keeps asking for as long as the mark
+        // lasts.
         let before = self.failures.record_of(name);
         let was_released = before.is_some_and(|record| record.release);
         let record = Failing {
@@ -176,9 +177,9 @@ impl Member {
 
     /// Whether to ask the coordinator to move a resource whose work has failed `count` times in a row.
     ///
-    /// That takes [`FAILURES_TO_REPORT`] failures, plus two more for each other member that has already given
-    /// the resource up. Each failure lengthens the delay before the next restart, so a resource that fails on
-    /// every member moves less and less often.
+    /// That takes [`FAILURES_TO_REPORT`] failures, plus two more for each other member that has
+    /// already given the resource up. Each failure lengthens the delay before the next restart, so
+    /// a resource that fails on every member moves less and less often.
     fn should_move(&self, name: &Name, count: u32) -> bool {
         let released_by = self.view.released_by(name);
         let others = released_by
@@ -195,8 +196,8 @@ impl Member {
         self.serving.mark_completed(name);
     }
 
-    /// Deletes a resource's [`Failing`] record once the work that started at `since` has run clearly longer
-    /// than the failed runs did. Until then, sets a timer for that moment.
+    /// Deletes a resource's [`Failing`] record once the work that started at `since` has run
+    /// clearly longer than the failed runs did. Until then, sets a timer for that moment.
     pub(super) fn unmark_if_healthy(&mut self, name: &Name, since: Duration) {
         if self.failures.record_of(name).is_none() {
             return;
@@ -234,8 +235,8 @@ impl Member {
         self.failures.unmark(name);
     }
 
-    /// Returns the write that stores or deletes the next batch of [`Failing`] records that have changed, if
-    /// any.
+    /// Returns the write that stores or deletes the next batch of [`Failing`] records that have
+    /// changed, if any.
     pub(super) fn failure_report(&mut self) -> Option<WriteRequest> {
         let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
         let mut marks = Vec::new();
@@ -254,7 +255,8 @@ impl Member {
             marks.push((name.clone(), mark));
         }
 
-        // The purpose lists what is written, because a mark may change again before the write is applied.
+        // The purpose lists what is written, because a mark may change again before the write is
+        // applied.
         (!changes.is_empty()).then(|| WriteRequest {
             changes,
             ..WriteRequest::new(Purpose::Report(marks))

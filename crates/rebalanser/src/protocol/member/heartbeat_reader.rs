@@ -117,10 +117,12 @@ impl Member {
         }
     }
 
-    /// The interval between the reads of a member that is not a watcher, while the coordinator's record is late.
+    /// The interval between the reads of a member that is not a watcher, while the coordinator's
+    /// record is late.
     ///
-    /// The more live members rank before this one, the less often it reads, but at least twice per TTL. Without
-    /// that rule, each of n members would read n heartbeats every second after a registry outage.
+    /// The more live members rank before this one, the less often it reads, but at least twice per
+    /// TTL. Without that rule, each of n members would read n heartbeats every second after a
+    /// registry outage.
     fn fallback_read_interval(&self) -> Duration {
         let tier = u32::try_from(self.live_rank(100) / WATCHERS).expect("at most 100");
         let shortest_ttl = self.heartbeats.shortest_ttl().unwrap_or(self.config.ttl);
@@ -193,14 +195,16 @@ impl Member {
             return;
         };
 
-        // If another session has this member's name, a change of its heartbeat in this read shows that it is alive.
+        // If another session has this member's name, a change of its heartbeat in this read shows
+        // that it is alive.
         let rival = self.rival_for_name();
         let rival_revision_before = rival.and_then(|session| self.heartbeats.revision(session));
 
         self.heartbeats
             .handle_read(&self.keys, self.now.short, &entries);
 
-        // While this member cannot write, the others may be unable too, so their silence does not count.
+        // While this member cannot write, the others may be unable too, so their silence does not
+        // count.
         if !self.own_writes_succeed() && !self.config.has_test_defect(Defect::EvictsAfterSilence) {
             self.heartbeats.restart_ttls(self.now.short);
         }

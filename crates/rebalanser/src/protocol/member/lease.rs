@@ -5,8 +5,9 @@
 //!
 //! 1. `stop_budget` before the lease expires, all work is asked to stop (`stops_at`).
 //! 2. After 99 % of the TTL, the lease expires, and all work must have ended (`work_deadline`).
-//! 3. After the whole TTL at the earliest, another member evicts this one by deleting its heartbeat (`eviction_write`
-//!    in `presence.rs`). A member with [`Silence::Wait`] is not evicted.
+//! 3. After the whole TTL at the earliest, another member evicts this one by deleting its
+//!    heartbeat (`eviction_write` in `presence.rs`). A member with [`Silence::Wait`] is not
+//!    evicted.
 //!
 //! Until the eviction, a single acknowledged write renews the lease, and the work restarts. After it, the next
 //! write is refused and the session ends (`end_session`).
@@ -77,7 +78,8 @@ impl Member {
     pub(super) fn end_session(&mut self, cause: SessionEnd) {
         let rejoin_delay = self.config.ttl;
         if self.has_joined() {
-            // Running work keeps the deadline of the old lease, which the new session must not extend.
+            // Running work keeps the deadline of the old lease, which the new session must not
+            // extend.
             self.previous_lease_end = self.sequencer.lease_end();
             self.log(LogEvent::Lost {
                 went_back: cause == SessionEnd::RegistryLostWrites,

@@ -38,8 +38,8 @@ impl Member {
         self.boot_info.wall_micros.saturating_add(micros)
     }
 
-    /// Returns the write that gives up the next batch of locks, if any. Their resources must leave this member,
-    /// and their work has stopped.
+    /// Returns the write that gives up the next batch of locks, if any. Their resources must leave
+    /// this member, and their work has stopped.
     pub(super) fn release_write(&self) -> Option<WriteRequest> {
         let releases = self.pending_batch(|needed| matches!(needed, PendingWrite::Release(_)));
         let mut write = WriteRequest::new(Purpose::Release(names(&releases)));
@@ -74,9 +74,9 @@ impl Member {
         (!write.changes.is_empty()).then_some(write)
     }
 
-    /// Returns the write that takes the next batch of locks with new fencing tokens, if any. Each lock is new,
-    /// free, left by a member that is gone, or already held by this member, which needs a new token to restart
-    /// the work.
+    /// Returns the write that takes the next batch of locks with new fencing tokens, if any. Each
+    /// lock is new, free, left by a member that is gone, or already held by this member, which
+    /// needs a new token to restart the work.
     pub(super) fn acquire_write(&self) -> Option<WriteRequest> {
         let acquisitions = self.pending_batch(|needed| *needed == PendingWrite::Acquire);
         let mut write = WriteRequest::new(Purpose::Acquire(names(&acquisitions)));
@@ -99,8 +99,9 @@ impl Member {
                 write.require(Compare::Absent(self.keys.heartbeat(holder)));
             }
 
-            // A new lock starts above the floor, the largest token of any deleted lock. The floor in the view is
-            // recent enough only if the resource has not been removed and added again since; see `collect.rs`.
+            // A new lock starts above the floor, the largest token of any deleted lock. The floor
+            // in the view is recent enough only if the resource has not been removed and added
+            // again since; see `collect.rs`.
             if lock.is_none() {
                 let revision = self.view.resources.get(&name)?.revision;
                 write.require(self.unchanged(&RecordId::Resource(name.clone()), Some(revision)));
@@ -127,8 +128,8 @@ impl Member {
         }
     }
 
-    /// Returns the write, if one is needed, that reports that the member has stopped all work for a barrier, or
-    /// has prepared for resources.
+    /// Returns the write, if one is needed, that reports that the member has stopped all work for a
+    /// barrier, or has prepared for resources.
     pub(super) fn handover_report(&self) -> Option<WriteRequest> {
         if self.must_report_stopped() {
             Some(self.stopped_report())
@@ -148,8 +149,8 @@ impl Member {
         write
     }
 
-    /// Returns the write, if one is needed, that tells the holders of incoming resources that this member has
-    /// prepared, so that they stop their work.
+    /// Returns the write, if one is needed, that tells the holders of incoming resources that this
+    /// member has prepared, so that they stop their work.
     fn ready_report(&self) -> Option<WriteRequest> {
         let mut write = WriteRequest::new(Purpose::Ready);
         for (name, _) in self.pending_batch(|needed| *needed == PendingWrite::ReportReady) {

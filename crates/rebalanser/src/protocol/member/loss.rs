@@ -46,9 +46,10 @@ impl Loss {
         previous.is_loss_certain |= cause == SessionEnd::RegistryLostWrites;
     }
 
-    /// Checks whether a new snapshot lacks writes that this member has seen before, and if so, remembers what
-    /// was lost. `current` is this session's view, which had reached `revision_at_request` when the snapshot was
-    /// requested. Later writes may be missing from the snapshot without being lost.
+    /// Checks whether a new snapshot lacks writes that this member has seen before, and if so,
+    /// remembers what was lost. `current` is this session's view, which had reached
+    /// `revision_at_request` when the snapshot was requested. Later writes may be missing from the
+    /// snapshot without being lost.
     pub(super) fn detect(
         &mut self,
         current: &View,
@@ -78,7 +79,8 @@ impl Loss {
     }
 }
 
-/// Whether `snapshot` has a lower token than the `old` view for any lock that was written by the revision `up_to`.
+/// Whether `snapshot` has a lower token than the `old` view for any lock that was written by the
+/// revision `up_to`.
 fn has_lower_token(old: &View, up_to: Revision, snapshot: &View) -> bool {
     old.locks
         .iter()
@@ -94,10 +96,11 @@ fn has_lower_token(old: &View, up_to: Revision, snapshot: &View) -> bool {
 }
 
 impl Member {
-    /// Returns the write that records the next batch of resources that the registry has lost, if any. Skips
-    /// those that were added again or are already recorded.
+    /// Returns the write that records the next batch of resources that the registry has lost, if
+    /// any. Skips those that were added again or are already recorded.
     pub(super) fn loss_report(&mut self) -> Option<WriteRequest> {
-        // A member that declares a list adds the missing resources again, so it has nothing to report.
+        // A member that declares a list adds the missing resources again, so it has nothing to
+        // report.
         if self.options.resources.is_some() {
             self.loss.unwritten.clear();
         }

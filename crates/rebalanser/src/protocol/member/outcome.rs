@@ -100,8 +100,8 @@ impl Member {
         self.schedule_plan(ReplanTrigger::Gain);
     }
 
-    /// Handles a write that the registry has applied at `revision`: updates the view and the lease of running
-    /// work, and then completes whatever the write was for.
+    /// Handles a write that the registry has applied at `revision`: updates the view and the lease
+    /// of running work, and then completes whatever the write was for.
     fn handle_applied(&mut self, write: WriteRequest, revision: Revision) {
         // Log first, while the view still shows the previous holders.
         self.log_lock_changes(&write);
@@ -186,9 +186,9 @@ impl Member {
         }
     }
 
-    /// Handles a write that was refused because one of its comparisons failed, which means that the view was
-    /// stale. `present` has the current entry of each compared key. Updates the view from it, and re-evaluates
-    /// the affected resources.
+    /// Handles a write that was refused because one of its comparisons failed, which means that the
+    /// view was stale. `present` has the current entry of each compared key. Updates the view from
+    /// it, and re-evaluates the affected resources.
     fn handle_conflict(
         &mut self,
         write: &WriteRequest,
@@ -205,8 +205,8 @@ impl Member {
             self.mark_dirty(key);
 
             if let Some(session) = self.keys.session_of(key) {
-                // The key is a heartbeat. If it exists although it had to be absent, a session that the view
-                // shows as gone is alive.
+                // The key is a heartbeat. If it exists although it had to be absent, a session that
+                // the view shows as gone is alive.
                 if matches!(compare, Compare::Absent(_)) && entry.is_some() {
                     found_live_holder = true;
                 }
@@ -255,7 +255,8 @@ impl Member {
         }
     }
 
-    /// Delays the next attempt to acquire these resources, so that the watch can update the view first.
+    /// Delays the next attempt to acquire these resources, so that the watch can update the view
+    /// first.
     fn postpone_acquisitions(&mut self, names: &[Name]) {
         let retry_at = self.now.long + self.config.ttl / 50;
         for name in names {

@@ -40,8 +40,8 @@ impl<T> PendingRead<T> {
         self.timeout = Some(timeout);
     }
 
-    /// Ends the attempt with this ticket and returns the data stored with it, or `None` if the ticket is
-    /// unknown. If the attempt succeeded, all other attempts end too.
+    /// Ends the attempt with this ticket and returns the data stored with it, or `None` if the
+    /// ticket is unknown. If the attempt succeeded, all other attempts end too.
     pub(super) fn finish(&mut self, ticket: Ticket, response: &Response) -> Option<T> {
         let index = self.attempts.iter().position(|(sent, _)| *sent == ticket)?;
         let (_, context) = self.attempts.remove(index)?;

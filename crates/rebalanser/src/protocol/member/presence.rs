@@ -46,11 +46,12 @@ impl Member {
         })
     }
 
-    /// Returns the next write of a session that has not joined yet, and may join from `not_before` on.
+    /// Returns the next write of a session that has not joined yet, and may join from `not_before`
+    /// on.
     ///
-    /// The first write creates the heartbeat, and the join then requires that heartbeat to be unchanged. If the
-    /// join only required the name and the heartbeat key to be free, a delayed join could be applied after its
-    /// session had ended.
+    /// The first write creates the heartbeat, and the join then requires that heartbeat to be
+    /// unchanged. If the join only required the name and the heartbeat key to be free, a delayed
+    /// join could be applied after its session had ended.
     pub(super) fn joining_write(&mut self, not_before: Duration) -> Option<WriteRequest> {
         if self.config.has_test_defect(Defect::JoinsAgain) && self.sequencer.has_unknown_outcome() {
             self.renew_session_id();
@@ -68,7 +69,8 @@ impl Member {
             return has_heartbeat.then(|| WriteRequest::new(Purpose::Leave));
         }
 
-        // Until the member may join and has read the group's state, it only keeps its heartbeat alive.
+        // Until the member may join and has read the group's state, it only keeps its heartbeat
+        // alive.
         let is_too_early = self.now.long < not_before;
         let has_read_group = self.sync.is_watching;
         if is_too_early || !has_read_group {
@@ -105,8 +107,8 @@ impl Member {
         silence == Some(Silence::Wait) && !self.has_ended(session) && !ignores_policy
     }
 
-    /// Returns the write that adds this member to the group, or `None` while another session may still be using
-    /// its name.
+    /// Returns the write that adds this member to the group, or `None` while another session may
+    /// still be using its name.
     fn join_write(&self) -> Option<WriteRequest> {
         let id = RecordId::Member(self.name.clone());
         let revision = self.view.member(&self.name).map(|stored| stored.revision);
@@ -129,7 +131,8 @@ impl Member {
                     .push(Compare::Unchanged(key.clone(), last.revision));
                 write.changes.push(Change::Delete(key));
             } else {
-                // No heartbeat of that session is known, so the registry must confirm that it has none.
+                // No heartbeat of that session is known, so the registry must confirm that it has
+                // none.
                 write.compares.push(Compare::Absent(key));
             }
         }
@@ -147,8 +150,8 @@ impl Member {
         !self.must_wait_for(holder) && (is_silent || self.has_ended(holder))
     }
 
-    /// Returns the write that creates the group's settings, if it has none. That is the case in a new group,
-    /// and in one that was deleted while this member joined.
+    /// Returns the write that creates the group's settings, if it has none. That is the case in a
+    /// new group, and in one that was deleted while this member joined.
     pub(super) fn settings_creation_write(&self) -> Option<WriteRequest> {
         let settings = GroupSettings {
             version: VERSION,
@@ -164,9 +167,9 @@ impl Member {
         })
     }
 
-    /// Returns the next write of a member that was asked to leave. The first announces that it is leaving, so
-    /// that the coordinator can plan the handover. The last removes it from the group, once all its resources
-    /// are released.
+    /// Returns the next write of a member that was asked to leave. The first announces that it is
+    /// leaving, so that the coordinator can plan the handover. The last removes it from the group,
+    /// once all its resources are released.
     pub(super) fn leave_write(&mut self) -> Option<WriteRequest> {
         if !self.is_leaving() {
             return None;
@@ -221,8 +224,8 @@ impl Member {
         changes
     }
 
-    /// Returns the write that removes the next batch of members that have been silent for their whole TTL, if
-    /// there are any. Only the members that watch the heartbeats evict others.
+    /// Returns the write that removes the next batch of members that have been silent for their
+    /// whole TTL, if there are any. Only the members that watch the heartbeats evict others.
     pub(super) fn eviction_write(&self) -> Option<WriteRequest> {
         if !self.is_heartbeat_watcher() {
             return None;

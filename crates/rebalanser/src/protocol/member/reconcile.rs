@@ -7,11 +7,13 @@
 //! into line with the plan:
 //!
 //! 1. The coordinator assigns the resource to the next owner.
-//! 2. If the next owner uses preparation, it prepares and then writes a `Ready` record (`prepare_and_report`).
-//! 3. The holder asks its work to stop. If the next owner prepares, the holder first waits for that record,
-//!    for at most `prepare_budget` (`must_stop_now`).
-//! 4. Once the work has ended or was abandoned, the holder writes the next owner and a larger fencing token
-//!    into the lock (`release_write` in `locks.rs`). With `Silence::Wait`, it only frees the lock.
+//! 2. If the next owner uses preparation, it prepares and then writes a `Ready` record
+//!    (`prepare_and_report`).
+//! 3. The holder asks its work to stop. If the next owner prepares, the holder first waits for
+//!    that record, for at most `prepare_budget` (`must_stop_now`).
+//! 4. Once the work has ended or was abandoned, the holder writes the next owner and a larger
+//!    fencing token into the lock (`release_write` in `locks.rs`). With `Silence::Wait`, it only
+//!    frees the lock.
 //! 5. The next owner sees that it holds the lock, and starts the work (`start_or_renew_token`).
 //!
 //! If the lock is free, or its holder was evicted, the next owner acquires it with a write of its own
@@ -119,9 +121,9 @@ impl Work {
         timers.into_iter().chain(batches_releases).min()
     }
 
-    /// Returns whether the next write should wait, because a release is pending and other work is about to end.
-    /// One write can then release all those locks. The first such call starts the wait, which lasts at most
-    /// [`RELEASE_BATCH_DELAY`].
+    /// Returns whether the next write should wait, because a release is pending and other work is
+    /// about to end. One write can then release all those locks. The first such call starts the
+    /// wait, which lasts at most [`RELEASE_BATCH_DELAY`].
     pub(super) fn delays_for_more_releases(&mut self, now: Duration) -> bool {
         let has_releases = self
             .pending_writes
@@ -201,8 +203,8 @@ impl Member {
         self.work.dirty.extend(held.chain(assigned).cloned());
     }
 
-    /// Marks the resource to which a changed key belongs for re-evaluation. A change of a member or of the
-    /// settings may affect every resource.
+    /// Marks the resource to which a changed key belongs for re-evaluation. A change of a member or
+    /// of the settings may affect every resource.
     pub(super) fn mark_dirty(&mut self, key: &str) {
         match self.keys.parse(key) {
             Some(
@@ -225,7 +227,8 @@ impl Member {
         if std::mem::take(&mut self.work.all_dirty) {
             self.mark_own_dirty();
 
-            // Add the resources that have state here, because the view may no longer show them, as after an eviction.
+            // Add the resources that have state here, because the view may no longer show them, as
+            // after an eviction.
             let active = self.work.runs.keys().chain(self.work.pending_writes.keys());
             let started = self.work.started_tokens.keys();
             self.work.dirty.extend(active.chain(started).cloned());
@@ -236,8 +239,8 @@ impl Member {
         }
     }
 
-    /// Takes the next step in the lifecycle of one resource: stops or starts its work, or queues the write that
-    /// it needs.
+    /// Takes the next step in the lifecycle of one resource: stops or starts its work, or queues
+    /// the write that it needs.
     fn reconcile_one(&mut self, name: &Name) {
         // The needed write is derived afresh below.
         self.work.pending_writes.remove(name);
@@ -279,8 +282,8 @@ impl Member {
 
     /// Stops running work that has lost its lock or its lease, must be handed over, or hangs.
     fn stop_if_needed(&mut self, name: &Name, token: u64, planned_owner: PlannedOwner) {
-        // The lock must also still have this work's token. Restoring a backup raises the tokens of held locks,
-        // because larger ones may have been in use.
+        // The lock must also still have this work's token. Restoring a backup raises the tokens of
+        // held locks, because larger ones may have been in use.
         let has_valid_lock = self.holds(name) && self.view.locks[name].value.token <= token;
         let may_continue = has_valid_lock && self.may_work();
 
@@ -320,8 +323,9 @@ impl Member {
             self.work.held_back_until.remove(name);
         }
 
-        // Check whether the resource has left this member. Use the plan's record instead of `planned_owner`:
-        // with a barrier strategy, `planned_owner` is briefly `Nobody` even for resources that stay here.
+        // Check whether the resource has left this member. Use the plan's record instead of
+        // `planned_owner`: with a barrier strategy, `planned_owner` is briefly `Nobody` even for
+        // resources that stay here.
         let stays_here =
             self.view.assignee(name) == Some(&self.name) && self.view.resources.contains_key(name);
         if !stays_here {
@@ -329,8 +333,9 @@ impl Member {
         }
     }
 
-    /// Decides what to do with a resource whose work is not running. Returns the write that it needs, if any.
-    /// If this member holds the resource and should keep it, this may start the work instead.
+    /// Decides what to do with a resource whose work is not running. Returns the write that it
+    /// needs, if any. If this member holds the resource and should keep it, this may start the work
+    /// instead.
     fn start_or_choose_write(
         &mut self,
         name: &Name,
@@ -367,17 +372,19 @@ impl Member {
         }
     }
 
-    /// Returns the token of a lock that this member holds, unless the work was last started with that token.
+    /// Returns the token of a lock that this member holds, unless the work was last started with
+    /// that token.
     fn unused_token(&self, name: &Name) -> Option<u64> {
         let token = self.view.locks.get(name)?.value.token;
         let is_used = self.work.started_tokens.get(name) == Some(&token);
         (self.holds(name) && !is_used).then_some(token)
     }
 
-    /// Starts the work on a resource that this member holds. If the lock first needs a new fencing token,
-    /// returns the write that issues one instead.
+    /// Starts the work on a resource that this member holds. If the lock first needs a new fencing
+    /// token, returns the write that issues one instead.
     fn start_or_renew_token(&mut self, name: &Name) -> Option<PendingWrite> {
-        // Wait if a write with unknown outcome may have given the lock away, although the view still shows it here.
+        // Wait if a write with unknown outcome may have given the lock away, although the view
+        // still shows it here.
         let ignores_unknown = self
             .config
             .has_test_defect(Defect::StartsAfterUnknownRelease);
@@ -403,8 +410,9 @@ impl Member {
         None
     }
 
-    /// Returns the write, if any, that a resource needs if it is assigned to this member but not held by it. A
-    /// free lock is acquired. While another member holds the lock, this member can only prepare.
+    /// Returns the write, if any, that a resource needs if it is assigned to this member but not
+    /// held by it. A free lock is acquired. While another member holds the lock, this member can
+    /// only prepare.
     fn acquire_or_prepare(&mut self, name: &Name) -> Option<PendingWrite> {
         let holder = self.view.lock_holder(name);
         let has_live_holder = holder.is_some_and(|session| self.view.has_session(session));
@@ -421,12 +429,12 @@ impl Member {
         Some(PendingWrite::Acquire)
     }
 
-    /// Whether a fencing token was issued more than a TTL ago, or before the registry lost writes. A token is
-    /// at least the wall-clock time of its issue in microseconds, which gives its age.
+    /// Whether a fencing token was issued more than a TTL ago, or before the registry lost writes.
+    /// A token is at least the wall-clock time of its issue in microseconds, which gives its age.
     ///
-    /// Stale tokens are rare, because work normally starts right after the lock is acquired. Starting work with
-    /// one is unsafe: the registry may have been restored from a backup, and other members may already have
-    /// used newer tokens.
+    /// Stale tokens are rare, because work normally starts right after the lock is acquired.
+    /// Starting work with one is unsafe: the registry may have been restored from a backup, and
+    /// other members may already have used newer tokens.
     fn is_stale_token(&self, token: u64) -> bool {
         let age = self.wall_micros().saturating_sub(token);
         Duration::from_micros(age) > self.config.ttl || token <= self.loss.largest_lost_token()
@@ -493,7 +501,8 @@ impl Member {
             return true;
         }
 
-        // The next owner is still preparing. Remember when the wait began, and look again when the budget ends.
+        // The next owner is still preparing. Remember when the wait began, and look again when the
+        // budget ends.
         let waiting_since = *self
             .work
             .awaiting_ready_since
@@ -538,8 +547,8 @@ impl Member {
         self.may_work() && self.may_start_in_round()
     }
 
-    /// Asks the application to prepare for an incoming resource that another member still holds, if it uses
-    /// preparation. Once it has prepared, returns the write that tells the holder so.
+    /// Asks the application to prepare for an incoming resource that another member still holds, if
+    /// it uses preparation. Once it has prepared, returns the write that tells the holder so.
     fn prepare_and_report(&mut self, name: &Name) -> Option<PendingWrite> {
         let uses_preparation = self.config.prepares && self.config.strategy == Strategy::Handover;
         if !uses_preparation {

@@ -43,7 +43,8 @@ struct ReducedBatch {
 
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
-    /// The kind of the last write sent, not counting plain heartbeats, until it is applied or rejected.
+    /// The kind of the last write sent, not counting plain heartbeats, until it is applied or
+    /// rejected.
     sent_kind: Option<Kind>,
     /// The kind at which the round-robin search for the next write begins.
     next_kind: Kind,
@@ -87,7 +88,8 @@ impl Rejections {
         ends.filter(|at| *at > now).min()
     }
 
-    /// Records that a write other than a plain heartbeat was applied, which ends the backoff of its kind.
+    /// Records that a write other than a plain heartbeat was applied, which ends the backoff of its
+    /// kind.
     pub(super) fn record_applied_write(&mut self) {
         if let Some(kind) = self.sent_kind.take() {
             self.backoffs.remove(&kind);
@@ -95,11 +97,11 @@ impl Rejections {
         self.last = None;
     }
 
-    /// Records that a plain heartbeat was applied. Returns whether it followed a write that timed out, of a kind
-    /// that keeps being rejected.
+    /// Records that a plain heartbeat was applied. Returns whether it followed a write that timed
+    /// out, of a kind that keeps being rejected.
     pub(super) fn record_applied_heartbeat(&mut self, now: Duration, ttl: Duration) -> bool {
-        // If a write is still outstanding, it has timed out and can no longer be applied. Count that as an
-        // error, because the write may be too large for the registry to apply in time.
+        // If a write is still outstanding, it has timed out and can no longer be applied. Count
+        // that as an error, because the write may be too large for the registry to apply in time.
         let timed_out_kind = self.sent_kind;
         if timed_out_kind.is_some() {
             self.record_rejection(Rejection::Error, now, ttl);
@@ -138,8 +140,8 @@ impl Rejections {
     }
 }
 
-/// Returns the delay after `rejections` rejections in a row. After the immediate retries, it starts at 0.2 % of
-/// the TTL and doubles with each rejection, up to a limit.
+/// Returns the delay after `rejections` rejections in a row. After the immediate retries, it starts
+/// at 0.2 % of the TTL and doubles with each rejection, up to a limit.
 fn retry_delay(rejections: u32, ttl: Duration) -> Duration {
     if rejections <= IMMEDIATE_RETRIES {
         return Duration::ZERO;

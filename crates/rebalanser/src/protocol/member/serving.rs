@@ -105,8 +105,8 @@ impl Serving {
 }
 
 impl Member {
-    /// Begins to track work that is being started. It counts as served once the application has acknowledged
-    /// the start.
+    /// Begins to track work that is being started. It counts as served once the application has
+    /// acknowledged the start.
     pub(super) fn begin_serving(&mut self, name: &Name, token: u64) {
         let run = Run {
             token,
@@ -119,8 +119,8 @@ impl Member {
         // New work cannot be late yet, so this only sets the timer for its progress deadline.
         self.detect_hang_or_set_timer(name);
 
-        // If the lock still says `started` from the last run, it must be corrected unless this run is
-        // acknowledged in time.
+        // If the lock still says `started` from the last run, it must be corrected unless this run
+        // is acknowledged in time.
         if self.view.is_started(name) {
             self.work
                 .reconcile_at(self.now.long + RESTART_TIMEOUT, name);
@@ -143,8 +143,8 @@ impl Member {
         }
     }
 
-    /// Work normally counts as served as soon as it has started. If progress is monitored, work that has failed
-    /// before must first report progress, unless its last run has completed.
+    /// Work normally counts as served as soon as it has started. If progress is monitored, work
+    /// that has failed before must first report progress, unless its last run has completed.
     fn state_after_start(&self, name: &Name) -> State {
         let has_failed = self.failures.has_hung(name) || self.view.failing.contains_key(name);
         let needs_proof = has_failed && !self.last_run_completed(name);
@@ -201,7 +201,8 @@ impl Member {
         }
         let run = self.serving.runs.get_mut(name)?;
 
-        // Progress reports are rate-limited, so the last one may have been dropped. Allow one more interval.
+        // Progress reports are rate-limited, so the last one may have been dropped. Allow one more
+        // interval.
         let allowed = deadline.saturating_add(self.options.progress_interval()?);
         let normally_due = run.progress_at.saturating_add(allowed);
         // A pause of this process postpones the deadline, but by at most a TTL, because a longer pause ends the
@@ -239,7 +240,8 @@ impl Member {
         self.count_failure(name, ran);
         self.failures.record_hang(name, deadline);
 
-        // This failure may make the resource move, so give the coordinator time to plan before the next start.
+        // This failure may make the resource move, so give the coordinator time to plan before the
+        // next start.
         let restart_at = self.now.long + self.config.debounce + self.config.ttl / 10;
         self.work.hold_back(name, restart_at);
         self.mark_hanging(name);
@@ -254,8 +256,8 @@ impl Member {
         }
     }
 
-    /// Whether this member holds the resource's lock, and the lock's `started` flag disagrees with the state of
-    /// the work that runs with the lock's token.
+    /// Whether this member holds the resource's lock, and the lock's `started` flag disagrees with
+    /// the state of the work that runs with the lock's token.
     fn is_lock_outdated(&self, name: &Name) -> bool {
         let Some(lock) = self.view.locks.get(name).map(|stored| &stored.value) else {
             return false;
@@ -281,7 +283,8 @@ impl Member {
         }
     }
 
-    /// Returns the write that updates `started` in the next batch of locks that do not show the state of their work.
+    /// Returns the write that updates `started` in the next batch of locks that do not show the
+    /// state of their work.
     pub(super) fn acknowledgement_write(&mut self) -> Option<WriteRequest> {
         if self.defers_acknowledgements() {
             return None;
@@ -321,8 +324,8 @@ impl Member {
         Some(write)
     }
 
-    /// Returns whether acknowledgements must wait for the writes of a handover. The first such call starts the
-    /// wait, which lasts at most [`DEFERRAL_MAX`].
+    /// Returns whether acknowledgements must wait for the writes of a handover. The first such call
+    /// starts the wait, which lasts at most [`DEFERRAL_MAX`].
     fn defers_acknowledgements(&mut self) -> bool {
         if self.serving.outdated_locks.is_empty() || self.work.pending_writes.is_empty() {
             return false;

@@ -20,8 +20,8 @@ impl Member {
             .or_else(|| self.mark_silent_write())
     }
 
-    /// Returns the write that deletes the record of one session that has resumed its heartbeats or has left the
-    /// group, if there is one.
+    /// Returns the write that deletes the record of one session that has resumed its heartbeats or
+    /// has left the group, if there is one.
     fn unmark_silent_write(&self) -> Option<WriteRequest> {
         let is_outdated = |session: SessionId, mark: &Silent| {
             let last_before_silence = Revision(mark.beat);
@@ -45,8 +45,8 @@ impl Member {
         })
     }
 
-    /// Returns the write that records one session as silent, if there is one that needs a record. The write is
-    /// refused if that session has sent a heartbeat in the meantime.
+    /// Returns the write that records one session as silent, if there is one that needs a record.
+    /// The write is refused if that session has sent a heartbeat in the meantime.
     fn mark_silent_write(&self) -> Option<WriteRequest> {
         let is_other_member =
             |session: SessionId| session != self.session && self.view.has_session(session);

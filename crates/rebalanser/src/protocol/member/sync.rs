@@ -76,8 +76,8 @@ impl Member {
         self.sync.is_polling
     }
 
-    /// Sends the full read or the test of the watch that is due, and switches to polling if the watch has
-    /// stalled.
+    /// Sends the full read or the test of the watch that is due, and switches to polling if the
+    /// watch has stalled.
     pub(super) fn sync_view(&mut self) {
         let now = self.now.long;
         if self.stalls_at().is_some_and(|at| at <= now) {
@@ -153,9 +153,9 @@ impl Member {
             .clamp(self.read_interval(), self.config.ttl * 2)
     }
 
-    /// Returns when to read all keys although the watch seems to work. Even a working watch may miss events
-    /// after the registry is restored from a backup, so the keys are read while the coordinator is silent, and
-    /// periodically.
+    /// Returns when to read all keys although the watch seems to work. Even a working watch may
+    /// miss events after the registry is restored from a backup, so the keys are read while the
+    /// coordinator is silent, and periodically.
     fn refresh_due(&self) -> Duration {
         let ttl = self.config.ttl;
         let while_coordinator_silent =
@@ -186,8 +186,8 @@ impl Member {
         Some(self.sync.lag?.since + BEHIND_MAX.min(self.config.ttl / 2))
     }
 
-    /// Records that the watch must deliver an entry that a response has revealed. If it does not do so in time,
-    /// it counts as stalled.
+    /// Records that the watch must deliver an entry that a response has revealed. If it does not do
+    /// so in time, it counts as stalled.
     pub(super) fn expect_event(&mut self, entry: &Entry) {
         let is_undelivered =
             entry.revision > self.view.synced_revision() && self.keys.is_shared(&entry.key);
@@ -220,7 +220,8 @@ impl Member {
             return;
         }
 
-        // The test has read the coordinator's record. If that is newer than the view, the watch must deliver it.
+        // The test has read the coordinator's record. If that is newer than the view, the watch
+        // must deliver it.
         self.sync.probes.finish(ticket, &response);
         if let Response::Reply(Reply::Entries { entries, .. }) = response {
             for entry in &entries {
@@ -229,8 +230,9 @@ impl Member {
         }
     }
 
-    /// Replaces the view with the snapshot that a full read has returned, and starts a watch from there. Retries a
-    /// failed read later. `revision_at_request` is the revision of the view when the read was sent.
+    /// Replaces the view with the snapshot that a full read has returned, and starts a watch from
+    /// there. Retries a failed read later. `revision_at_request` is the revision of the view when
+    /// the read was sent.
     fn handle_full_read(&mut self, response: Response, revision_at_request: Revision) {
         let Response::Reply(Reply::Entries { revision, entries }) = response else {
             if let Response::Failed(why) = response {
@@ -248,7 +250,8 @@ impl Member {
         let snapshot = View::of(&self.keys, &entries);
         self.loss.detect(&self.view, revision_at_request, &snapshot);
 
-        // Mark this member's resources while the old view still shows them, because the snapshot may take some away.
+        // Mark this member's resources while the old view still shows them, because the snapshot
+        // may take some away.
         self.mark_own_dirty();
         self.view.apply_snapshot(snapshot, revision);
         self.record_view_progress();
@@ -293,8 +296,8 @@ impl Member {
         self.schedule_plan(most_urgent);
     }
 
-    /// Handles the end of the watch, after which the view is read again. If every watch ends at once, that
-    /// would be a busy loop, so the member then polls.
+    /// Handles the end of the watch, after which the view is read again. If every watch ends at
+    /// once, that would be a busy loop, so the member then polls.
     pub(super) fn watch_ended(&mut self) {
         if std::mem::take(&mut self.sync.is_watching) {
             self.sync.empty_watches = self.sync.empty_watches.saturating_add(1);

@@ -73,7 +73,8 @@ impl Member {
         self.outputs.push_back(Output::Submit(ticket, op));
     }
 
-    /// Returns when the passing of time next requires a write, or `None` if the member waits for a response.
+    /// Returns when the passing of time next requires a write, or `None` if the member waits for a
+    /// response.
     pub(super) fn write_due(&self) -> Option<Duration> {
         if !self.sequencer.can_send() || self.phase == Phase::Gone {
             return None;
@@ -132,8 +133,8 @@ impl Member {
     /// The next write from `sources`, round-robin, skipping kinds that are delayed after rejections. Falls
     /// back to a heartbeat if one is due.
     pub(super) fn next_write_from(&mut self, sources: &[Source]) -> Option<WriteRequest> {
-        // A rejected write does not renew the lease, so a heartbeat takes priority after one: always after an
-        // error, and after a conflict only if it is due.
+        // A rejected write does not renew the lease, so a heartbeat takes priority after one:
+        // always after an error, and after a conflict only if it is due.
         let heartbeat = match self.rejections.last() {
             Some(Rejection::Error) => Some(WriteRequest::new(Purpose::Heartbeat)),
             Some(Rejection::Conflict) => self.due_heartbeat(),

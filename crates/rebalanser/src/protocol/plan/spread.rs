@@ -52,8 +52,9 @@ struct Mix {
 }
 
 impl<'a> Stock<'a> {
-    /// Chooses the resource that moves to `receiver`, and removes it from this stock. It is of the kind that
-    /// the receiver lacks most, compared with this stock. Returns `None` if the stock is empty.
+    /// Chooses the resource that moves to `receiver`, and removes it from this stock. It is of the
+    /// kind that the receiver lacks most, compared with this stock. Returns `None` if the stock is
+    /// empty.
     fn take_for(&mut self, receiver: &mut Mix) -> Option<&'a Name> {
         let size: usize = self.by_kind.values().map(Vec::len).sum();
         let available = self
@@ -72,8 +73,8 @@ impl<'a> Stock<'a> {
     }
 }
 
-/// Returns a plan with the same loads and as many moves as `planned`, but exchanges resources of equal weight
-/// so that each member gets a mix of kinds.
+/// Returns a plan with the same loads and as many moves as `planned`, but exchanges resources of
+/// equal weight so that each member gets a mix of kinds.
 pub(super) fn spread(
     weights: &Weights,
     current: &Assignments,
@@ -114,7 +115,8 @@ struct Inventory<'a> {
 }
 
 impl<'a> Inventory<'a> {
-    /// Counts the resources and the moves that lead from the `current` to the `planned` assignments.
+    /// Counts the resources and the moves that lead from the `current` to the `planned`
+    /// assignments.
     fn count(weights: &Weights, current: &'a Assignments, planned: &'a Assignments) -> Self {
         let mut inventory = Self::default();
         for (name, kind) in classify(planned) {
@@ -140,7 +142,8 @@ impl<'a> Inventory<'a> {
     }
 }
 
-/// Lists the resources with their kinds. All but the [`KINDS_MAX`] largest kinds count as [`Kind::OTHER`].
+/// Lists the resources with their kinds. All but the [`KINDS_MAX`] largest kinds count as
+/// [`Kind::OTHER`].
 fn classify(planned: &Assignments) -> Vec<(&Name, Kind)> {
     let mut by_kind: BTreeMap<Kind, Vec<&Name>> = BTreeMap::new();
     for name in planned.keys() {

@@ -1,8 +1,8 @@
 //! Applies registry entries and deletions to a view.
 //!
-//! Entries arrive from reads, watch events and responses to the member's own writes, in any order. For each
-//! key, the later revision wins. A response is ignored if the watch has already reached its revision, because
-//! applying the response could restore a deleted entry.
+//! Entries arrive from reads, watch events and responses to the member's own writes, in any order.
+//! For each key, the later revision wins. A response is ignored if the watch has already reached
+//! its revision, because applying the response could restore a deleted entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,8 @@ impl View {
         view
     }
 
-    /// Replaces the view with a snapshot taken at `revision`, but keeps the writes made after that revision.
+    /// Replaces the view with a snapshot taken at `revision`, but keeps the writes made after that
+    /// revision.
     pub(crate) fn apply_snapshot(&mut self, snapshot: Self, revision: Revision) {
         let old = std::mem::replace(self, snapshot);
         self.synced_revision = revision;
@@ -57,8 +58,8 @@ impl View {
         }
     }
 
-    /// Forgets the locks that were deleted up to `revision`. The deletions are kept to reject late responses,
-    /// so no pending response may be older than `revision`.
+    /// Forgets the locks that were deleted up to `revision`. The deletions are kept to reject late
+    /// responses, so no pending response may be older than `revision`.
     pub(crate) fn forget_deletions(&mut self, revision: Revision) {
         self.deleted_locks.retain(|_, at| *at > revision);
     }
@@ -72,8 +73,8 @@ impl View {
         }
     }
 
-    /// Applies the state of a key at `revision`, taken from the response to a write. `entry` is `None` if the
-    /// key was absent. Returns how urgently the change calls for a new plan.
+    /// Applies the state of a key at `revision`, taken from the response to a write. `entry` is
+    /// `None` if the key was absent. Returns how urgently the change calls for a new plan.
     pub(crate) fn apply_response(
         &mut self,
         keys: &Keys,
@@ -92,8 +93,8 @@ impl View {
         }
     }
 
-    /// Stores one registry entry in the view, and returns how urgently it calls for a new plan. Skips an
-    /// unreadable record, unless it is the group's settings.
+    /// Stores one registry entry in the view, and returns how urgently it calls for a new plan.
+    /// Skips an unreadable record, unless it is the group's settings.
     fn put(&mut self, keys: &Keys, entry: &Entry) -> ReplanTrigger {
         let Some(id) = keys.parse(&entry.key) else {
             return ReplanTrigger::Nothing;
@@ -199,7 +200,8 @@ impl View {
         }
     }
 
-    /// Stores a resource's assignment unless the view has a newer one, and updates the index of shares.
+    /// Stores a resource's assignment unless the view has a newer one, and updates the index of
+    /// shares.
     fn put_target(&mut self, name: Name, record: Versioned<Target>) -> ReplanTrigger {
         let owner = record.value.to.clone();
         if let Insertion::Stored { replaced } =
@@ -213,8 +215,9 @@ impl View {
         ReplanTrigger::Nothing
     }
 
-    /// Stores a resource's lock unless the view has a newer one or knows of a later deletion, and updates the
-    /// indexes of the old and the new holder. `is_started` says whether the holder has acknowledged the start.
+    /// Stores a resource's lock unless the view has a newer one or knows of a later deletion, and
+    /// updates the indexes of the old and the new holder. `is_started` says whether the holder has
+    /// acknowledged the start.
     fn put_lock(&mut self, name: Name, record: Versioned<Lock>, is_started: bool) -> ReplanTrigger {
         let deleted_at = self.deleted_locks.get(&name);
         if deleted_at.is_some_and(|deleted_at| *deleted_at >= record.revision) {
@@ -250,7 +253,8 @@ impl View {
         }
     }
 
-    /// Applies the deletion of a key at `revision`, and returns how urgently it calls for a new plan.
+    /// Applies the deletion of a key at `revision`, and returns how urgently it calls for a new
+    /// plan.
     fn remove_key(&mut self, keys: &Keys, key: &Key, revision: Revision) -> ReplanTrigger {
         let Some(id) = keys.parse(key) else {
             return ReplanTrigger::Nothing;
@@ -259,10 +263,11 @@ impl View {
         ReplanTrigger::of_deletion(&id)
     }
 
-    /// Removes a record that the registry deleted at `revision`, together with its entries in the indexes.
+    /// Removes a record that the registry deleted at `revision`, together with its entries in the
+    /// indexes.
     ///
-    /// The response to a write can overtake the watch, so the view may already have a version of the record
-    /// that was written after the deletion. `remove_unless_newer` keeps such a version.
+    /// The response to a write can overtake the watch, so the view may already have a version of
+    /// the record that was written after the deletion. `remove_unless_newer` keeps such a version.
     fn remove(&mut self, id: &RecordId, revision: Revision) {
         match id {
             RecordId::Member(name) => self.remove_member(name, revision),

@@ -8,8 +8,8 @@ use crate::protocol::member::failing::{FAILURES_TO_REPORT, SHORT_RUN};
 use crate::protocol::record::Name;
 use crate::protocol::{Defect, LogEvent, Output, Silence};
 
-/// The delay before work that has ended by itself is restarted. It doubles with each short run in a row, up to
-/// `RESTART_DELAY_DOUBLINGS` times.
+/// The delay before work that has ended by itself is restarted. It doubles with each short run in a
+/// row, up to `RESTART_DELAY_DOUBLINGS` times.
 const RESTART_DELAY: Duration = Duration::from_millis(100);
 const RESTART_DELAY_DOUBLINGS: u32 = 7;
 
@@ -22,7 +22,8 @@ impl Member {
             .runs
             .insert(name.clone(), Run::Running { token, since });
 
-        // If the resource has failed here before, this sets the timer after which it counts as healthy.
+        // If the resource has failed here before, this sets the timer after which it counts as
+        // healthy.
         self.unmark_if_healthy(name, since);
         self.begin_serving(name, token);
 
@@ -35,8 +36,8 @@ impl Member {
         });
     }
 
-    /// Asks the application to stop the work on a resource, and sets a timer for the stop timeout. The lock
-    /// stays held until the work has ended or is abandoned.
+    /// Asks the application to stop the work on a resource, and sets a timer for the stop timeout.
+    /// The lock stays held until the work has ended or is abandoned.
     pub(super) fn stop(&mut self, name: &Name, token: u64) {
         let since = self.now.long;
         let by = since + self.config.stop_timeout();
@@ -57,8 +58,8 @@ impl Member {
         }
     }
 
-    /// Applies the silence policy to work that was asked to stop at `since` and has exceeded its stop timeout.
-    /// Returns whether the work was abandoned, so that its lock may be released.
+    /// Applies the silence policy to work that was asked to stop at `since` and has exceeded its
+    /// stop timeout. Returns whether the work was abandoned, so that its lock may be released.
     pub(super) fn abandon_if_overdue(&mut self, name: &Name, token: u64, since: Duration) -> bool {
         let stopping_for = self.now.long.saturating_sub(since);
         if stopping_for < self.config.stop_timeout() {
@@ -131,8 +132,8 @@ impl Member {
         self.work.dirty.insert(name.clone());
     }
 
-    /// Handles work that ended after running for `ran`, without being asked to stop. Delays its restart, and
-    /// counts the run as a failure or a success.
+    /// Handles work that ended after running for `ran`, without being asked to stop. Delays its
+    /// restart, and counts the run as a failure or a success.
     fn handle_unexpected_end(&mut self, name: &Name, ran: Duration, end: End) {
         let was_short = ran < SHORT_RUN;
         let earlier_ends = if was_short {
@@ -145,7 +146,8 @@ impl Member {
             .unexpected_ends
             .insert(name.clone(), ends_in_a_row);
 
-        // Each restart needs a write, so work that keeps ending immediately would flood the registry.
+        // Each restart needs a write, so work that keeps ending immediately would flood the
+        // registry.
         let backoff = RESTART_DELAY * (1 << earlier_ends.min(RESTART_DELAY_DOUBLINGS));
         self.work.hold_back(name, self.now.long + backoff);
         if ends_in_a_row >= FAILURES_TO_REPORT {
