@@ -24,9 +24,9 @@ mod peers;
 mod pending;
 mod quorum;
 mod responder;
-mod roster;
 #[cfg(test)]
 pub(crate) mod testing;
+mod unlisted;
 pub(crate) mod view;
 mod wire;
 mod zones;
@@ -79,7 +79,7 @@ use outgoing::Outgoing;
 use packet::{PacketError, unpack};
 use peers::Peers;
 pub(crate) use pending::PendingWrites;
-use roster::Roster;
+use unlisted::Roster;
 pub(crate) use view::{
     AcceptedWatermark, Basis, Carried, ClusterView, Dated, Freshness, MemberView, NOBODY, Owned,
     Vote, Votes, is_stale,

@@ -10,7 +10,7 @@ use base::{Duration, NodeId, Slot, Time, Way};
 use membership::{Member, Standing, State};
 
 use super::freshness::DIRECT_MAX;
-use super::roster::Roster;
+use super::unlisted::Roster;
 use super::view::Accusation;
 use super::{Cluster, Effect, LogEvent, Section, status_key};
 use crate::defect::Defect;

@@ -2,7 +2,7 @@
 //!
 //! docs/internals/notices.md has the specification. Start reading at [`Ledger::apply`].
 
-mod ledger;
+mod notices;
 mod replication;
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
-pub use ledger::{Change, Ledger, OPEN_MAX, UPDATES_MAX};
+pub use notices::{Change, Ledger, OPEN_MAX, UPDATES_MAX};
 
 /// The state of an incident. The discriminants are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
