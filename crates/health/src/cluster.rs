@@ -79,7 +79,7 @@ use outgoing::Outgoing;
 use packet::{PacketError, unpack};
 use peers::Peers;
 pub(crate) use pending::PendingWrites;
-use unlisted::Roster;
+use unlisted::UnlistedMembers;
 pub(crate) use view::{
     AcceptedWatermark, Basis, Carried, ClusterView, Dated, Freshness, MemberView, NOBODY, Owned,
     Vote, Votes, is_stale,
@@ -180,7 +180,7 @@ impl Cluster {
                 expects_peers,
                 join,
                 unmet,
-                roster: Roster::new(config.forget_unlisted_after),
+                unlisted: UnlistedMembers::new(config.forget_unlisted_after),
                 ..Search::default()
             },
             revision: RevisionState::default(),

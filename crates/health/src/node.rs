@@ -47,7 +47,7 @@ use crate::targets::{PauseStore, Role, Row};
 use crate::uplink::{self, Contact};
 use crate::verdicts::Verdicts;
 use crate::view::View;
-use crate::view::notice::Ledger;
+use crate::view::notice::Notices;
 pub use config::{Config, ConfigError};
 use input::{Input, Output};
 use leftovers::Leftovers;
@@ -68,7 +68,7 @@ pub struct Node {
     incidents: Box<Incidents>,
     heartbeats: Heartbeats,
     pauses: PauseStore,
-    notices: Ledger,
+    notices: Notices,
     items: Items,
     journal: JournalWriter,
     events: EventLog,
@@ -115,7 +115,7 @@ impl Node {
             incidents: Box::new(incidents),
             heartbeats: Heartbeats::new(config.calendar),
             pauses: PauseStore::default(),
-            notices: Ledger::default(),
+            notices: Notices::default(),
             items: Items::default(),
             journal: JournalWriter::default(),
             events: EventLog::new(config.fresh_origin),

@@ -10,7 +10,7 @@ use base::{Duration, NodeId, Slot, Time, Way};
 use membership::{Member, Standing, State};
 
 use super::freshness::DIRECT_MAX;
-use super::unlisted::Roster;
+use super::unlisted::UnlistedMembers;
 use super::view::Accusation;
 use super::{Cluster, Effect, LogEvent, Section, status_key};
 use crate::defect::Defect;
@@ -52,7 +52,7 @@ pub(crate) struct Search {
     pub(crate) own_addresses: Vec<SocketAddr>,
     /// The live peer at each address.
     pub(super) live_addresses: BTreeMap<SocketAddr, NodeId>,
-    pub(super) roster: Roster,
+    pub(super) unlisted: UnlistedMembers,
     /// Addresses at which a different cluster has responded, so that each is logged only once.
     pub(super) foreign_addresses: BTreeSet<SocketAddr>,
     pub(super) greeted_at: Time,

@@ -14,15 +14,16 @@ use super::{Cluster, Effect, LogEvent};
 
 /// The members that the join list does not resolve to.
 #[derive(Debug, Default)]
-pub(super) struct Roster {
+pub(super) struct UnlistedMembers {
     /// How long a dead member must be missing from the join list to be forgotten. `None` means never.
     after: Option<Duration>,
-    unlisted_since: BTreeMap<NodeId, Time>,
+    /// When each member was first missing from the join list.
+    since: BTreeMap<NodeId, Time>,
     /// Members that were seen alive but were never in the join list. Their absence does not prove a removal.
     external: BTreeSet<NodeId>,
 }
 
-impl Roster {
+impl UnlistedMembers {
     pub(super) fn new(after: Option<Duration>) -> Self {
         Self {
             after,
@@ -45,8 +46,8 @@ impl Cluster {
     /// the lookup was incomplete.
     pub(crate) fn listed(&mut self, now: Time, listed: Option<Vec<SocketAddr>>) {
         self.members.now = now;
-        let before = std::mem::take(&mut self.search.roster.unlisted_since);
-        let (Some(after), Some(listed)) = (self.search.roster.after, listed) else {
+        let before = std::mem::take(&mut self.search.unlisted.since);
+        let (Some(after), Some(listed)) = (self.search.unlisted.after, listed) else {
             return;
         };
 
@@ -54,19 +55,19 @@ impl Cluster {
         vacant.remove(&self.members.membership.me().address);
         let counted = self.counted();
         let ids: BTreeSet<NodeId> = counted.iter().map(|member| member.id).collect();
-        self.search.roster.external.retain(|id| ids.contains(id));
+        self.search.unlisted.external.retain(|id| ids.contains(id));
 
         let mut listed_once = BTreeSet::new();
         let mut gone = Vec::new();
         for member in counted {
             if vacant.remove(&member.address) {
-                self.search.roster.external.remove(&member.id);
+                self.search.unlisted.external.remove(&member.id);
                 listed_once.insert(member.address);
                 continue;
             }
 
             let since = before.get(&member.id).copied().unwrap_or(now);
-            self.search.roster.unlisted_since.insert(member.id, since);
+            self.search.unlisted.since.insert(member.id, since);
             let is_due = now.since(since) >= after;
             let is_dead = member.state == State::Dead;
 
@@ -74,12 +75,12 @@ impl Cluster {
             // node started, its past is unknown. Assume that such a member was listed if it is in this node's
             // zone.
             let is_sibling =
-                member.is_in_own_zone && !self.search.roster.external.contains(&member.id);
+                member.is_in_own_zone && !self.search.unlisted.external.contains(&member.id);
             if self.members.peers.was_met_at(member.address) || is_dead && is_sibling {
                 listed_once.insert(member.address);
                 gone.extend(is_dead.then_some((member, is_due)));
             } else if is_due && member.state == State::Alive {
-                self.search.roster.external.insert(member.id);
+                self.search.unlisted.external.insert(member.id);
             }
         }
 

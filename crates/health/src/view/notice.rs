@@ -1,6 +1,6 @@
 //! Incident notices on the public status page. Each notice is a set of updates.
 //!
-//! docs/internals/notices.md has the specification. Start reading at [`Ledger::apply`].
+//! docs/internals/notices.md has the specification. Start reading at [`Notices::apply`].
 
 mod notices;
 mod replication;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
-pub use notices::{Change, Ledger, OPEN_MAX, UPDATES_MAX};
+pub use notices::{Change, Notices, OPEN_MAX, UPDATES_MAX};
 
 /// The state of an incident. The discriminants are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use config_reader::text::rfc3339;
 use health::alerting::{AlertStatus, Standing};
 use health::history::ledger::{Month, Profile, Record, Span, Summary};
 use health::history::{Note, Seen, Terms, name_of};
-use health::notice::{Change, Impact, Ledger, Progress, Update};
+use health::notice::{Change, Impact, Notices, Progress, Update};
 use health::{Definition, OpenRow, ProbeSpec, Reason, Source, State, Status, View};
 use serde_json::{Value, json};
 
@@ -304,7 +304,7 @@ fn add_sink(handle: &Arc<NodeHandle>) {
 }
 
 fn post_notices(handle: &NodeHandle, now: i64) {
-    let mut ledger = Ledger::default();
+    let mut notices = Notices::default();
     for (number, (service, title, ago, updates)) in STORIES.into_iter().enumerate() {
         let notice: Arc<str> = format!("00000000-0000-4000-8000-{number:012}").into();
         for (id, &(minutes, progress, text)) in (Update::FIRST..).zip(updates) {
@@ -325,10 +325,10 @@ fn post_notices(handle: &NodeHandle, now: i64) {
                 ended: None,
             };
             let change = Change::Post(Arc::clone(&notice), Box::new(update));
-            assert!(ledger.apply(Time::ZERO, at, change).is_ok());
+            assert!(notices.apply(Time::ZERO, at, change).is_ok());
         }
     }
     let mut view = View::clone(&handle.view.load());
-    view.notices = ledger.list();
+    view.notices = notices.list();
     handle.view.store(Arc::new(view));
 }

@@ -11,7 +11,7 @@ use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::ProbeSpec;
 use health::alerting::{AlertQuery, AlertStatus, Kind, OpenAlert, OpenAlerts, Silence};
-use health::notice::{Change, Ledger};
+use health::notice::{Change, Notices};
 use health::{
     Answer, CheckResult, Definition, Diff, Event, Explanation, InconclusiveReason, Missing,
     OpenRow, Outcome, OwnerStats, Phases, Reason, Row, Source, State, Status, View,
@@ -47,7 +47,7 @@ pub(crate) fn started_with(source: ConfigSource, rows: Vec<OpenRow>) -> Arc<Node
     let driver = Driver {
         me: Arc::clone(&me),
         seq: Mutex::new(1_000_000),
-        ledger: Mutex::default(),
+        notices: Mutex::default(),
     };
     let identity = Identity {
         name: "alice".into(),
@@ -280,7 +280,7 @@ fn replace(handle: &NodeHandle, seq: u64, row: OpenRow) {
 struct Driver {
     me: Arc<OnceLock<Weak<NodeHandle>>>,
     seq: Mutex<u64>,
-    ledger: Mutex<Ledger>,
+    notices: Mutex<Notices>,
 }
 
 impl Driver {
@@ -323,10 +323,10 @@ impl Driver {
     }
 
     fn change_notice(&self, change: Change) -> Answer {
-        let (handle, mut ledger) = (self.handle(), self.ledger.lock().expect("no panic"));
-        let result = ledger.apply(Time::ZERO, now(), change);
+        let (handle, mut notices) = (self.handle(), self.notices.lock().expect("no panic"));
+        let result = notices.apply(Time::ZERO, now(), change);
         let mut view = View::clone(&handle.view.load());
-        view.notices = ledger.list();
+        view.notices = notices.list();
         handle.view.store(Arc::new(view));
         result.err().unwrap_or(Answer::Accepted)
     }

@@ -41,14 +41,14 @@ pub enum Change {
 
 /// All notice updates in the store, including this node's writes that are not on disk yet.
 #[derive(Debug, Default)]
-pub struct Ledger {
+pub struct Notices {
     /// The notices by ID, each with the time when this process last saw the notice change. A notice whose
     /// first update is missing, or that is marked as deleted, is in this map too, but is not shown to users.
     entries: BTreeMap<Arc<str>, (Notice, Time)>,
     is_changed: bool,
 }
 
-impl Ledger {
+impl Notices {
     /// Applies a change and returns its store writes. The change is durable once the first write is on disk.
     ///
     /// # Errors
@@ -268,7 +268,7 @@ mod tests {
     const DAY: i64 = 86_400_000;
 
     /// Posts an update. Returns the number of store writes, or `None` if the post is refused.
-    fn post(ledger: &mut Ledger, id: usize, update: u64, progress: Progress) -> Option<usize> {
+    fn post(notices: &mut Notices, id: usize, update: u64, progress: Progress) -> Option<usize> {
         let update = Box::new(Update {
             id: update,
             progress,
@@ -276,35 +276,35 @@ mod tests {
         });
         let wall = Wall(id.try_into().ok()?);
         let id = id.to_string().into();
-        let writes = ledger.apply(Time::ZERO, wall, Change::Post(id, update));
+        let writes = notices.apply(Time::ZERO, wall, Change::Post(id, update));
         writes.ok().map(|writes| writes.len())
     }
 
     #[test]
     fn a_post_beyond_a_limit_is_refused_unless_it_resolves_an_open_notice() {
-        let ledger = &mut Ledger::default();
-        assert!((0..OPEN_MAX).all(|id| post(ledger, id, 0, Investigating).is_some()));
-        assert_eq!(post(ledger, OPEN_MAX, 0, Investigating), None);
+        let notices = &mut Notices::default();
+        assert!((0..OPEN_MAX).all(|id| post(notices, id, 0, Investigating).is_some()));
+        assert_eq!(post(notices, OPEN_MAX, 0, Investigating), None);
         let last = UPDATES_MAX as u64;
-        assert!((1..last).all(|update| post(ledger, 0, update, Investigating).is_some()));
-        assert_eq!(post(ledger, 0, last, Investigating), None);
-        assert_eq!(post(ledger, 0, last, Resolved), Some(1));
-        assert_eq!(post(ledger, 0, last + 1, Resolved), None);
-        assert_eq!(post(ledger, OPEN_MAX, 0, Investigating), Some(1));
+        assert!((1..last).all(|update| post(notices, 0, update, Investigating).is_some()));
+        assert_eq!(post(notices, 0, last, Investigating), None);
+        assert_eq!(post(notices, 0, last, Resolved), Some(1));
+        assert_eq!(post(notices, 0, last + 1, Resolved), None);
+        assert_eq!(post(notices, OPEN_MAX, 0, Investigating), Some(1));
     }
 
     #[test]
     fn the_oldest_resolved_notice_is_replaced_at_the_limit() {
-        let ledger = &mut Ledger::default();
-        post(ledger, 0, 0, Investigating);
-        assert!((1..=RESOLVED_MAX).all(|id| post(ledger, id, 0, Resolved) == Some(1)));
-        assert_eq!(post(ledger, RESOLVED_MAX + 1, 0, Resolved), Some(2));
-        assert!(ledger.get("0").is_some() && ledger.get("1").is_none());
+        let notices = &mut Notices::default();
+        post(notices, 0, 0, Investigating);
+        assert!((1..=RESOLVED_MAX).all(|id| post(notices, id, 0, Resolved) == Some(1)));
+        assert_eq!(post(notices, RESOLVED_MAX + 1, 0, Resolved), Some(2));
+        assert!(notices.get("0").is_some() && notices.get("1").is_none());
     }
 
     #[test]
     fn long_resolved_notices_are_replaced_earlier() {
-        let ledger = &mut Ledger::default();
+        let notices = &mut Notices::default();
         let update = Box::new(Update {
             progress: Resolved,
             text: "a".repeat(RESOLVED_BYTES_MAX / 2).into(),
@@ -312,36 +312,36 @@ mod tests {
         });
         for id in 0..3 {
             let change = Change::Post(id.to_string().into(), update.clone());
-            ledger.apply(Time::ZERO, Wall(id), change).unwrap();
+            notices.apply(Time::ZERO, Wall(id), change).unwrap();
         }
-        assert!(ledger.get("0").is_none() && ledger.get("1").is_some());
+        assert!(notices.get("0").is_none() && notices.get("1").is_some());
     }
 
     #[test]
     fn a_removal_cannot_reopen_a_notice_beyond_the_limit() {
-        let ledger = &mut Ledger::default();
-        post(ledger, 0, 0, Investigating);
-        post(ledger, 0, 1, Resolved);
-        assert!((1..=OPEN_MAX).all(|id| post(ledger, id, 0, Investigating).is_some()));
-        let result = ledger.apply(Time::ZERO, Wall(0), Change::Remove("0".into(), 1));
+        let notices = &mut Notices::default();
+        post(notices, 0, 0, Investigating);
+        post(notices, 0, 1, Resolved);
+        assert!((1..=OPEN_MAX).all(|id| post(notices, id, 0, Investigating).is_some()));
+        let result = notices.apply(Time::ZERO, Wall(0), Change::Remove("0".into(), 1));
         assert_eq!(result, Err(Answer::Full));
     }
 
     #[test]
     fn a_resolved_notice_expires_once_it_is_25_months_old_and_was_held_unchanged_for_a_day() {
         let remaining = |held_days: u64, wall_days: i64| {
-            let mut ledger = Ledger::default();
-            post(&mut ledger, 0, 0, Investigating);
-            post(&mut ledger, 1, 0, Resolved);
+            let mut notices = Notices::default();
+            post(&mut notices, 0, 0, Investigating);
+            post(&mut notices, 1, 0, Resolved);
             let orphan = Update {
                 id: 7,
                 ..Update::default()
             };
-            ledger.set(Time::ZERO, &"2".into(), 7, Some(orphan));
+            notices.set(Time::ZERO, &"2".into(), 7, Some(orphan));
             let now = Time::ZERO + Duration::from_hours(24 * held_days);
-            let writes = ledger.expire(now, Wall(wall_days * DAY));
-            assert_eq!(writes.len() + ledger.entries.len(), 3);
-            Vec::from_iter(ledger.entries.into_keys()).join("")
+            let writes = notices.expire(now, Wall(wall_days * DAY));
+            assert_eq!(writes.len() + notices.entries.len(), 3);
+            Vec::from_iter(notices.entries.into_keys()).join("")
         };
         assert_eq!(remaining(0, 1_000), "012");
         assert_eq!(remaining(761, 761), "01");

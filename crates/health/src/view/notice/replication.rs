@@ -1,8 +1,8 @@
-//! Writes changes of notices to the replicated store, and applies stored updates to the [`Ledger`].
+//! Writes changes of notices to the replicated store, and applies stored updates to the [`Notices`].
 
 use std::sync::Arc;
 
-use super::{Change, Ledger, Update};
+use super::{Change, Notices, Update};
 use crate::cluster::{Answer, Cluster, Reply};
 use base::{Time, Wall};
 use store::Store;
@@ -10,7 +10,7 @@ use store::Store;
 /// The first wire protocol version in which nodes delete expired notices.
 const WIRE_MIN: u8 = 4;
 
-impl Ledger {
+impl Notices {
     pub(crate) fn write(
         &mut self,
         cluster: &mut Cluster,
