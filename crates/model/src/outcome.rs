@@ -576,8 +576,8 @@ impl InconclusiveReason {
         Self::Starting,
     ];
 
-    /// The reasons that last until the config changes. See [`crate::Status::obstacle`].
-    pub const OBSTACLES: [Self; 2] = [Self::NoExpiryDate, Self::Denied];
+    /// The reasons that last until the config changes. See [`crate::Status::permanent_gap_cause`].
+    pub const PERMANENT_GAP_CAUSES: [Self; 2] = [Self::NoExpiryDate, Self::Denied];
 
     /// Whether the cause is a domain's registry instead of the checking node.
     #[must_use]

@@ -125,10 +125,10 @@ impl Status {
     /// Why the target cannot be checked until the config changes. It is stored as the detail, because 0.2.0
     /// treats `unknown` with any reason as an outage.
     #[must_use]
-    pub fn obstacle(&self) -> Option<InconclusiveReason> {
+    pub fn permanent_gap_cause(&self) -> Option<InconclusiveReason> {
         let has_no_verdict = self.state == State::Unknown && self.reason == Reason::None;
         let detail = self.detail.as_ref().filter(|_| has_no_verdict)?.for_node();
-        let mut all = InconclusiveReason::OBSTACLES.into_iter();
+        let mut all = InconclusiveReason::PERMANENT_GAP_CAUSES.into_iter();
         all.find(|it| it.description() == detail)
     }
 

@@ -354,10 +354,10 @@ impl Row {
         self.state == State::Unknown && self.reason() == Reason::NoLiveNode
     }
 
-    /// See [`Status::obstacle`].
+    /// See [`Status::permanent_gap_cause`].
     #[must_use]
-    pub fn obstacle(&self) -> Option<model::InconclusiveReason> {
-        (self.state == State::Unknown).then(|| self.status().obstacle())?
+    pub fn permanent_gap_cause(&self) -> Option<model::InconclusiveReason> {
+        (self.state == State::Unknown).then(|| self.status().permanent_gap_cause())?
     }
 
     /// Whether this is a `push` target whose job has never reported, and is not late yet.

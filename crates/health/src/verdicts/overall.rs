@@ -354,8 +354,8 @@ impl Verdicts {
             if zones.iter().any(|zone| zone.data == Data::Awaited) {
                 self.overalls.waiting.insert(slot);
             }
-            if let Some(obstacle) = self.obstacle_in_all_zones(cx, slot) {
-                self.declare_obstacle(cx, slot, obstacle);
+            if let Some(cause) = self.permanent_cause_in_all_zones(cx, slot) {
+                self.declare_permanent_gap(cx, slot, cause);
             }
             return CheckResult::Inconclusive(InconclusiveReason::Waiting);
         };
@@ -392,11 +392,15 @@ impl Verdicts {
         }
     }
 
-    /// If every zone has an obstacle to checking the target, returns that of the last zone.
-    fn obstacle_in_all_zones(&self, cx: &Context<'_>, slot: Slot) -> Option<InconclusiveReason> {
+    /// If every zone has a permanent gap cause for the target, returns that of the last zone.
+    fn permanent_cause_in_all_zones(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+    ) -> Option<InconclusiveReason> {
         let checks = self.overalls.zone_checks(slot).iter();
-        let obstacles = checks.map(|check| cx.row(*check).obstacle());
-        obstacles.reduce(Option::and).flatten()
+        let causes = checks.map(|check| cx.row(*check).permanent_gap_cause());
+        causes.reduce(Option::and).flatten()
     }
 
     /// The state and reason that the target should have; `None` to keep the present ones.

@@ -44,7 +44,7 @@ impl Verdicts {
                 self.wait_for_heartbeat(cx, slot)
             }
             CheckResult::Inconclusive(inconclusive) => {
-                self.note_obstacle(cx, slot, inconclusive);
+                self.declare_gap_if_permanent(cx, slot, inconclusive);
                 if inconclusive.is_about_registry() {
                     self.settle_without_registry(cx, slot, inconclusive, detail.clone());
                 }
@@ -155,24 +155,29 @@ impl Verdicts {
 
     /// Replaces the status of a target that no node can check until the config changes. Otherwise an earlier
     /// `down` would stay published, and count as downtime, for as long.
-    fn note_obstacle(&mut self, cx: &mut Context<'_>, slot: Slot, why: InconclusiveReason) {
+    fn declare_gap_if_permanent(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        why: InconclusiveReason,
+    ) {
         // Other nodes may have other address rules or name servers, so they try first.
-        if InconclusiveReason::OBSTACLES.contains(&why)
+        if InconclusiveReason::PERMANENT_GAP_CAUSES.contains(&why)
             && (cx.owned(slot).is_fallback || cx.cluster.living_in(None) <= 1)
         {
-            self.declare_obstacle(cx, slot, why);
+            self.declare_permanent_gap(cx, slot, why);
         }
     }
 
-    /// Writes `unknown` with the obstacle as its detail, unless the target is paused or already shows it.
-    pub(super) fn declare_obstacle(
+    /// Writes `unknown` with the cause as its detail, unless the target is paused or already shows it.
+    pub(super) fn declare_permanent_gap(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
         why: InconclusiveReason,
     ) {
         let status = self.newest(cx, slot);
-        if status.state != State::Paused && status.obstacle() != Some(why) {
+        if status.state != State::Paused && status.permanent_gap_cause() != Some(why) {
             self.drop_vote_round(slot);
             let detail = Some(why.description().into());
             self.declare(cx, slot, State::Unknown, Reason::None, detail);

@@ -76,7 +76,7 @@ impl<'a> Recency<'a> {
     #[must_use]
     pub fn is_stale(&self, row: &Row) -> bool {
         // No result is expected of these, so none is overdue.
-        if row.state() == State::Paused || row.obstacle().is_some() {
+        if row.state() == State::Paused || row.permanent_gap_cause().is_some() {
             return false;
         }
         if row.state() == State::Unknown
@@ -112,7 +112,7 @@ impl<'a> Recency<'a> {
             status.state = State::Unknown;
             status.reason = Reason::Unchecked;
             status.since = self.unchecked_since(row);
-        } else if status.obstacle() == Some(InconclusiveReason::Denied) {
+        } else if status.permanent_gap_cause() == Some(InconclusiveReason::Denied) {
             (status.reason, status.detail) = (Reason::Denied, None);
         }
         status

@@ -159,7 +159,7 @@ impl Subject {
         let alerting = definition.alerting.as_deref();
         let mut incidents: Vec<Incident> = outage(status).into_iter().collect();
 
-        // An obstacle interrupts an outage without a recovery, so the earlier alert continues.
+        // A permanent gap interrupts an outage without a recovery, so the earlier alert continues.
         let interrupts = |t: &Transition| {
             (t.from, t.to, t.reason) == (State::Down, State::Unknown, Reason::None)
         };

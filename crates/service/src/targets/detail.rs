@@ -331,8 +331,8 @@ impl TargetDetails {
                 let cause = self.cause();
                 return format!("unknown since {since}{cause}; other zones never check it");
             }
-            _ if let Some(obstacle) = status.obstacle() => {
-                let cause = obstacle.description();
+            _ if let Some(cause) = status.permanent_gap_cause() => {
+                let cause = cause.description();
                 return format!("unknown since {since} because it cannot be checked: {cause}");
             }
             _ if self.row.awaits_first_heartbeat() => {

@@ -52,7 +52,9 @@ pub(crate) fn shown_detail(
 pub fn last_detail(reading: &Reading, audience: Audience) -> Option<&str> {
     let reason = match reading.last?.result {
         CheckResult::Failed(reason) => reason,
-        CheckResult::Inconclusive(why) if InconclusiveReason::OBSTACLES.contains(&why) => {
+        CheckResult::Inconclusive(why)
+            if InconclusiveReason::PERMANENT_GAP_CAUSES.contains(&why) =>
+        {
             return reading.detail.as_ref()?.show_if(audience, |_| true);
         }
         // The date is never shown without its domain. It may be left from before an edit of the kind.
@@ -114,8 +116,8 @@ pub(super) fn code(reason: Reason) -> Option<String> {
 }
 
 /// Why `row` cannot be checked until the config changes. Only a last check has the remedy.
-fn obstacle_of(row: &Row, reading: &Reading, audience: Audience) -> Option<String> {
-    let stored = row.obstacle()?;
+fn permanent_gap_text(row: &Row, reading: &Reading, audience: Audience) -> Option<String> {
+    let stored = row.permanent_gap_cause()?;
     match reading
         .last
         .filter(|_| !row.is_overall())
@@ -133,8 +135,8 @@ fn obstacle_of(row: &Row, reading: &Reading, audience: Audience) -> Option<Strin
 /// The error of `row`: from its last check if that failed, otherwise from its current outage.
 /// A job that has never reported says so.
 pub fn error_of(row: &Row, reading: &Reading, audience: Audience) -> Option<String> {
-    if let Some(obstacle) = obstacle_of(row, reading, audience) {
-        return Some(obstacle);
+    if let Some(cause) = permanent_gap_text(row, reading, audience) {
+        return Some(cause);
     }
     if row.is_overall() || row.has_no_live_node() {
         return zones_detail(row.status().detail.as_ref(), audience).map(str::to_owned);

@@ -539,7 +539,7 @@ fn gap_onset(start: Wall, between_checks: Duration) -> Onset {
 
 /// Returns the earliest possible start of a gap: the time of the last state change by a result or a pause.
 fn gap_floor(row: &OpenRow) -> Wall {
-    if row.status.obstacle().is_some() {
+    if row.status.permanent_gap_cause().is_some() {
         // The gap continues the alert of an outage that it interrupts, because nothing has recovered.
         return row.status.last_recovery();
     }

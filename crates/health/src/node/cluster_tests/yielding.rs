@@ -128,16 +128,16 @@ fn targets_that_no_node_can_probe_are_stale_and_the_others_stay_fresh() {
 }
 
 #[test]
-fn an_obstacle_replaces_an_outage_only_if_every_node_has_it() {
-    for obstacle in InconclusiveReason::OBSTACLES {
+fn a_permanent_gap_cause_replaces_an_outage_only_if_every_node_has_it() {
+    for cause in InconclusiveReason::PERMANENT_GAP_CAUSES {
         let mut cluster = TestCluster::settled(3, 1);
         cluster.all_see("t0", REFUSED);
         cluster.run(10);
         let (down, owner) = (cluster.state(0, "t0"), cluster.owner_host("t0"));
-        cluster.sees(owner, "t0", CheckResult::Inconclusive(obstacle));
+        cluster.sees(owner, "t0", CheckResult::Inconclusive(cause));
         cluster.run(150);
         assert_eq!(cluster.state(0, "t0"), down);
-        cluster.all_see("t0", CheckResult::Inconclusive(obstacle));
+        cluster.all_see("t0", CheckResult::Inconclusive(cause));
         cluster.run(150);
         assert!((0..3).all(|at| cluster.state(at, "t0").0 == State::Unknown));
     }
