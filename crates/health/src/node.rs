@@ -280,15 +280,15 @@ impl Node {
 
         // A probe that a peer has requested produces a vote, and does not count as a check.
         let is_check = !self.verdicts.take_confirmation(cx, &probed);
-        if is_check && self.scheduler.accept(cx.active, &probed) {
+        if is_check && self.scheduler.accept_result(cx.active, &probed) {
             self.incidents.update_warnings(cx, &probed);
             if let Some(report) = &probed.container {
-                self.verdicts.note_container(cx, slot, report);
+                self.verdicts.store_container_watch(cx, slot, report);
             }
             self.journal.probed(cx, &probed);
             cx.active[slot.index()].had_result = true;
             self.verdicts
-                .note_onset(cx, &probed, schedule::previous_due);
+                .update_onset(cx, &probed, schedule::previous_due);
             self.verdicts.count(cx, probed);
         }
         self.apply_effects();
@@ -296,7 +296,7 @@ impl Node {
         // Checks of a target never overlap, so one that became due during this check has had to wait.
         let cx = &mut self.shared.context();
         if is_check
-            && cx.active[slot.index()].owed
+            && cx.active[slot.index()].is_check_owed
             && let Some(start) = self.scheduler.owed_check(cx, &self.verdicts, slot)
         {
             self.start(start);

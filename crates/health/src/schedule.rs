@@ -46,7 +46,7 @@ use scan::Scan;
 use streaks::Streaks;
 pub(crate) use streaks::pass_on_streak;
 use watermarks::Hanging;
-pub(crate) use watermarks::recount;
+pub(crate) use watermarks::update_checksum;
 
 /// One turn may scan this many slices of targets, because a scan only reads a few fields of each target.
 const SLICES_PER_SCAN: usize = 32;
@@ -89,7 +89,7 @@ pub(crate) struct Scheduler {
     /// Due times that previous owners missed, for targets taken over during the current input.
     missed: Vec<(NodeTime, Slot)>,
     /// When the [`NodeClock`], on which checks are scheduled, last jumped to follow the wall clock.
-    jumped: Time,
+    clock_jumped_at: Time,
     streaks: Streaks,
     dependencies: Dependencies,
     /// For each target that has moved to a new owner, when this node stops checking it.
@@ -104,7 +104,7 @@ pub(crate) struct Scheduler {
     slice: usize,
     scan_max: usize,
     /// Limits how many obsolete entries are removed from the check queues between two ticks.
-    drops: Slice,
+    drop_budget: Slice,
     /// The members that the failure detector suspects of being dead.
     suspects: BTreeSet<Arc<str>>,
     is_stopping: bool,
@@ -116,13 +116,13 @@ impl Scheduler {
     pub(crate) fn new(in_flight_max: u32, slice: usize) -> Self {
         let slice = slice.max(1);
         let scan_max = slice.saturating_mul(SLICES_PER_SCAN);
-        let mut drops = Slice::default();
-        drops.renew(scan_max);
+        let mut drop_budget = Slice::default();
+        drop_budget.renew(scan_max);
         Self {
             pace: Pace::new(in_flight_max),
             slice,
             scan_max,
-            drops,
+            drop_budget,
             ..Self::default()
         }
     }
@@ -134,7 +134,7 @@ impl Scheduler {
     /// Continues the work that did not fit into earlier turns. Call this on ticks only. If it ran on every
     /// input, each result in a batch of check results would wait for another slice of work.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
-        self.drops.renew(self.scan_max);
+        self.drop_budget.renew(self.scan_max);
         self.continue_flush(cx, verdicts);
         self.continue_repeats(cx);
         self.scan_hanging(cx);

@@ -108,7 +108,7 @@ pub(crate) struct Verdicts {
     lost_paths: BTreeSet<Arc<str>>,
     /// The running checks of targets that go down at their first failure (`fall: 1`). If a check is still
     /// running at the given time, this node tests its uplink.
-    decisive: VecDeque<(Time, Slot, Ticket)>,
+    decisive_checks: VecDeque<(Time, Slot, Ticket)>,
     /// Whether this node receives too few packets from its peers, although it considers them alive.
     is_cut_off: bool,
     /// The names of the peers whose watermarks are long overdue, as of the last review for gaps.
@@ -130,9 +130,9 @@ pub(crate) struct Verdicts {
     /// The next slot in the scan for targets that members on older releases cannot probe.
     older_cursor: usize,
     /// Statuses written by this node that are not on disk yet.
-    ahead: BTreeMap<Slot, Status>,
+    unstored: BTreeMap<Slot, Status>,
     /// Targets for which another node has written a new status that is not on this node's disk yet.
-    awaited: BTreeSet<Slot>,
+    awaited_statuses: BTreeSet<Slot>,
     /// For each target, how many vote rounds in a row this node has lost because peers saw the target pass.
     outvoted: BTreeMap<Slot, u8>,
     /// When this node last lost a vote round because a target timed out here but passed on its peers.
@@ -143,7 +143,7 @@ pub(crate) struct Verdicts {
     ping_at: Time,
     amendments: Amendments,
     /// Targets that are down and now fail for a different reason, with the number of such checks in a row.
-    reasons: BTreeMap<Slot, (Reason, u16)>,
+    new_reasons: BTreeMap<Slot, (Reason, u16)>,
     /// The memory of each container's target, as its last check has returned it.
     containers: BTreeMap<Slot, Watch>,
     /// When a target passed as a witness, if it has had no regular result since.
@@ -162,7 +162,7 @@ impl Verdicts {
     pub(crate) fn deadline(&self, now: Time) -> Option<Time> {
         let deadlines = [
             self.uplink.deadline(),
-            self.decisive.front().map(|(due, _, _)| *due),
+            self.decisive_checks.front().map(|(due, _, _)| *due),
             self.confirmation_probes.deadline(),
             self.overalls.is_due().then_some(now),
         ];
@@ -188,7 +188,7 @@ impl Verdicts {
     /// handover. If it were dropped, a peer that keeps joining and leaving would interrupt every verdict.
     pub(crate) fn disown(&mut self, slot: Slot) {
         self.outvoted.remove(&slot);
-        self.awaited.remove(&slot);
+        self.awaited_statuses.remove(&slot);
     }
 
     /// Forgets the inconclusive checks of a target that this node no longer checks.
@@ -204,8 +204,8 @@ impl Verdicts {
         self.disown(slot);
         self.stop_checking(slot);
         self.yields.end_relay(slot);
-        self.ahead.remove(&slot);
-        self.reasons.remove(&slot);
+        self.unstored.remove(&slot);
+        self.new_reasons.remove(&slot);
         self.failing_elsewhere.remove(&slot);
         self.confirmation_probes.forget(slot);
         self.uplink.handle(cx.now, uplink::Input::Forget(slot));

@@ -119,13 +119,13 @@ impl Node {
                     definitions.extend(self.api_definition(&name))
                 }
                 Some(Kind::Unable(_, target)) => {
-                    self.stored(&key);
+                    self.key_stored(&key);
                     // If this node yielded the target, take it back: the restart may have fixed the cause.
                     self.verdicts(|verdicts, cx| verdicts.take_back_target(cx, &target));
                 }
                 // Skip statuses. Each status is read later, when its target is added.
                 Some(Kind::Status(_)) => {}
-                _ => self.stored(&key),
+                _ => self.key_stored(&key),
             }
         }
         definitions

@@ -52,13 +52,13 @@ impl Orphans {
     /// Ends the boot, and returns the stored statuses that have no definition.
     pub(crate) fn end_boot(&mut self, cx: &Context<'_>) -> Vec<(Arc<str>, Status)> {
         self.migrated.clear();
-        self.undefined(cx)
+        self.undefined_names(cx)
             .into_iter()
             .filter_map(|name| stored_status(cx, &name).map(|status| (name, status)))
             .collect()
     }
 
-    fn undefined(&self, cx: &Context<'_>) -> BTreeSet<Arc<str>> {
+    fn undefined_names(&self, cx: &Context<'_>) -> BTreeSet<Arc<str>> {
         let names = cx
             .cluster
             .names_under(status_key(""))
@@ -100,7 +100,7 @@ impl Orphans {
             return Vec::new();
         }
 
-        let names = self.undefined(cx);
+        let names = self.undefined_names(cx);
         if !has_targets {
             // A file without targets may have been truncated by accident, so keep all statuses.
             self.missing = names.len();
@@ -189,13 +189,13 @@ fn track(names: &mut BTreeMap<Arc<str>, Time>, now: Time, name: &Arc<str>, is_or
 /// The keys of the heartbeat, warning and container entries of `name` that its definition, if any, does not need.
 pub(crate) fn unneeded(
     cx: &Context<'_>,
-    push: &Heartbeats,
+    heartbeats: &Heartbeats,
     incidents: &Incidents,
     name: &Arc<str>,
 ) -> Vec<Key> {
     let slot = || cx.known(name).map(|entry| entry.slot);
     let mut keys = Vec::new();
-    if push.has_record(name) && !slot().is_some_and(|slot| push.is_push(slot)) {
+    if heartbeats.has_record(name) && !slot().is_some_and(|slot| heartbeats.is_push(slot)) {
         keys.push(Key::Heartbeat(Arc::clone(name)));
     }
     if incidents.warnings().contains_key(name) && slot().is_none() {

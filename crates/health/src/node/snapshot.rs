@@ -14,7 +14,7 @@ use crate::targets::Rows;
 use crate::view::Staging;
 
 /// The minimum time between two rebuilds of the [`ClusterView`], unless an API response is waiting.
-const EVERY: Duration = Duration::from_millis(200);
+const REBUILD_EVERY: Duration = Duration::from_millis(200);
 /// The minimum time between two views is this duration times the number of targets, because publishing a view
 /// takes longer with more targets.
 const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
@@ -24,18 +24,18 @@ const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
 pub(crate) struct Snapshot {
     view_every: Duration,
     view_at: Time,
-    is_old: bool,
+    needs_rebuild: bool,
     are_members_old: bool,
     /// The earliest time at which the [`ClusterView`] is rebuilt again.
-    due: Time,
+    rebuild_at: Time,
     members: Arc<[MemberView]>,
     watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
     /// The value of `Store::growths` at the last `update`. That counter rises as the store sees new writes.
     growths: u64,
     /// The cached result of `seen`.
-    shown: Arc<store::Vector>,
-    /// The value of `Store::growths` at the time that `shown` was built.
-    shown_growths: u64,
+    cached_seen: Arc<store::Vector>,
+    /// The value of `Store::growths` at the time that `cached_seen` was built.
+    cached_seen_growths: u64,
 }
 
 impl Snapshot {
@@ -43,14 +43,14 @@ impl Snapshot {
         Self {
             view_every,
             view_at: Time::ZERO,
-            is_old: true,
+            needs_rebuild: true,
             are_members_old: true,
-            due: Time::ZERO,
+            rebuild_at: Time::ZERO,
             members: Arc::default(),
             watermarks: BTreeMap::new(),
             growths: 0,
-            shown: Arc::default(),
-            shown_growths: u64::MAX,
+            cached_seen: Arc::default(),
+            cached_seen_growths: u64::MAX,
         }
     }
 
@@ -71,7 +71,7 @@ impl Snapshot {
 
     /// When the [`ClusterView`] must be rebuilt next.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.is_old.then_some(self.due)
+        self.needs_rebuild.then_some(self.rebuild_at)
     }
 
     /// The set of store writes that the next view includes. Writes that are not on disk yet are excluded.
@@ -85,13 +85,15 @@ impl Snapshot {
                 }
                 vector
             }
-            _ if self.shown_growths == store.growths() => return Arc::clone(&self.shown),
+            _ if self.cached_seen_growths == store.growths() => {
+                return Arc::clone(&self.cached_seen);
+            }
             _ => store.claimed(),
         };
 
-        self.shown_growths = store.growths();
-        self.shown = Arc::new(vector);
-        Arc::clone(&self.shown)
+        self.cached_seen_growths = store.growths();
+        self.cached_seen = Arc::new(vector);
+        Arc::clone(&self.cached_seen)
     }
 
     /// Adds the watermarks accepted since the last call.
@@ -133,7 +135,7 @@ impl Snapshot {
 
     /// Requests a new [`ClusterView`], because something in it has changed.
     pub(crate) const fn invalidate(&mut self) {
-        self.is_old = true;
+        self.needs_rebuild = true;
     }
 
     /// Requests a new member list, because the members or their target counts have changed.
@@ -154,15 +156,15 @@ impl Snapshot {
         let growths = cx.cluster.store.growths();
         if growths != self.growths {
             self.growths = growths;
-            self.is_old = true;
+            self.needs_rebuild = true;
         }
 
-        let is_due = self.is_old && (now >= self.due || cx.staging.open.is_awaited());
+        let is_due = self.needs_rebuild && (now >= self.rebuild_at || cx.staging.open.is_awaited());
         if !is_due {
             return None;
         }
-        self.is_old = false;
-        self.due = now + EVERY;
+        self.needs_rebuild = false;
+        self.rebuild_at = now + REBUILD_EVERY;
 
         self.take_watermarks(cx, config);
         let watermarks = self

@@ -56,12 +56,12 @@ impl Node {
         }
 
         match (before, after) {
-            (None, Some(winner)) => self.add(slot, &winner),
+            (None, Some(winner)) => self.add_target(slot, &winner),
             (Some(before), Some(after)) if before.definition == after.definition => {
                 self.rebind(slot, &before, after)
             }
             (Some(before), Some(after)) => self.redefine(slot, &before, after),
-            (_, None) => self.remove(slot, cleans_up),
+            (_, None) => self.remove_target(slot, cleans_up),
         }
 
         // Delete the store entries that the target no longer needs. Skip this during the boot: the current
@@ -95,7 +95,7 @@ impl Node {
     }
 
     /// Stores a target's row, and tells the components that derive state from it.
-    fn put(&mut self, row: Row) {
+    fn put_row(&mut self, row: Row) {
         let slot = row.slot;
         self.incidents.holds.row_changed(&row);
         self.shared.targets.put(row.clone());
@@ -105,7 +105,7 @@ impl Node {
     }
 
     /// Creates the row of a new target, and has its owners computed.
-    fn add(&mut self, slot: Slot, winner: &Winner) {
+    fn add_target(&mut self, slot: Slot, winner: &Winner) {
         let name = &winner.definition.name;
         let bytes = targets::encode(&mut self.shared.cluster.store, winner);
         let status = self
@@ -124,7 +124,7 @@ impl Node {
             self.verdicts.status_stored(slot, &entry);
         }
         self.events(|events, cx| events.emit_early_transitions(cx, name, &row));
-        self.put(row);
+        self.put_row(row);
 
         let now = self.shared.now;
         let cluster = &mut self.shared.cluster;
@@ -161,7 +161,7 @@ impl Node {
                 .push_back(Output::Define(slot, after.definition, after.source));
         }
         let origin = (after.source, after.shadowed);
-        self.put(self.row(slot).with_definition(bytes, origin));
+        self.put_row(self.row(slot).with_definition(bytes, origin));
     }
 
     /// Changes only a target's title, which its checks, votes and timers do not depend on.
@@ -171,7 +171,7 @@ impl Node {
         if let Some(saved) = self.shared.targets.masked_mut(slot) {
             *saved = saved.with_definition(Arc::clone(&bytes), origin);
         }
-        self.put(self.row(slot).with_definition(bytes, origin));
+        self.put_row(self.row(slot).with_definition(bytes, origin));
     }
 
     /// Replaces a target's definition. Its status stays.
@@ -213,10 +213,10 @@ impl Node {
             self.outputs
                 .push_back(Output::Define(slot, Arc::clone(&new), after.source));
         }
-        self.put(row);
+        self.put_row(row);
 
         // These steps read the new row.
-        self.scheduler(|scheduler, cx| scheduler.count_assignment(cx, slot));
+        self.scheduler(|scheduler, cx| scheduler.refresh_assignment(cx, slot));
         if role == Role::Owner {
             self.scheduler(|scheduler, cx| scheduler.join_round(cx, slot));
         }
@@ -228,7 +228,7 @@ impl Node {
     }
 
     /// Removes a target. This node deletes the stored status if it owns the target or `cleans_up` is set.
-    fn remove(&mut self, slot: Slot, cleans_up: bool) {
+    fn remove_target(&mut self, slot: Slot, cleans_up: bool) {
         let is_prepared = self.is_prepared(slot);
         let role = self.shared.active[slot.index()].role;
         self.shared.staging.change(slot, None);
@@ -345,17 +345,18 @@ impl Node {
         // Update the row if the status has changed, or if the store has rewritten an equal status into a new
         // allocation. Switching the row to the new allocation frees the old one.
         if is_changed || !row.keeps_entry(&bytes) {
-            self.put(row.with_entry((bytes, offset), state));
+            self.put_row(row.with_entry((bytes, offset), state));
         }
 
         // Earlier watermarks must not vouch for a new status that the owner may not know.
         if previous.status == entry.status {
-            self.recount(slot);
+            self.update_checksum(slot);
         } else {
-            let is_uncovered =
-                self.scheduler(|scheduler, cx| scheduler.uncover(cx, slot, entry, version.origin));
+            let is_uncovered = self.scheduler(|scheduler, cx| {
+                scheduler.exclude_from_watermarks(cx, slot, entry, version.origin)
+            });
             if is_uncovered {
-                self.scheduler(|scheduler, cx| scheduler.unsettle(cx, slot));
+                self.scheduler(|scheduler, cx| scheduler.await_new_check(cx, slot));
             }
         }
 
@@ -385,8 +386,8 @@ impl Node {
         self.events(|events, cx| events.close_outage(cx, name, &row.status()));
         let status = Status::new(self.shared.context().wall());
         self.shared.active[slot.index()].counters = Counters::new(State::Unknown);
-        self.put(row.with_status(&status, &None));
-        self.recount(slot);
+        self.put_row(row.with_status(&status, &None));
+        self.update_checksum(slot);
 
         if self.owns(slot) {
             let cx = &mut self.shared.context();
@@ -396,9 +397,9 @@ impl Node {
         }
     }
 
-    fn recount(&mut self, slot: Slot) {
+    fn update_checksum(&mut self, slot: Slot) {
         let owned = self.shared.staging.owned(slot);
-        schedule::recount(&mut self.shared.context(), slot, owned);
+        schedule::update_checksum(&mut self.shared.context(), slot, owned);
     }
 
     /// Updates the rows after pauses have changed.
@@ -585,9 +586,9 @@ impl Node {
 
     fn replace_row(&mut self, row: Row) {
         let slot = row.slot;
-        self.put(row);
+        self.put_row(row);
         // The checksum of an owner's targets includes the node that wrote each status. A row that is masked
         // as `unknown` (its zones have no live node) does not name that node, so update the checksum.
-        self.scheduler(|scheduler, cx| scheduler.count_assignment(cx, slot));
+        self.scheduler(|scheduler, cx| scheduler.refresh_assignment(cx, slot));
     }
 }

@@ -224,7 +224,7 @@ impl Node {
             return;
         }
         for write in self.commits.timed_out(self.shared.now) {
-            self.confirmed(write);
+            self.write_confirmed(write);
         }
     }
 
@@ -294,8 +294,8 @@ impl Node {
                 self.shared.staging.open.writes.extend(writes);
             }
             Effect::Owners(change) => self.owners_changed(&change),
-            Effect::Stored(key) => self.stored(&key),
-            Effect::Confirmed(version) => self.confirmed(version),
+            Effect::Stored(key) => self.key_stored(&key),
+            Effect::Confirmed(version) => self.write_confirmed(version),
             Effect::VoteRequest(from, request) => {
                 self.verdicts(|verdicts, cx| verdicts.vote_requested(cx, from, request))
             }
@@ -407,7 +407,7 @@ impl Node {
     }
 
     /// Passes a changed key of the store to the component that owns it.
-    pub(super) fn stored(&mut self, key: &[u8]) {
+    pub(super) fn key_stored(&mut self, key: &[u8]) {
         self.snapshot.invalidate();
         let Some(kind) = kind_of(key) else {
             return;
@@ -463,7 +463,7 @@ impl Node {
         }
     }
 
-    fn confirmed(&mut self, write: Version) {
+    fn write_confirmed(&mut self, write: Version) {
         self.incidents(|incidents, cx| incidents.write_confirmed(cx, write));
         if let Some((request, answer)) = self.commits.confirmed(write) {
             self.reply(request, Reply::Now(answer));
@@ -640,7 +640,7 @@ impl Node {
         }
 
         let is_reviewing = self.incidents.is_reviewing_all();
-        self.verdicts(|verdicts, cx| verdicts.set_late(cx, &attendance.late, is_reviewing));
+        self.verdicts(|verdicts, cx| verdicts.set_late_owners(cx, &attendance.late, is_reviewing));
         self.incidents
             .update_absences(&mut self.shared.context(), &self.verdicts, &attendance);
         self.apply_effects();

@@ -4,7 +4,7 @@ use base::{Origin, Slot};
 use model::{Definition, State};
 
 use super::checks::renew_ticket;
-use super::{Effect, Scheduler, recount};
+use super::{Effect, Scheduler, update_checksum};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::{ActiveCheck, Counters, Role, Row, StatusEntry};
@@ -32,7 +32,7 @@ impl Scheduler {
         let active = &mut cx.active[slot.index()];
         active.interval = definition.interval;
         active.rule = definition.rule;
-        active.owed = false;
+        active.is_check_owed = false;
 
         // A resumed target is `unknown` until it is checked. Mark it as unchecked, so it is checked early.
         let is_resumed = old.is_suspended() && !row.is_paused();
@@ -79,13 +79,13 @@ impl Scheduler {
             && state != active.counters.state
         {
             active.counters = Counters::new(state);
-            active.has_result = false;
+            active.confirms_status = false;
         }
 
         if is_first && !active.was_checked {
             active.was_checked = true;
             // Another node has checked this new target, so cancel the early first check that is queued here.
-            active.waits = false;
+            active.is_queued = false;
         }
     }
 
@@ -93,7 +93,7 @@ impl Scheduler {
     /// and returns whether it did so. The owner may not know a status that another node wrote, that was
     /// chosen among concurrent writes, or that predates the owner's restart. The owner's next check covers
     /// the target again.
-    pub(crate) fn uncover(
+    pub(crate) fn exclude_from_watermarks(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
@@ -101,7 +101,7 @@ impl Scheduler {
         origin: Origin,
     ) -> bool {
         let mut owned = cx.owned(slot);
-        let epoch = recount(cx, slot, owned);
+        let epoch = update_checksum(cx, slot, owned);
 
         let [owner, ..] = owned.three;
         let is_this_boot = cx.freshness.writes_as(cx.cluster, &entry.by, origin);

@@ -25,7 +25,7 @@ pub(crate) enum Start {
 
 /// Whether a target's last check is recent enough to cover the check that is due now, which is then skipped.
 /// `jumped` is the time of the last clock jump, which can make the same due time occur twice.
-fn is_covered(now: Time, active: &ActiveCheck, jumped: Time) -> bool {
+fn is_just_checked(now: Time, active: &ActiveCheck, jumped: Time) -> bool {
     if active.last_start == Time::ZERO {
         return false;
     }
@@ -46,7 +46,7 @@ fn timing(slot: Slot, definition: &Definition) -> Timing {
 
 impl Scheduler {
     pub(crate) fn clock_jumped(&mut self, now: Time, clock: &NodeClock) {
-        self.jumped = now;
+        self.clock_jumped_at = now;
         self.schedule.anchor(clock.node(now));
     }
 
@@ -81,9 +81,9 @@ impl Scheduler {
         self.is_group_due = self.next_group(clock).is_some_and(|at| at <= now);
 
         // After a stall, the queued checks are skipped, unless the target's next check is too far away.
-        for slot in self.pace.forget_if_late(now) {
+        for slot in self.pace.drain_after_stall(now) {
             let active = &mut checks[slot.index()];
-            active.waits = false;
+            active.is_queued = false;
             active.is_overdue = false;
             if active.interval > SKIP_COSTS_MAX {
                 self.check_soon(checks, slot);
@@ -120,8 +120,8 @@ impl Scheduler {
 
         for &((slot, interval, _phase), _) in &additions {
             let active = &mut checks[slot.index()];
-            if interval > FIRST_CHECK_AFTER && !active.was_checked && !active.waits {
-                active.waits = true;
+            if interval > FIRST_CHECK_AFTER && !active.was_checked && !active.is_queued {
+                active.is_queued = true;
                 self.pace.queue_early(slot);
             }
         }
@@ -161,7 +161,7 @@ impl Scheduler {
 
         while let Some((slot, due)) = self.pace.release(now) {
             let active = &mut checks[slot.index()];
-            let was_waiting = std::mem::take(&mut active.waits);
+            let was_waiting = std::mem::take(&mut active.is_queued);
             if due.is_some() {
                 active.is_overdue = false;
             }
@@ -173,7 +173,7 @@ impl Scheduler {
                 return Some(self.start(now, active, verdicts, slot, due.unwrap_or(now)));
             }
             // Limit the number of dropped entries, so that a long queue of them does not delay the turn.
-            if !self.drops.take() {
+            if !self.drop_budget.take() {
                 break;
             }
         }
@@ -189,7 +189,7 @@ impl Scheduler {
 
         if active.in_flight {
             // Checks of a target never overlap. `owed_check` may start the due check once the probe ends.
-            active.owed = true;
+            active.is_check_owed = true;
             self.totals.skipped += 1;
             if active.was_late {
                 self.overload.skipped();
@@ -197,7 +197,7 @@ impl Scheduler {
             return false;
         }
 
-        if active.was_checked && is_covered(now, active, self.jumped) {
+        if active.was_checked && is_just_checked(now, active, self.clock_jumped_at) {
             // The target's last check is very recent, so skip the due check. This happens when the last check
             // started late or early, or when the clock has jumped.
             if active.was_late {
@@ -207,7 +207,10 @@ impl Scheduler {
             return false;
         }
 
-        if self.dependencies.replace_check(now, slot, active) {
+        if self
+            .dependencies
+            .replaces_scheduled_check(now, slot, active)
+        {
             // The target is being checked at the pace of a failing dependent.
             return false;
         }
@@ -218,13 +221,13 @@ impl Scheduler {
         }
 
         // If the target is also queued for its first check, this check replaces that queue entry.
-        active.waits = false;
+        active.is_queued = false;
         true
     }
 
     /// Queues a due check that the limits hold back. Skips it if the target's previous one is still queued.
     fn queue_due_check(&mut self, active: &mut ActiveCheck, slot: Slot, due: Time) {
-        active.waits = true;
+        active.is_queued = true;
         if active.is_overdue {
             self.totals.skipped += 1;
             self.overload.skipped();
@@ -253,9 +256,9 @@ impl Scheduler {
 
         renew_ticket(active);
         active.in_flight = true;
-        active.owed = false;
+        active.is_check_owed = false;
         active.was_checked = true;
-        active.has_result = active.has_recent_result(now);
+        active.confirms_status = active.has_recent_result(now);
         active.last_start = now;
         active.was_late = now.since(due) > TOO_LATE + self.pace.grouping();
 
@@ -271,7 +274,7 @@ impl Scheduler {
     }
 
     /// Returns whether a probe result is still valid: its target was not removed or redefined meanwhile.
-    pub(crate) fn accept(&mut self, checks: &mut ActiveChecks, probed: &Probed) -> bool {
+    pub(crate) fn accept_result(&mut self, checks: &mut ActiveChecks, probed: &Probed) -> bool {
         let active = &mut checks[probed.slot.index()];
         let is_current = active.is_live && active.ticket == probed.ticket && active.in_flight;
         if is_current {
@@ -293,7 +296,7 @@ impl Scheduler {
     ) -> Option<Start> {
         let now = cx.now;
         let active = &mut cx.active[slot.index()];
-        let was_owed = std::mem::take(&mut active.owed);
+        let was_owed = std::mem::take(&mut active.is_check_owed);
         if !was_owed || active.in_flight || self.is_stopping {
             return None;
         }
@@ -323,8 +326,8 @@ impl Scheduler {
     /// Checks a target ahead of its schedule, as soon as the rate limit allows.
     pub(crate) fn check_soon(&mut self, checks: &mut ActiveChecks, slot: Slot) {
         let active = &mut checks[slot.index()];
-        if active.role != Role::None && !active.waits {
-            active.waits = true;
+        if active.role != Role::None && !active.is_queued {
+            active.is_queued = true;
             self.pace.queue_early(slot);
         }
     }
@@ -332,8 +335,8 @@ impl Scheduler {
     /// Like [`Self::check_soon`], but ahead of the first checks of new targets and at a higher rate.
     pub(crate) fn catch_up(&mut self, checks: &mut ActiveChecks, slot: Slot) {
         let active = &mut checks[slot.index()];
-        if active.role != Role::None && !active.waits {
-            active.waits = true;
+        if active.role != Role::None && !active.is_queued {
+            active.is_queued = true;
             self.pace.catch_up(slot);
         }
     }
@@ -418,8 +421,8 @@ mod tests {
             ..ActiveCheck::default()
         };
         let now = Time::ZERO + Duration::from_secs(3);
-        assert!(!is_covered(now, &active, Time::ZERO));
+        assert!(!is_just_checked(now, &active, Time::ZERO));
         active.last_start = Time::ZERO + Duration::from_secs(1);
-        assert!(is_covered(now, &active, Time::ZERO));
+        assert!(is_just_checked(now, &active, Time::ZERO));
     }
 }

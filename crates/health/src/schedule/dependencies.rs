@@ -64,7 +64,12 @@ impl Dependencies {
 
     /// Whether a scheduled check is skipped. If it counted besides the extra checks, a failure that is
     /// too short for either target's `fall` could be an outage.
-    pub(super) fn replace_check(&self, now: Time, slot: Slot, active: &ActiveCheck) -> bool {
+    pub(super) fn replaces_scheduled_check(
+        &self,
+        now: Time,
+        slot: Slot,
+        active: &ActiveCheck,
+    ) -> bool {
         let is_early = |request: &Request| {
             request.needs_extra_checks(active) && now.since(active.last_start) + TICK < request.pace
         };
@@ -150,7 +155,7 @@ impl Scheduler {
             let Some(pause) = request.pause(active, cx.row(*slot)) else {
                 // The end of a streak must reach the same nodes as its failures, so keep the request until
                 // the streak has been sent.
-                return active.dirty;
+                return active.is_streak_dirty;
             };
             if request.needs_extra_checks(active) && cx.now.since(active.last_start) >= pause {
                 due.push(*slot);

@@ -44,9 +44,9 @@ struct Ring {
     /// The next entry that is due.
     cursor: Place,
     /// Start of the interval in which the entry at the cursor is due.
-    lap: u64,
+    lap_start: u64,
     /// Due times up to and including this time have been handled, and are not returned again.
-    done: u64,
+    handled_until: u64,
     /// The clock's reading after its last jump. Checks due before the jump count as late from this time.
     jumped_to: u64,
 }
@@ -109,7 +109,7 @@ impl Schedule {
     /// Adds targets; O(log n) for each. Also deletes the rings that [`Self::remove`] has left empty.
     pub(super) fn add(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
         for (interval, entries) in by_interval(targets) {
-            self.change(interval, now, |ring| ring.add(now, entries));
+            self.change_ring(interval, now, |ring| ring.add(now, entries));
         }
         if self.rings.len() > self.order.len() {
             self.rings.retain(|_, ring| ring.len > 0);
@@ -120,12 +120,12 @@ impl Schedule {
     /// a due time that was waiting for its group.
     pub(super) fn remove(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
         for (interval, entries) in by_interval(targets) {
-            self.change(interval, now, |ring| ring.remove(&entries));
+            self.change_ring(interval, now, |ring| ring.remove(&entries));
         }
     }
 
     /// Changes one ring, creating it if needed, and updates `order`.
-    fn change(&mut self, interval: u64, now: NodeTime, change: impl FnOnce(&mut Ring)) {
+    fn change_ring(&mut self, interval: u64, now: NodeTime, change: impl FnOnce(&mut Ring)) {
         let ring = self
             .rings
             .entry(interval)
@@ -147,7 +147,7 @@ impl Schedule {
         }
     }
 
-    fn sort(&mut self) {
+    fn rebuild_order(&mut self) {
         self.order = self
             .rings
             .iter()
@@ -194,10 +194,10 @@ impl Schedule {
             if overdue_by.is_some_and(|delay| delay < ring.interval / 2) {
                 continue;
             }
-            ring.done = now.0;
+            ring.handled_until = now.0;
             ring.find_cursor();
         }
-        self.sort();
+        self.rebuild_order();
     }
 }
 
@@ -208,17 +208,17 @@ impl Ring {
             blocks: Vec::new(),
             len: 0,
             cursor: Place::FIRST,
-            lap: 0,
-            done: now.0,
+            lap_start: 0,
+            handled_until: now.0,
             jumped_to: 0,
         }
     }
 
     fn add(&mut self, now: NodeTime, mut entries: Vec<Entry>) {
-        // Advance `done`, so that the earlier due times of the new entries do not count as missed.
+        // Advance `handled_until`, so that the earlier due times of the new entries do not count as missed.
         let recent = now.0.saturating_sub(micros(TOO_LATE));
         let unhandled = self.due().map_or(recent, |due| due.0.saturating_sub(1));
-        self.done = self.done.max(recent.min(unhandled));
+        self.handled_until = self.handled_until.max(recent.min(unhandled));
 
         if self.blocks.is_empty() {
             self.blocks.push(Vec::new());
@@ -278,10 +278,10 @@ impl Ring {
         Place { block, index }
     }
 
-    /// Moves the cursor to the first due time after `done`.
+    /// Moves the cursor to the first due time after `handled_until`.
     fn find_cursor(&mut self) {
-        self.lap = self.done - self.done % self.interval;
-        let within = self.done - self.lap;
+        self.lap_start = self.handled_until - self.handled_until % self.interval;
+        let within = self.handled_until - self.lap_start;
         self.cursor = self.find(|entry| entry.phase <= within);
         self.wrap();
     }
@@ -290,21 +290,21 @@ impl Ring {
     const fn wrap(&mut self) {
         if self.cursor.block >= self.blocks.len() {
             self.cursor = Place::FIRST;
-            self.lap += self.interval;
+            self.lap_start += self.interval;
         }
     }
 
     /// Counts the due times from time zero to the cursor, as if the ring had always had its current entries.
     fn position(&self) -> u64 {
         let before: usize = self.blocks[..self.cursor.block].iter().map(Vec::len).sum();
-        (self.lap / self.interval)
+        (self.lap_start / self.interval)
             .wrapping_mul(self.len as u64)
             .wrapping_add((before + self.cursor.index) as u64)
     }
 
     fn due(&self) -> Option<NodeTime> {
         let entries = self.blocks.get(self.cursor.block)?;
-        Some(NodeTime(self.lap + entries[self.cursor.index].phase))
+        Some(NodeTime(self.lap_start + entries[self.cursor.index].phase))
     }
 
     /// Takes the next due time at or before `now`, or skips all that are more than `tolerance` microseconds late.
@@ -321,9 +321,9 @@ impl Ring {
 
         let entries = &self.blocks[self.cursor.block];
         let slot = entries[self.cursor.index].slot;
-        self.done = due.0;
+        self.handled_until = due.0;
 
-        // Targets can share a due time, so the cursor is advanced by one entry instead of derived from `done`.
+        // Targets can share a due time, so the cursor is advanced by one entry instead of derived from `handled_until`.
         self.cursor.index += 1;
         if self.cursor.index == entries.len() {
             self.cursor.block += 1;
@@ -336,7 +336,7 @@ impl Ring {
     /// Continues after `until`, and returns the number of skipped due times.
     fn skip_to(&mut self, until: u64) -> u64 {
         let before = self.position();
-        self.done = until;
+        self.handled_until = until;
         self.find_cursor();
         self.position().wrapping_sub(before)
     }

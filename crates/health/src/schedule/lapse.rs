@@ -31,7 +31,7 @@ fn due_after(at: NodeTime, row: &Row, interval: Duration) -> NodeTime {
 }
 
 /// Whether a streak that the target's owner sent `age` ago is its latest: no check has been due since.
-pub(super) fn is_latest(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
+pub(super) fn is_latest_streak(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
     let now = cx.clock.node(cx.now);
     let (interval, _timeout) = row.pace();
     let until_next = due_after(now, row, interval).0 - now.0;
@@ -104,7 +104,7 @@ impl Lapse {
         let row = cx.row(slot);
         let active = &cx.active[slot.index()];
         let is_ignored = Defect::NoCatchUp.is_in(cx.defect);
-        if row.is_paused() || !active.was_checked || active.waits || is_ignored {
+        if row.is_paused() || !active.was_checked || active.is_queued || is_ignored {
             return None;
         }
 
@@ -122,7 +122,7 @@ impl Lapse {
 
         // A check that was due before the lapse began is also lost if the owner failed before reporting the
         // result. Repeat such a check only if waiting for the next check would exceed `DELAY_MAX`.
-        let is_reported = reported.is_some_and(|age| is_latest(cx, row, age));
+        let is_reported = reported.is_some_and(|age| is_latest_streak(cx, row, age));
         let is_lost = interval > DELAY_MAX
             && !is_reported
             && last.0 + micros(timeout * 2 + REPORT_TAKES) > self.from.0;

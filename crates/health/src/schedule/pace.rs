@@ -29,13 +29,13 @@ const STALL: Duration = Duration::from_secs(1);
 const LONG_QUEUE: usize = 1_000;
 
 /// The number of tokens that one check costs.
-const ONE: i64 = 1_000_000;
+const CHECK_COST: i64 = 1_000_000;
 /// The token bucket's minimum refill per second and minimum capacity: two checks.
-const LEAST: u64 = 2_000_000;
+const TOKENS_MIN: u64 = 2_000_000;
 
 /// The token bucket's minimum refill per second while new targets wait for their first check, so that targets
 /// with long intervals get a status soon.
-const FIRST: u64 = 20_000_000;
+const EARLY_RATE_MIN: u64 = 20_000_000;
 
 /// At the concurrency limit, one in this many started checks is a missed check or a new target's first check.
 /// This share is small enough for the queue of due checks to keep shrinking.
@@ -48,21 +48,21 @@ pub(super) struct Pace {
     in_flight_max: u32,
     /// Checks that are due, as (overdue since, scheduled time, slot). The most overdue target comes first.
     due: BinaryHeap<Reverse<(Time, Time, Slot)>>,
-    /// How many due checks were released since the last check from `missed` or `first`.
+    /// How many due checks were released since the last check from `missed` or `early`.
     due_in_a_row: u8,
     /// Checks that a previous owner missed. They start after all checks in `due`.
     missed: VecDeque<Slot>,
     /// First checks of new targets, and other checks ahead of schedule. They start last, so that a large
     /// reload does not delay other targets.
-    first: VecDeque<Slot>,
+    early: VecDeque<Slot>,
     /// Whether new checks must queue because the concurrency limit was hit. Cleared once `due` is empty.
     is_crowded: bool,
     /// The steady rate: the checks per second that the schedule needs, in millionths.
-    steady: u64,
+    steady_rate: u64,
     /// The number of scheduled targets.
     targets: u64,
-    bucket: i64,
-    filled: Time,
+    tokens: i64,
+    refilled_at: Time,
 }
 
 impl Pace {
@@ -75,12 +75,12 @@ impl Pace {
 
     /// Adds a target's checks to the rate that the schedule needs.
     pub(super) fn add(&mut self, interval: Duration) {
-        self.steady += per_second(interval);
+        self.steady_rate += per_second(interval);
         self.targets += 1;
     }
 
     pub(super) fn remove(&mut self, interval: Duration) {
-        self.steady -= per_second(interval);
+        self.steady_rate -= per_second(interval);
         self.targets -= 1;
     }
 
@@ -98,7 +98,7 @@ impl Pace {
 
     /// Queues a check ahead of its schedule, behind all others.
     pub(super) fn queue_early(&mut self, slot: Slot) {
-        self.first.push_back(slot);
+        self.early.push_back(slot);
     }
 
     /// Queues a check that a previous owner missed. It starts after due checks and before first checks.
@@ -107,9 +107,9 @@ impl Pace {
     }
 
     pub(super) fn started(&mut self, now: Time) {
-        self.fill(now);
+        self.refill(now);
         self.in_flight += 1;
-        self.bucket = (self.bucket - ONE).max(-self.depth());
+        self.tokens = (self.tokens - CHECK_COST).max(-self.bucket_size());
     }
 
     /// Counts a probe for a peer's vote request as in flight. It costs no tokens, because the votes in a mass
@@ -133,8 +133,8 @@ impl Pace {
 
     /// Dequeues a check that may start now. Returns its slot, and its due time if it is a scheduled check.
     pub(super) fn release(&mut self, now: Time) -> Option<(Slot, Option<Time>)> {
-        self.fill(now);
-        if self.bucket < ONE || self.in_flight >= self.in_flight_max {
+        self.refill(now);
+        if self.tokens < CHECK_COST || self.in_flight >= self.in_flight_max {
             return None;
         }
 
@@ -142,7 +142,7 @@ impl Pace {
         // because they would otherwise starve.
         let is_others_turn = self.is_crowded && self.due_in_a_row >= OFF_SCHEDULE_EVERY - 1;
         if (self.due.is_empty() || is_others_turn)
-            && let Some(slot) = self.missed.pop_front().or_else(|| self.first.pop_front())
+            && let Some(slot) = self.missed.pop_front().or_else(|| self.early.pop_front())
         {
             self.due_in_a_row = 0;
             if self.due.is_empty() {
@@ -165,12 +165,15 @@ impl Pace {
         if self.waiting() == 0 || self.in_flight >= self.in_flight_max {
             return None;
         }
-        let lacking = (ONE - self.bucket).max(0).unsigned_abs();
-        Some(self.filled + Duration::from_micros((lacking * 1_000_000).div_ceil(self.gain())))
+        let lacking = (CHECK_COST - self.tokens).max(0).unsigned_abs();
+        Some(
+            self.refilled_at
+                + Duration::from_micros((lacking * 1_000_000).div_ceil(self.refill_rate())),
+        )
     }
 
     /// If the process has stalled, empties the queues `due` and `missed`, and returns their targets.
-    pub(super) fn forget_if_late(&mut self, now: Time) -> Vec<Slot> {
+    pub(super) fn drain_after_stall(&mut self, now: Time) -> Vec<Slot> {
         let could_have = self.deadline();
         if could_have.is_none_or(|at| now.since(at) < STALL) {
             return Vec::new();
@@ -181,7 +184,7 @@ impl Pace {
     }
 
     pub(super) const fn per_second(&self) -> u64 {
-        self.steady / 1_000_000
+        self.steady_rate / 1_000_000
     }
 
     /// How long a due check may be delayed so that it starts together with others. Waking the threads for a
@@ -205,7 +208,7 @@ impl Pace {
     }
 
     pub(super) fn waiting(&self) -> usize {
-        self.due.len() + self.missed.len() + self.first.len()
+        self.due.len() + self.missed.len() + self.early.len()
     }
 
     /// Returns the token bucket's refill rate, in millionths of a check per second.
@@ -213,28 +216,31 @@ impl Pace {
     /// While there is a backlog, the rate rises by a quarter of the steady rate, because the checks that a
     /// dead owner missed must be run within the detection time. In the worst case, the survivor of a two-node
     /// cluster must catch up on 5 seconds of checks for half of all targets.
-    fn gain(&self) -> u64 {
+    fn refill_rate(&self) -> u64 {
         let has_backlog = !self.missed.is_empty() || self.due.len() > LONG_QUEUE;
-        let for_backlog = if has_backlog { self.steady / 4 } else { 0 };
-        let minimum = if self.first.is_empty() {
-            LEAST
+        let for_backlog = if has_backlog { self.steady_rate / 4 } else { 0 };
+        let minimum = if self.early.is_empty() {
+            TOKENS_MIN
         } else {
-            FIRST.saturating_sub(self.steady).max(LEAST)
+            EARLY_RATE_MIN
+                .saturating_sub(self.steady_rate)
+                .max(TOKENS_MIN)
         };
-        self.steady + self.steady / 10 + for_backlog + minimum
+        self.steady_rate + self.steady_rate / 10 + for_backlog + minimum
     }
 
-    /// The bucket's capacity: the tokens for 50 ms of checks at the steady rate, plus `LEAST`.
-    fn depth(&self) -> i64 {
-        i64::try_from(self.steady / 20 + LEAST).unwrap_or(i64::MAX)
+    /// The bucket's capacity: the tokens for 50 ms of checks at the steady rate, plus `TOKENS_MIN`.
+    fn bucket_size(&self) -> i64 {
+        i64::try_from(self.steady_rate / 20 + TOKENS_MIN).unwrap_or(i64::MAX)
     }
 
-    fn fill(&mut self, now: Time) {
+    fn refill(&mut self, now: Time) {
         // One second refills even an empty bucket, so cap the elapsed time at one second.
-        let passed = micros(now.since(self.filled)).min(1_000_000);
-        let gained = u128::from(self.gain()) * u128::from(passed) / 1_000_000;
-        self.bucket = (self.bucket + i64::try_from(gained).unwrap_or(i64::MAX)).min(self.depth());
-        self.filled = self.filled.max(now);
+        let passed = micros(now.since(self.refilled_at)).min(1_000_000);
+        let gained = u128::from(self.refill_rate()) * u128::from(passed) / 1_000_000;
+        self.tokens =
+            (self.tokens + i64::try_from(gained).unwrap_or(i64::MAX)).min(self.bucket_size());
+        self.refilled_at = self.refilled_at.max(now);
     }
 }
 
@@ -315,18 +321,18 @@ mod tests {
         pace.queue_early(Slot(0));
         pace.queue_due(Slot(1), Time(900_000), Time(900_000));
         pace.catch_up(Slot(2));
-        assert_eq!(pace.forget_if_late(Time(1_000_000)), []);
+        assert_eq!(pace.drain_after_stall(Time(1_000_000)), []);
         pace.started(Time(1_000_000));
         assert_eq!(
-            pace.forget_if_late(Time(9_000_000)),
+            pace.drain_after_stall(Time(9_000_000)),
             [],
             "there was no room"
         );
         pace.ended();
         let could_have = pace.deadline().expect("three wait");
         let late = could_have + STALL;
-        assert_eq!(pace.forget_if_late(Time(late.0 - 1)), []);
-        assert_eq!(pace.forget_if_late(late), [Slot(1), Slot(2)]);
+        assert_eq!(pace.drain_after_stall(Time(late.0 - 1)), []);
+        assert_eq!(pace.drain_after_stall(late), [Slot(1), Slot(2)]);
         assert_eq!(pace.release(late), Some((Slot(0), None)));
         assert_eq!(pace.waiting(), 0);
     }

@@ -27,7 +27,7 @@ pub(super) struct Review {
 }
 
 /// The number that stands for this node among the owners and standbys in an `Owned` record.
-fn my_place(cx: &mut Context<'_>) -> u16 {
+fn own_index(cx: &mut Context<'_>) -> u16 {
     cx.freshness.assignments.place(&cx.cluster.members().name)
 }
 
@@ -73,7 +73,7 @@ impl Scheduler {
         let is_abandoned = Defect::KeepsDeadOwners.is_in(cx.defect)
             && former.is_some_and(|name| cx.members().living(name).is_none());
         let [owner, first_standby, _] = cx.owned(slot).three;
-        let me = my_place(cx);
+        let me = own_index(cx);
         let is_concerned = me == owner
             || me == first_standby
             || cx.active[slot.index()].role != Role::None
@@ -100,7 +100,7 @@ impl Scheduler {
         slot: Slot,
         lapse: Option<Lapse>,
     ) {
-        let me = my_place(cx);
+        let me = own_index(cx);
         let [owner, first_standby, _] = cx.owned(slot).three;
         let is_owner = |name: &Arc<str>| cx.freshness.assignments.place(name) == owner;
         let stands_in = first_standby == me && self.suspects.iter().any(is_owner);
@@ -135,7 +135,7 @@ impl Scheduler {
         let active = &mut cx.active[slot.index()];
         self.handovers.insert(slot, cx.now + active.interval + TICK);
         // The new owner needs the streak if a check is still running or a change has not been sent.
-        active.owes_streak = active.in_flight || active.dirty;
+        active.owes_streak = active.in_flight || active.is_streak_dirty;
 
         self.set_role(cx, slot, Role::HandingOver, None);
         self.disown(cx, slot);
@@ -174,9 +174,9 @@ impl Scheduler {
         // A target is *uncovered* if no other node can have checked it while this node was restarting.
         let last_start = self.stopped.remove(slot);
         let is_starting = last_start.is_none() && cx.now.since(cx.members().began()) < SILENT_MAX;
-        let is_uncovered = cx.is_alone || (is_starting && !cx.cluster.was_covered(slot));
+        let was_unattended = cx.is_alone || (is_starting && !cx.cluster.was_covered(slot));
 
-        let (counters, onset) = self.inherit_streak(cx, row, is_uncovered);
+        let (counters, onset) = self.inherit_streak(cx, row, was_unattended);
         let active = ActiveCheck {
             counters,
             last_start: last_start.unwrap_or_default(),
@@ -186,7 +186,7 @@ impl Scheduler {
             role,
             // If `was_checked` is false, the first check runs early. A target that has a status needs an
             // early check only if no peer checked the target while this node was down.
-            was_checked: row.transition() > 0 && !is_uncovered && !ignores_phase,
+            was_checked: row.transition() > 0 && !was_unattended && !ignores_phase,
             ..ActiveCheck::default()
         };
         cx.active.activate(slot, active);
@@ -291,7 +291,7 @@ impl Scheduler {
         while !cx.cluster.ownership.has_moves()
             && let Some(Review { suspect, next }) = self.reviews.front_mut()
         {
-            let me = my_place(cx);
+            let me = own_index(cx);
             let suspect_place = suspect
                 .as_ref()
                 .map(|name| cx.freshness.assignments.place(name));

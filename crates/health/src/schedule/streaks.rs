@@ -11,7 +11,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time};
 use model::{Onset, Rule, State, Status};
 
-use super::lapse::is_latest;
+use super::lapse::is_latest_streak;
 use super::{Effect, Scheduler};
 use crate::cluster::{Key, Streak, Write};
 use crate::context::Context;
@@ -21,11 +21,11 @@ use crate::timing::{CURRENT_FOR, DELAY_MAX, NEWS_MAX, RECHECK, SAVE_AFTER, TICK}
 use crate::verdicts::Verdicts;
 
 /// The maximum number of streaks kept for targets that other nodes own.
-const HELD_MAX: usize = 100_000;
+const KEPT_MAX: usize = 100_000;
 
 /// A streak that this node holds for a target that it does not own, in case it takes the target over.
 #[derive(Clone, Debug)]
-struct Held {
+struct KeptStreak {
     streak: Streak,
     /// When the streak was received or read from the disk.
     since: Time,
@@ -35,7 +35,7 @@ struct Held {
     is_restored: bool,
 }
 
-impl Held {
+impl KeptStreak {
     fn age(&self, now: Time) -> Duration {
         now.since(self.since) + self.age_then
     }
@@ -44,9 +44,9 @@ impl Held {
 /// The streaks that were received, are saved on disk, or wait to be flushed.
 #[derive(Debug, Default)]
 pub(super) struct Streaks {
-    held: BTreeMap<Arc<str>, Held>,
-    /// The last name in `held` that `expire_streaks` has examined. Its next call continues after this name.
-    tested: Arc<str>,
+    kept: BTreeMap<Arc<str>, KeptStreak>,
+    /// The last name in `kept` that `expire_streaks` has examined. Its next call continues after this name.
+    expiry_cursor: Arc<str>,
     /// The owned targets that have begun to fail. The set may also contain targets that have stopped failing.
     pub(super) failing: BTreeSet<Slot>,
     /// Targets whose streaks are on this node's disk.
@@ -69,7 +69,7 @@ impl Streaks {
 
     /// The age of the last streak that another owner has reported for a target.
     pub(super) fn age(&self, now: Time, name: &str) -> Option<Duration> {
-        Some(self.held.get(name)?.age(now))
+        Some(self.kept.get(name)?.age(now))
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
@@ -142,12 +142,12 @@ fn interval_of(row: &Row) -> Duration {
 }
 
 /// Whether a streak of this age may still be used. An older one probably lacks the results of later checks.
-fn is_valid(interval: Duration, age: Duration) -> bool {
+fn is_recent_enough(interval: Duration, age: Duration) -> bool {
     age < NEWS_MAX.max(interval * 2)
 }
 
 /// Whether losing a streak of `failures` failed checks would delay the verdict by more than [`DELAY_MAX`].
-fn is_costly(interval: Duration, failures: u16) -> bool {
+fn is_costly_to_lose(interval: Duration, failures: u16) -> bool {
     interval * failures.into() > DELAY_MAX
 }
 
@@ -180,13 +180,13 @@ impl Scheduler {
         // On a standalone node the streak's age is irrelevant, because no other node has checked the target.
         let saved_at = saved.at.filter(|_| !cx.is_alone);
         let age = Duration::from_millis(saved_at.map_or(0, |at| cx.wall().0.abs_diff(at.0)));
-        let held = Held {
+        let kept = KeptStreak {
             streak,
             since: cx.now,
             age_then: age,
             is_restored: true,
         };
-        self.streaks.held.insert(Arc::clone(name), held);
+        self.streaks.kept.insert(Arc::clone(name), kept);
         self.streaks.saved.insert(Arc::clone(name))
     }
 
@@ -246,11 +246,11 @@ impl Scheduler {
         };
         let row = cx.row(entry.slot);
 
-        // `expire_streaks` deletes only the streaks in `held` from disk, so do not save any other streak.
-        let is_worth_saving = self.streaks.held.contains_key(row.name())
+        // `expire_streaks` deletes only the streaks in `kept` from disk, so do not save any other streak.
+        let is_worth_saving = self.streaks.kept.contains_key(row.name())
             && row.transition() == streak.transition
             && !row.is_outage()
-            && is_costly(interval_of(row), streak.failures);
+            && is_costly_to_lose(interval_of(row), streak.failures);
         if !is_worth_saving {
             return self.delete_streak(&streak.target);
         }
@@ -265,35 +265,35 @@ impl Scheduler {
 
     #[cfg(test)]
     pub(crate) fn has_received_streak(&self, name: &str) -> bool {
-        self.streaks.held.contains_key(name)
+        self.streaks.kept.contains_key(name)
     }
 
-    /// The initial counters and the onset of a target that this node starts to check. `is_uncovered` means that no
+    /// The initial counters and the onset of a target that this node starts to check. `was_unattended` means that no
     /// other node has checked the target while this node was restarting.
     pub(super) fn inherit_streak(
         &self,
         cx: &Context<'_>,
         row: &Row,
-        is_uncovered: bool,
+        was_unattended: bool,
     ) -> (Counters, Option<Onset>) {
         let interval = interval_of(row);
         // A streak from disk is usable only if no other node can have checked the target since the streak was
         // saved. That holds if no check has been due, or if no peer took the target over.
-        let has_lasted = |held: &Held| {
-            is_latest(cx, row, held.age(cx.now))
-                || (is_uncovered && is_valid(interval, held.age_then))
+        let has_lasted = |kept: &KeptStreak| {
+            is_latest_streak(cx, row, kept.age(cx.now))
+                || (was_unattended && is_recent_enough(interval, kept.age_then))
         };
-        let is_usable = |held: &Held| {
+        let is_usable = |kept: &KeptStreak| {
             // Ignore a streak that was counted before the target's last change of state.
-            held.streak.transition == row.transition()
-                && is_valid(interval, cx.now.since(held.since))
-                && (!held.is_restored || has_lasted(held))
+            kept.streak.transition == row.transition()
+                && is_recent_enough(interval, cx.now.since(kept.since))
+                && (!kept.is_restored || has_lasted(kept))
         };
 
-        match self.streaks.held.get(row.name()) {
-            Some(held) if is_usable(held) => {
-                let counters = counters_of(&held.streak, row.state(), row.scheduled().rule);
-                (counters, held.streak.onset)
+        match self.streaks.kept.get(row.name()) {
+            Some(kept) if is_usable(kept) => {
+                let counters = counters_of(&kept.streak, row.state(), row.scheduled().rule);
+                (counters, kept.streak.onset)
             }
             _ => (Counters::new(row.state()), None),
         }
@@ -304,8 +304,8 @@ impl Scheduler {
         let row = cx.row(slot);
         let active = &cx.active[slot.index()];
         let is_at_rest = active.counters.is_at_rest();
-        let inherited_failures = match self.streaks.held.remove(row.name()) {
-            Some(held) if held.streak.transition == row.transition() => held.streak.failures,
+        let inherited_failures = match self.streaks.kept.remove(row.name()) {
+            Some(kept) if kept.streak.transition == row.transition() => kept.streak.failures,
             _ => 0,
         };
 
@@ -343,41 +343,45 @@ impl Scheduler {
 
     /// Holds a streak that was `age_then` old at `since`, for a later takeover.
     fn remember_streak(&mut self, streak: Streak, since: Time, age_then: Duration) {
-        let held = &mut self.streaks.held;
+        let kept = &mut self.streaks.kept;
         if streak.is_at_rest() {
-            held.remove(&streak.target);
-        } else if held.len() < HELD_MAX || held.contains_key(&streak.target) {
-            let entry = Held {
+            kept.remove(&streak.target);
+        } else if kept.len() < KEPT_MAX || kept.contains_key(&streak.target) {
+            let entry = KeptStreak {
                 streak,
                 since,
                 age_then,
                 is_restored: false,
             };
-            held.insert(Arc::clone(&entry.streak.target), entry);
+            kept.insert(Arc::clone(&entry.streak.target), entry);
         }
     }
 
-    /// Deletes the expired streaks in the next part of `held`, also from disk. Runs once a second.
+    /// Deletes the expired streaks in the next part of `kept`, also from disk. Runs once a second.
     pub(crate) fn expire_streaks(&mut self, cx: &mut Context<'_>) {
         if !cx.members().is_ready() {
             return;
         }
 
-        // Continue after the name at which the previous call stopped. If this call reaches the end, `tested`
+        // Continue after the name at which the previous call stopped. If this call reaches the end, `expiry_cursor`
         // stays empty, so that the next call starts from the beginning.
-        let Streaks { held, tested, .. } = &mut self.streaks;
-        let from = Excluded(std::mem::take(tested));
-        let until = match held.range((from.clone(), Unbounded)).nth(self.scan_max) {
+        let Streaks {
+            kept,
+            expiry_cursor,
+            ..
+        } = &mut self.streaks;
+        let from = Excluded(std::mem::take(expiry_cursor));
+        let until = match kept.range((from.clone(), Unbounded)).nth(self.scan_max) {
             Some((last, _)) => {
-                *tested = Arc::clone(last);
+                *expiry_cursor = Arc::clone(last);
                 Included(Arc::clone(last))
             }
             None => Unbounded,
         };
 
-        let expired = held.extract_if((from, until), |name, streak| {
+        let expired = kept.extract_if((from, until), |name, streak| {
             let interval = cx.known(name).map(|entry| interval_of(cx.row(entry.slot)));
-            !is_valid(interval.unwrap_or_default(), cx.now.since(streak.since))
+            !is_recent_enough(interval.unwrap_or_default(), cx.now.since(streak.since))
         });
         for (name, _) in Vec::from_iter(expired) {
             self.delete_streak(&name);
@@ -417,16 +421,16 @@ impl Scheduler {
             row.is_some_and(|row| !row.is_outage() && row.state() != State::Paused)
         };
         self.streaks
-            .held
+            .kept
             .values()
-            .filter(|held| !held.is_restored && cx.now.since(held.since) < CURRENT_FOR)
-            .any(|held| held.streak.failures > 0 && is_up(&held.streak.target))
+            .filter(|kept| !kept.is_restored && cx.now.since(kept.since) < CURRENT_FOR)
+            .any(|kept| kept.streak.failures > 0 && is_up(&kept.streak.target))
     }
 
     /// Schedules a target's streak to be sent or saved within [`TICK`].
     pub(crate) fn streak_changed(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.update_failing(cx.active, slot);
-        let was_dirty = std::mem::replace(&mut cx.active[slot.index()].dirty, true);
+        let was_dirty = std::mem::replace(&mut cx.active[slot.index()].is_streak_dirty, true);
         if !was_dirty {
             if self.streaks.dirty.is_empty() {
                 self.streaks.flush_at = cx.now + TICK;
@@ -478,7 +482,7 @@ impl Scheduler {
         for slot in failing.by_ref().take(self.slice) {
             let row = cx.row(*slot);
             let active = &cx.active[slot.index()];
-            if is_failing(active) && is_costly(active.interval, active.counters.failures) {
+            if is_failing(active) && is_costly_to_lose(active.interval, active.counters.failures) {
                 let streak = current_streak(cx, row);
                 cx.cluster.repeat_streak(*slot, streak, member);
             }
@@ -510,11 +514,12 @@ impl Scheduler {
     fn flush_streak(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts, slot: Slot) {
         // The target may have been removed or handed over since it was queued for the flush.
         let active = &mut cx.active[slot.index()];
-        let was_dirty = std::mem::take(&mut active.dirty);
+        let was_dirty = std::mem::take(&mut active.is_streak_dirty);
         let is_owner = active.role == Role::Owner;
         // After a handover, the former owner sends the streak from its last check. It does not send a streak
         // that an inconclusive check has reset, so that the new owner keeps the earlier failures.
-        let is_owed = active.owes_streak && (active.has_result || !active.counters.is_at_rest());
+        let is_owed =
+            active.owes_streak && (active.confirms_status || !active.counters.is_at_rest());
         if !was_dirty || !(is_owner || is_owed) {
             return;
         }
@@ -548,7 +553,7 @@ impl Scheduler {
         let has_just_started =
             active.last_start.since(cx.members().began()) < active.interval.max(SAVE_AFTER);
         failing_for >= SAVE_AFTER
-            || is_costly(active.interval, active.counters.failures)
+            || is_costly_to_lose(active.interval, active.counters.failures)
             || active.counters.successes > 0
             || has_just_started
             || self.is_stopping

@@ -30,7 +30,7 @@ pub(super) struct Hanging {
 
 impl Hanging {
     /// Creates a search for each interval whose watermark is late and has room for more exceptions.
-    fn rounds(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
+    fn searches(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
         let rounds = &cx.freshness.rounds;
         // When a watermark is about to become stale (`expiring`), exclude the targets with a pending verdict
         // from it. This keeps one failing target from making all other targets stale.
@@ -72,7 +72,7 @@ fn is_watermarked(row: &Row, owned: Owned) -> bool {
 
 /// Returns a target's [`Owned`] record with an updated `carried` field, which is the last known check time.
 /// The field is raised to the latest check time that the owner's watermarks prove.
-fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
+fn with_last_check_time(cx: &Context<'_>, slot: Slot) -> Owned {
     let mut owned = cx.owned(slot);
     let Some(row) = cx.targets.rows().get(slot) else {
         return owned;
@@ -80,16 +80,16 @@ fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
 
     // A `Settled` watermark lags the last check by an interval, or by more while a verdict is pending. To
     // estimate the time of the last check, add the time that a verdict takes.
-    let settled = covered(cx, owned, row, Basis::Settled);
+    let settled = latest_watermark(cx, owned, row, Basis::Settled);
     let settled = settled.map(|at| at.plus(row.definition().verdict_time()));
-    if let Some(checked) = settled.max(covered(cx, owned, row, Basis::Progress)) {
+    if let Some(checked) = settled.max(latest_watermark(cx, owned, row, Basis::Progress)) {
         owned.carried.raise(checked.min(Dated::of(cx.now)));
     }
     owned
 }
 
 /// Returns the time of the owner's latest watermark that covers a target, even if no view shows it yet.
-fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Dated> {
+fn latest_watermark(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Dated> {
     let (interval, _timeout) = row.pace();
     let shown = cx
         .view()
@@ -113,7 +113,7 @@ fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Da
 
 /// Updates a target's part of the checksum that identifies its owner's targets. If the checksum changes,
 /// returns the target's new `Owned::epoch`, which counts such changes.
-pub(crate) fn recount(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
+pub(crate) fn update_checksum(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
     let row = cx.targets.rows().get(slot)?;
     let [owner_place, ..] = owned.three;
     let (interval, _timeout) = row.pace();
@@ -144,7 +144,7 @@ impl Scheduler {
         let mut owned = cx.owned(slot);
         let has_new_owner = owned.three[0] != three[0];
         if has_new_owner {
-            owned = with_freshness(cx, slot);
+            owned = with_last_check_time(cx, slot);
         }
 
         // A target that no node can probe (`is_fallback`) is not part of the watermark's round.
@@ -156,21 +156,21 @@ impl Scheduler {
             self.join_round_as(cx, slot, owned);
         }
 
-        owned.epoch = recount(cx, slot, owned).unwrap_or(owned.epoch);
+        owned.epoch = update_checksum(cx, slot, owned).unwrap_or(owned.epoch);
         self.effects.push_back(Effect::Owners(slot, owned));
     }
 
     /// Saves a target's last check time, as known from watermarks. Call it before redefining the target.
     pub(crate) fn carry_freshness(&mut self, cx: &Context<'_>, slot: Slot) {
-        let owned = with_freshness(cx, slot);
+        let owned = with_last_check_time(cx, slot);
         self.effects.push_back(Effect::Owners(slot, owned));
     }
 
     /// Updates a target's part of the checksum that identifies its owner's targets. If the checksum changes,
     /// older watermarks stop covering the target.
-    pub(crate) fn count_assignment(&mut self, cx: &mut Context<'_>, slot: Slot) {
+    pub(crate) fn refresh_assignment(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let mut owned = cx.owned(slot);
-        if let Some(epoch) = recount(cx, slot, owned) {
+        if let Some(epoch) = update_checksum(cx, slot, owned) {
             owned.epoch = epoch;
             self.effects.push_back(Effect::Owners(slot, owned));
         }
@@ -203,7 +203,7 @@ impl Scheduler {
     }
 
     /// Excludes an owned target from this node's watermark until the target has been checked again.
-    pub(crate) fn unsettle(&mut self, cx: &mut Context<'_>, slot: Slot) {
+    pub(crate) fn await_new_check(&mut self, cx: &mut Context<'_>, slot: Slot) {
         if cx.owns(slot) {
             self.leave_round(cx, cx.row(slot));
             self.join_round(cx, slot);
@@ -214,7 +214,7 @@ impl Scheduler {
     pub(crate) fn except_hanging(&mut self, cx: &mut Context<'_>) {
         cx.freshness.rounds.advance_idle(cx.now);
         if !self.hanging.is_running() {
-            self.hanging.begin(Hanging::rounds(cx));
+            self.hanging.begin(Hanging::searches(cx));
             self.scan_hanging(cx);
         }
     }
@@ -231,7 +231,7 @@ impl Scheduler {
         }
 
         // The scan can span several turns, so verify that each found target still holds its watermark back.
-        let current = Hanging::rounds(cx);
+        let current = Hanging::searches(cx);
         for (interval, Hanging { mut slots, .. }) in found {
             slots.retain(|&slot| {
                 let active = &cx.active[slot.index()];

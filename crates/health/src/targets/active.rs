@@ -28,24 +28,26 @@ pub(crate) struct ActiveCheck {
     /// A check has completed since this node began to check the target with its current settings.
     pub(crate) had_result: bool,
     pub(crate) in_flight: bool,
-    pub(crate) waits: bool,
+    /// The target is in one of the queues of checks, and that check is still wanted.
+    pub(crate) is_queued: bool,
     /// The target is in the queue of checks that are due but could not start yet.
     pub(crate) is_overdue: bool,
     /// The last check started late. If the next check is skipped, that counts as a sign of overload.
     pub(crate) was_late: bool,
     /// Another check of the target became due while a check was in flight.
-    pub(crate) owed: bool,
-    pub(crate) dirty: bool,
+    pub(crate) is_check_owed: bool,
+    /// The streak has changed since it was last sent and saved.
+    pub(crate) is_streak_dirty: bool,
     /// This node has handed the target over, and has yet to send its final streak to the new owner.
     pub(crate) owes_streak: bool,
     /// The last check confirmed the current status: it was conclusive and left no verdict pending.
-    pub(crate) has_result: bool,
+    pub(crate) confirms_status: bool,
     /// A check has failed on this node. Reset when a check passes while the target is already up.
     pub(crate) has_failed: bool,
     /// At least one check has passed since this node began to check the target.
     pub(crate) has_passed: bool,
     /// How often in a row the target has responded while the other hosts on its path were silent.
-    pub(crate) responses: u8,
+    pub(crate) responses_in_silence: u8,
     /// The path of the last check, if it had an address on another machine.
     pub(crate) path: Option<PathId>,
     /// A response has taken more than a second, so a slow check is no reason to test the path.
@@ -64,7 +66,7 @@ impl ActiveCheck {
     /// Whether the last check confirmed the target's status and began at most two intervals ago. A target is
     /// checked once per interval, so an older result means that this process has stalled.
     pub(crate) fn has_recent_result(&self, now: Time) -> bool {
-        self.has_result && now.since(self.last_start) <= self.interval * 2
+        self.confirms_status && now.since(self.last_start) <= self.interval * 2
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time, Wall};
 use model::{CheckResult, Reason, State, Status};
 
-use super::status::{age_of, may_write_status};
+use super::status::{may_write_status, recency_of};
 use super::votes::rounds::VoteRound;
 use super::{Effect, Verdicts};
 use crate::cluster::{Vote, VoteReply, Votes, status_key};
@@ -31,7 +31,7 @@ pub(super) struct Amendments {
     /// changes of owner.
     contested: BTreeSet<Slot>,
     /// The vote rounds that were decided before all votes had arrived. Maps a round's id to its target and
-    /// the sort key (`age_of`) of the target's status after the decision.
+    /// the sort key (`recency_of`) of the target's status after the decision.
     incomplete: BTreeMap<u64, (Slot, (u32, Wall, u8))>,
     /// Late votes that wait until their target's status is on disk, and can be read from the store.
     parked: BTreeMap<Slot, BTreeMap<NodeId, VoteReply>>,
@@ -75,20 +75,20 @@ impl Verdicts {
         if !self.amendments.contested.contains(&slot) || !cx.owns(slot) {
             return;
         }
-        if let Some(entry) = self.amendable(cx, slot).filter(is_contested) {
+        if let Some(entry) = self.amendable_entry(cx, slot).filter(is_contested) {
             self.write_entry(cx, slot, entry.status, None);
         }
     }
 
     /// Sets [`Status::resumed`], unless another write of the status is pending.
     pub(crate) fn set_resumed(&mut self, cx: &mut Context<'_>, slot: Slot, resumed: Option<Wall>) {
-        let entry = self.amendable(cx, slot);
+        let entry = self.amendable_entry(cx, slot);
         if let Some(mut entry) = entry.filter(|entry| entry.status.resumed != resumed) {
             entry.status.resumed = resumed;
             entry.by = Arc::clone(&cx.members().name);
 
             // Write directly, because `write_entry` would add the outage to the journal again.
-            self.ahead.insert(slot, entry.status.clone());
+            self.unstored.insert(slot, entry.status.clone());
             let key = status_key(cx.row(slot).name());
             cx.cluster.write(cx.now, key, Some(entry.encode()));
         }
@@ -100,7 +100,7 @@ impl Verdicts {
         cx.active[slot.index()].counters = Counters::new(State::Unknown);
         self.effects.push_back(Effect::CountersReset(slot));
 
-        let mut status = self.newest(cx, slot);
+        let mut status = self.newest_status(cx, slot);
         let detail = Some(AFTER_MAINTENANCE.into());
         if status.state != State::Unknown || status.is_outage() {
             status = status.changed(State::Unknown, cx.wall(), Reason::None, None, 0);
@@ -118,7 +118,7 @@ impl Verdicts {
         if round.voters.values().all(Option::is_some) {
             return;
         }
-        let status = age_of(&self.newest(cx, round.slot));
+        let status = recency_of(&self.newest_status(cx, round.slot));
         let incomplete = &mut self.amendments.incomplete;
         incomplete.insert(round.id, (round.slot, status));
         if incomplete.len() > INCOMPLETE_MAX {
@@ -150,15 +150,15 @@ impl Verdicts {
         let (slot, decided_status) = *self.amendments.incomplete.get(&reply.vote_round)?;
 
         // A status that is not on disk yet cannot be amended, so keep the vote for a later attempt.
-        if self.ahead.contains_key(&slot) {
+        if self.unstored.contains_key(&slot) {
             let parked = self.amendments.parked.entry(slot).or_default();
             parked.insert(from, reply.clone());
         }
-        let entry = self.amendable(cx, slot)?;
+        let entry = self.amendable_entry(cx, slot)?;
 
         // Ignore the vote if the status has changed since the round was decided. Also ignore the vote if one
         // node of a two-node cluster declared the target down alone, because that status gets a new round.
-        if age_of(&entry.status) != decided_status || entry.sole_voter().is_some() {
+        if recency_of(&entry.status) != decided_status || entry.sole_voter().is_some() {
             return None;
         }
 
@@ -177,7 +177,7 @@ impl Verdicts {
     }
 
     /// A target's stored status, if this node may rewrite it and has no pending write of it.
-    fn amendable(&self, cx: &Context<'_>, slot: Slot) -> Option<StatusEntry> {
+    fn amendable_entry(&self, cx: &Context<'_>, slot: Slot) -> Option<StatusEntry> {
         if !may_write_status(cx, slot) || self.is_writing(slot) {
             return None;
         }

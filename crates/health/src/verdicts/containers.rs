@@ -29,7 +29,12 @@ impl Verdicts {
     }
 
     /// Takes the memory back after a check.
-    pub(crate) fn note_container(&mut self, cx: &mut Context<'_>, slot: Slot, report: &Report) {
+    pub(crate) fn store_container_watch(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        report: &Report,
+    ) {
         if cx.active[slot.index()].role != Role::Owner {
             return;
         }
@@ -57,7 +62,7 @@ impl Verdicts {
 
     /// Adds a transition from up to up, whose reason is the cause of the crash.
     fn record_crash(&mut self, cx: &mut Context<'_>, slot: Slot, cause: Reason) {
-        let newest = self.newest(cx, slot);
+        let newest = self.newest_status(cx, slot);
         if newest.state != State::Up {
             return;
         }

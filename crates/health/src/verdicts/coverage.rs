@@ -15,7 +15,12 @@ use crate::timing::{PEER_TIMEOUT, RESTART, REVIEW_LATE_EVERY, REVIEW_PER_TARGET}
 
 impl Verdicts {
     /// Records the owners whose watermarks are overdue, and triggers a review of all gaps if one is due.
-    pub(crate) fn set_late(&mut self, cx: &Context<'_>, owners: &[Arc<str>], is_reviewing: bool) {
+    pub(crate) fn set_late_owners(
+        &mut self,
+        cx: &Context<'_>,
+        owners: &[Arc<str>],
+        is_reviewing: bool,
+    ) {
         self.late_since.retain(|name, _| owners.contains(name));
         for name in owners {
             self.late_since.entry(Arc::clone(name)).or_insert(cx.now);
@@ -168,7 +173,7 @@ impl Verdicts {
         } else {
             self.missing_results_of_peer(cx, slot)
         };
-        self.yields.with_relay(cx.now, slot, cause)
+        self.yields.extend_by_relay(cx.now, slot, cause)
     }
 
     /// The cause of the gap of a target that is checked from several zones, which has a gap only if every

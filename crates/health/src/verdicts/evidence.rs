@@ -40,7 +40,7 @@ fn symptom(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Option
     if path.is_none() && (probed.local || probed.address.is_some()) {
         return None;
     }
-    if lacks_proxy(probed) {
+    if failed_at_proxy(probed) {
         return Some(Symptom::Silence);
     }
     // The resolver reports this only after its name servers have answered for another name.
@@ -65,7 +65,7 @@ fn symptom(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Option
 }
 
 /// Whether the check did not get past its proxy, which says nothing about the target.
-fn lacks_proxy(probed: &Probed) -> bool {
+fn failed_at_proxy(probed: &Probed) -> bool {
     match probed.result {
         CheckResult::Failed(Reason::Status(407)) => probed.transit.proxy.is_some(),
         CheckResult::Failed(reason) => {
@@ -143,7 +143,8 @@ impl Verdicts {
         let (_, timeout) = cx.row(check.slot).pace();
         if timeout >= RETRANSMISSION * 2 {
             let due = cx.now + RETRANSMISSION;
-            self.decisive.push_back((due, check.slot, check.ticket));
+            self.decisive_checks
+                .push_back((due, check.slot, check.ticket));
         }
     }
 
@@ -164,7 +165,7 @@ impl Verdicts {
 
     /// Requests the tests that [`Self::check_started`] has scheduled, for the checks that are still running.
     fn test_for_slow_checks(&mut self, cx: &mut Context<'_>) {
-        while let Some(&(due, slot, ticket)) = self.decisive.front() {
+        while let Some(&(due, slot, ticket)) = self.decisive_checks.front() {
             let active = &cx.active[slot.index()];
             let is_running = active.in_flight && active.ticket == ticket;
             if is_running {
@@ -173,7 +174,7 @@ impl Verdicts {
                 }
                 self.request_test(cx.now, active.path);
             }
-            self.decisive.pop_front();
+            self.decisive_checks.pop_front();
         }
     }
 
@@ -190,7 +191,7 @@ impl Verdicts {
         let mut proof = if let Some(symptom) = symptom(&probed, result, active.path) {
             self.prove(cx, &probed, route, symptom)
         } else {
-            self.note_response(cx, &probed, route, result);
+            self.record_response(cx, &probed, route, result);
             Proof::Given
         };
 
@@ -263,11 +264,11 @@ impl Verdicts {
             }
             CheckResult::Passed => self.outage_elsewhere(cx, probed.slot)?,
             // The only status that counts as a failure of the proxy is 407, Proxy Authentication Required.
-            CheckResult::Failed(Reason::Status(_)) if lacks_proxy(probed) => {
+            CheckResult::Failed(Reason::Status(_)) if failed_at_proxy(probed) => {
                 let (proxy, _) = probed.transit.proxy.as_ref()?;
                 format!("the proxy {} rejects the credentials", proxy.name).into()
             }
-            CheckResult::Failed(_) if lacks_proxy(probed) => probed.detail.clone()?,
+            CheckResult::Failed(_) if failed_at_proxy(probed) => probed.detail.clone()?,
             CheckResult::Failed(reason)
                 if reason.is_timeout() && path.is_some_and(Path::is_foreign) =>
             {
@@ -279,7 +280,7 @@ impl Verdicts {
     }
 
     /// Records that a target has responded, which is evidence that its path works.
-    fn note_response(
+    fn record_response(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
@@ -298,10 +299,10 @@ impl Verdicts {
             let period_of = |Time(micros)| micros / crate::timing::micros(RECHECK / 2);
             let previous_start = active.last_start - active.interval;
             if period_of(active.last_start) != period_of(previous_start) {
-                active.responses = active.responses.saturating_add(1);
+                active.responses_in_silence = active.responses_in_silence.saturating_add(1);
             }
         } else {
-            active.responses = 0;
+            active.responses_in_silence = 0;
         }
 
         if let Some(route) = route {
@@ -332,7 +333,7 @@ impl Verdicts {
         // What the uplink already knows may settle the question.
         let proof = self
             .uplink
-            .evaluate(cx.now, &attempt, &mut active.responses);
+            .evaluate(cx.now, &attempt, &mut active.responses_in_silence);
         if Defect::TimeoutNeedsNoWitness.is_in(cx.defect) {
             return Proof::Given;
         }
@@ -371,7 +372,7 @@ impl Verdicts {
     /// case, this node may have to yield the target promptly too.
     fn first_failure_decides(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let active = &cx.active[slot.index()];
-        if active.has_result {
+        if active.confirms_status {
             return false;
         }
         active.counters.state == State::Down || self.yields.is_yielded(cx.row(slot).name())
@@ -387,13 +388,13 @@ impl Verdicts {
     ) -> CheckResult {
         let route = self.uplink.route(cx.now, probed, Duration::ZERO);
         let symptom = symptom(probed, result, path_of(route));
-        self.note_witness(cx, probed);
+        self.record_extra_pass(cx, probed);
 
         // Only a conclusive result says something about the route.
         let tested_route = route.filter(|_| !matches!(result, CheckResult::Inconclusive(_)));
         self.report_extra_probe(cx.now, probed, tested_route, symptom);
 
-        if lacks_proxy(probed) {
+        if failed_at_proxy(probed) {
             CheckResult::Inconclusive(InconclusiveReason::Unable)
         } else if result == CheckResult::Passed && probed.transit.is_address_stale {
             CheckResult::Inconclusive(InconclusiveReason::NameServer)
@@ -488,7 +489,7 @@ impl Verdicts {
                 uplink::Output::Contact(contact, address) => {
                     self.contact_witness(cx, contact, address)
                 }
-                uplink::Output::Progress => self.decide_unproven(cx),
+                uplink::Output::Progress => self.reevaluate_unproven(cx),
                 uplink::Output::Cut(is_cut) => {
                     // The cause of a masked target's gap depends on whether this node is connected.
                     let masked = cx.targets.masked().keys();
@@ -569,11 +570,11 @@ impl Verdicts {
     }
 
     /// Evaluates the waiting failures again, because a test has made progress.
-    fn decide_unproven(&mut self, cx: &mut Context<'_>) {
+    fn reevaluate_unproven(&mut self, cx: &mut Context<'_>) {
         let mut waiting = BTreeSet::new();
         for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
             let (attempt, _) = self.unproven[&slot];
-            let responses = &mut cx.active[slot.index()].responses;
+            let responses = &mut cx.active[slot.index()].responses_in_silence;
             let proof = self.uplink.evaluate(cx.now, &attempt, responses);
             if proof == Proof::Pending {
                 let is_urgent = attempt.symptom == Symptom::Refusal;

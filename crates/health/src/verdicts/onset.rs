@@ -13,7 +13,7 @@ use crate::timing::RECHECK;
 impl Verdicts {
     /// Notes the result of a regular check. Call this before the result is counted. `previous_due` returns
     /// when the scheduled check before it was due.
-    pub(crate) fn note_onset(
+    pub(crate) fn update_onset(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
@@ -45,7 +45,7 @@ impl Verdicts {
             .get(&slot)
             .filter(|_| counters.failures > 0);
         let mut onset = continued.copied().unwrap_or_else(|| {
-            let onset = begin(cx, slot, previous_due(cx, slot), is_yielded);
+            let onset = estimate_onset(cx, slot, previous_due(cx, slot), is_yielded);
             let passed_at = witnessed_at.map_or(onset.passed_at, |at| at.max(onset.passed_at));
             Onset { passed_at, ..onset }
         });
@@ -58,7 +58,7 @@ impl Verdicts {
 
     /// Notes the result of an extra probe of a target that this node checks. A neighbour's timeout causes such a
     /// probe, so a pass is often the only proof that the two did not fail together.
-    pub(super) fn note_witness(&mut self, cx: &Context<'_>, probed: &Probed) {
+    pub(super) fn record_extra_pass(&mut self, cx: &Context<'_>, probed: &Probed) {
         let is_checked_here = cx.active[probed.slot.index()].role != Role::None;
         if is_checked_here && probed.result == CheckResult::Passed {
             let started = cx.now - probed.latency.unwrap_or(probed.timeout);
@@ -104,7 +104,7 @@ impl Verdicts {
 ///
 /// A check that another node or process may have made at the time `due` is assumed to have passed. In doubt,
 /// an outage thus looks too recent to share a ring, which costs a second ring instead of a missing one.
-fn begin(cx: &Context<'_>, slot: Slot, due: Wall, is_yielded: bool) -> Onset {
+fn estimate_onset(cx: &Context<'_>, slot: Slot, due: Wall, is_yielded: bool) -> Onset {
     let active = &cx.active[slot.index()];
     let interval = i64::try_from(active.interval.as_millis()).expect("at most a day");
     // Failures that are already counted place the first one that many intervals earlier.

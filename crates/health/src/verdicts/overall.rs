@@ -22,7 +22,7 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::{Counters, Row};
 use crate::timing::{GATHER, RESTART, SPREAD};
-use rules::{Data, ZoneState, by_fresh, decide, describe, lasts};
+use rules::{Data, ZoneState, decide, describe, outage_lasts, state_by_fresh_zones};
 
 /// The state of all targets that are checked separately from each zone (`each`).
 #[derive(Debug, Default)]
@@ -32,12 +32,12 @@ pub(crate) struct Overalls {
     /// are evaluated once a second.
     touched: BTreeSet<Slot>,
     waiting: BTreeSet<Slot>,
-    /// The times at which three conditions began. In `stale`, a per-zone check has no fresh data. In
-    /// `partial`, a target is down in too few zones to be down overall. In `falling`, an overall `down` is
+    /// The times at which three conditions began. In `stale_since`, a per-zone check has no fresh data. In
+    /// `partial_since`, a target is down in too few zones to be down overall. In `falling_since`, an overall `down` is
     /// being delayed. Losing one of these times only delays a status change.
-    stale: BTreeMap<Slot, Time>,
-    partial: BTreeMap<Slot, Time>,
-    falling: BTreeMap<Slot, Time>,
+    stale_since: BTreeMap<Slot, Time>,
+    partial_since: BTreeMap<Slot, Time>,
+    falling_since: BTreeMap<Slot, Time>,
 }
 
 #[derive(Debug)]
@@ -93,11 +93,11 @@ impl Overalls {
     fn forget_timers(&mut self, slot: Slot) {
         if let Some(overall) = self.all.get(&slot) {
             for check in &overall.checks {
-                self.stale.remove(check);
+                self.stale_since.remove(check);
             }
         }
-        self.partial.remove(&slot);
-        self.falling.remove(&slot);
+        self.partial_since.remove(&slot);
+        self.falling_since.remove(&slot);
     }
 
     pub(super) fn touch(&mut self, slot: Slot) {
@@ -117,7 +117,12 @@ impl Overalls {
 }
 
 /// Returns how long `condition` has held for a slot. The start times are kept in `all`.
-fn timer(all: &mut BTreeMap<Slot, Time>, slot: Slot, now: Time, condition: bool) -> Duration {
+fn update_timer(
+    all: &mut BTreeMap<Slot, Time>,
+    slot: Slot,
+    now: Time,
+    condition: bool,
+) -> Duration {
     if condition {
         return now.since(*all.entry(slot).or_insert(now));
     }
@@ -265,9 +270,9 @@ impl Verdicts {
         let is_calm = zones.iter().all(|zone| zone.is_fresh(State::Up))
             && cx.row(slot).state() == State::Up
             && cx.row(slot).status().detail.is_none()
-            && !self.ahead.contains_key(&slot);
+            && !self.unstored.contains_key(&slot);
         let result = if is_calm {
-            self.overalls.falling.remove(&slot);
+            self.overalls.falling_since.remove(&slot);
             CheckResult::Passed
         } else {
             self.update_status(cx, slot, rules, &zones, warnings)
@@ -316,7 +321,7 @@ impl Verdicts {
         let is_fresh = has_verdict && is_recent && self.gap_cause(cx, check.slot).is_none();
 
         // Wait for data that is not fresh, but only for a limited time.
-        let stale_for = timer(&mut self.overalls.stale, check.slot, now, !is_fresh);
+        let stale_for = update_timer(&mut self.overalls.stale_since, check.slot, now, !is_fresh);
         let verdict_time = rules.verdict_time(check);
         let limit = if is_masked { RESTART } else { verdict_time };
         let data = if is_fresh || Defect::StaleZonesCount.is_in(cx.defect) {
@@ -345,10 +350,10 @@ impl Verdicts {
         zones: &[ZoneState<'_>],
         warnings: &Warnings,
     ) -> CheckResult {
-        let status = self.newest(cx, slot);
+        let status = self.newest_status(cx, slot);
         let wanted = self.wanted_status(cx, slot, rules, zones, &status, warnings);
         let is_falling = matches!(wanted, Some((State::Down, _))) && !status.is_outage();
-        let falling_for = timer(&mut self.overalls.falling, slot, cx.now, is_falling);
+        let falling_for = update_timer(&mut self.overalls.falling_since, slot, cx.now, is_falling);
 
         let Some((state, reason)) = wanted else {
             if zones.iter().any(|zone| zone.data == Data::Awaited) {
@@ -429,7 +434,7 @@ impl Verdicts {
             if has_lost_zone
                 && status.state == State::Up
                 && let Some(reported_at) = partial_since(warnings, cx.row(slot))
-                && !self.has_turned(cx, slot, State::Down, reported_at)
+                && !self.has_zone_entered(cx, slot, State::Down, reported_at)
             {
                 return Some((State::Up, Reason::None));
             }
@@ -443,11 +448,11 @@ impl Verdicts {
         }
 
         // If the failing zones have only stopped sending data, that is not a recovery. Keep the status.
-        if status.is_outage() && has_lost_zone && lasts(down_if, zones) {
+        if status.is_outage() && has_lost_zone && outage_lasts(down_if, zones) {
             return None;
         }
         // Keep it too if the failure behind a `down` may still be on its way to this node.
-        if status.state == State::Down && self.lacks_cause(cx, slot, status.since, zones) {
+        if status.state == State::Down && self.may_await_cause(cx, slot, status.since, zones) {
             return None;
         }
         Some((State::Up, Reason::None))
@@ -455,18 +460,24 @@ impl Verdicts {
 
     /// Whether the per-zone status that caused an overall `down` or a warning at time `at` may not have
     /// reached this node yet. The overall status can be replicated first, while all zones appear up.
-    fn lacks_cause(&self, cx: &Context<'_>, slot: Slot, at: Wall, zones: &[ZoneState<'_>]) -> bool {
+    fn may_await_cause(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        at: Wall,
+        zones: &[ZoneState<'_>],
+    ) -> bool {
         // The failing zone may have recovered just before `at`, so include recoveries up to 10 s earlier.
         let since = Wall(at.0 - 10_000);
         let may_lag = cx.wall().0.abs_diff(at.0) < 45_000
             || zones.iter().any(|zone| zone.data != Data::Fresh);
         may_lag
             && zones.iter().all(|zone| zone.state == State::Up)
-            && !self.has_turned(cx, slot, State::Up, since)
+            && !self.has_zone_entered(cx, slot, State::Up, since)
     }
 
     /// Whether the target has entered `state` in some zone at or after `since`.
-    fn has_turned(&self, cx: &Context<'_>, slot: Slot, state: State, since: Wall) -> bool {
+    fn has_zone_entered(&self, cx: &Context<'_>, slot: Slot, state: State, since: Wall) -> bool {
         let checks = self.overalls.zone_checks(slot).iter();
         let mut checks = checks.map(|check| cx.row(*check));
         checks.any(|check| check.state() == state && check.since() >= since)
@@ -483,14 +494,14 @@ impl Verdicts {
     ) {
         // The zones with fresh data may already justify an overall `down`, while the verdict waits for
         // another zone. Do not warn about a partial outage then, because it may turn out to be a full one.
-        let may_fall = by_fresh(rules.down_if, zones) == Some(State::Down)
+        let may_fall = state_by_fresh_zones(rules.down_if, zones) == Some(State::Down)
             && !self.awaits_only_watermarks(cx, slot, rules, zones);
         let is_up = cx.active[slot.index()].counters.state == State::Up;
         let is_failing_somewhere = zones
             .iter()
             .any(|zone| zone.is_fresh(State::Down) || zone.is_unconfirmed());
         let is_partial = is_up && !may_fall && is_failing_somewhere;
-        let lasted = timer(&mut self.overalls.partial, slot, cx.now, is_partial);
+        let lasted = update_timer(&mut self.overalls.partial_since, slot, cx.now, is_partial);
         if !is_partial && warnings.is_empty() {
             return;
         }
@@ -507,7 +518,7 @@ impl Verdicts {
         };
 
         // Keep the partial-outage warning during a full outage, since ending it would look like a recovery.
-        let begins = is_partial && self.is_settled(cx, slot, rules, lasted);
+        let begins = is_partial && self.is_lasting_partial(cx, slot, rules, lasted);
         let partial = stored_of(Kind::Condition(Condition::Partial))
             .filter(|warning| !is_up || self.may_still_fail(cx, slot, warning, zones))
             .or_else(|| begins.then(|| Warning::Partial(cx.wall())));
@@ -546,7 +557,8 @@ impl Verdicts {
             State::Down => true,
             State::Unknown | State::Paused => zone.data != Data::Missing,
         };
-        zones.iter().any(may_fail) || self.lacks_cause(cx, slot, warning.incident().began, zones)
+        zones.iter().any(may_fail)
+            || self.may_await_cause(cx, slot, warning.incident().began, zones)
     }
 
     /// The earliest warning of one kind among a target's per-zone checks. The higher level wins a tie.
@@ -601,7 +613,13 @@ impl Verdicts {
     }
 
     /// Whether a partial outage has lasted too long to be merely the start or the end of a full outage.
-    fn is_settled(&self, cx: &Context<'_>, slot: Slot, rules: Rules, lasted: Duration) -> bool {
+    fn is_lasting_partial(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        rules: Rules,
+        lasted: Duration,
+    ) -> bool {
         let (interval, timeout) = cx.row(slot).pace();
 
         // At the start of a full outage, the other zones need time to fail too. `lasted` restarts when the
@@ -610,7 +628,7 @@ impl Verdicts {
         let is_past_start = partial_for >= interval + timeout + SPREAD;
 
         // At the end of a full outage, the remaining zones need time to recover too.
-        let status = self.newest(cx, slot);
+        let status = self.newest_status(cx, slot);
         let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
         let is_first_status = status.transition <= 1;
         let is_past_end =
@@ -632,7 +650,7 @@ fn status_while_undecided(
 
     if is_up_somewhere {
         let is_refuted = status.is_unconfirmed()
-            && by_fresh(down_if, zones) != Some(State::Down)
+            && state_by_fresh_zones(down_if, zones) != Some(State::Down)
             && !is_unconfirmed_somewhere;
         is_refuted.then_some((State::Up, Reason::None))
     } else {

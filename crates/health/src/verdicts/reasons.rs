@@ -15,7 +15,7 @@ use crate::timing::NEWS_MAX;
 impl Verdicts {
     /// Counts a failure of a target that is already down, and returns whether to record a new reason. A new
     /// reason needs `fall` failures of the new kind in a row, and recent contact with a quorum.
-    pub(super) fn has_new_reason(
+    pub(super) fn count_new_reason(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
@@ -29,12 +29,12 @@ impl Verdicts {
         let status = cx.row(slot).status();
         let is_same = !reason.is_other_kind(status.reason);
         if is_same || status.state != State::Down {
-            self.reasons.remove(&slot);
+            self.new_reasons.remove(&slot);
             return false;
         }
 
         let fall = active.rule.fall;
-        let (last_reason, count) = self.reasons.entry(slot).or_default();
+        let (last_reason, count) = self.new_reasons.entry(slot).or_default();
         if last_reason.is_other_kind(reason) {
             *count = 1;
         } else {
@@ -60,7 +60,7 @@ impl Verdicts {
         reason: Reason,
         detail: Option<Arc<str>>,
     ) {
-        self.reasons.remove(&slot);
+        self.new_reasons.remove(&slot);
 
         let mut votes = cx.row(slot).votes().map(|votes| (*votes).clone());
         if let Some(votes) = &mut votes {

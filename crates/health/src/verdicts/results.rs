@@ -68,8 +68,8 @@ impl Verdicts {
         self.update_coverage(cx, slot, CheckResult::Passed, next);
 
         // A pass interrupts any run of failures with a new reason.
-        if !self.reasons.is_empty() {
-            self.reasons.remove(&slot);
+        if !self.new_reasons.is_empty() {
+            self.new_reasons.remove(&slot);
         }
 
         let reason = Reason::None;
@@ -89,7 +89,7 @@ impl Verdicts {
             self.effects.push_back(Effect::StillFailing(slot));
         }
 
-        if next.is_none() && self.has_new_reason(cx, slot, why.reason) {
+        if next.is_none() && self.count_new_reason(cx, slot, why.reason) {
             self.declare_new_reason(cx, slot, why.reason, why.detail);
         } else {
             self.conclude(cx, slot, before, next, why);
@@ -108,7 +108,7 @@ impl Verdicts {
         // The check confirms the current status only if it causes no transition and leaves no streak open.
         let active = &mut cx.active[slot.index()];
         let confirms_status = next.is_none() && active.counters.is_at_rest();
-        active.has_result = confirms_status;
+        active.confirms_status = confirms_status;
 
         // A failed check ends a gap only if the target already has an outage. Ending the gap earlier would
         // resolve the gap's alert before the outage's alert is raised.
@@ -117,7 +117,7 @@ impl Verdicts {
         // This node may be checking a yielded target as a standby. If the target fails, take it back only
         // when this node reaches a `down` verdict for the second time, so the owner can finish its own first.
         let is_standby_verdict = next.is_some() && !cx.owns(slot);
-        let is_overdue = is_standby_verdict && self.yields.repeats_verdict(slot);
+        let is_overdue = is_standby_verdict && self.yields.record_standby_verdict(slot);
 
         if ends_gap {
             self.end_gap(cx, slot);
@@ -176,7 +176,7 @@ impl Verdicts {
         slot: Slot,
         why: InconclusiveReason,
     ) {
-        let status = self.newest(cx, slot);
+        let status = self.newest_status(cx, slot);
         if status.state != State::Paused && status.permanent_gap_cause() != Some(why) {
             self.drop_vote_round(slot);
             let detail = Some(why.description().into());
@@ -198,7 +198,7 @@ impl Verdicts {
         let is_brief = inconclusive == InconclusiveReason::RegistryQueued
             && self.yields.inconclusive_for(cx.now, slot) < cx.active[slot.index()].interval;
 
-        if !is_brief && self.newest(cx, slot).state == State::Up {
+        if !is_brief && self.newest_status(cx, slot).state == State::Up {
             // A disconnected node must not overwrite the status of a target that others can check.
             if cx.members().others() > 0 && !is_in_contact(cx) {
                 return;
@@ -316,6 +316,6 @@ impl Verdicts {
         }
 
         // The status is not fresh while another node's newer one has yet to reach this node's disk.
-        !self.awaited.contains(&slot)
+        !self.awaited_statuses.contains(&slot)
     }
 }

@@ -12,7 +12,7 @@ use crate::defect::Defect;
 use crate::targets::{Counters, Role, Row, StatusEntry, is_outage};
 
 /// A sort key for the statuses of one target. The newer status has the greater key.
-pub(super) const fn age_of(status: &Status) -> (u32, Wall, u8) {
+pub(super) const fn recency_of(status: &Status) -> (u32, Wall, u8) {
     (status.transition, status.since, status.state as u8)
 }
 
@@ -35,22 +35,22 @@ fn has_ended_outage(status: &Status, since: Wall) -> bool {
 
 impl Verdicts {
     pub(crate) fn is_unconfirmed(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        self.newest(cx, slot).is_unconfirmed()
+        self.newest_status(cx, slot).is_unconfirmed()
     }
 
     /// A target's newest known status, even if it is not on disk or in the view yet. Always derive the next
     /// status from this one, because a write replaces every version that the store holds.
     pub(crate) fn newest_of(&self, row: &Row, cluster: &Cluster) -> Status {
-        let known = self.ahead.get(&row.slot).cloned();
+        let known = self.unstored.get(&row.slot).cloned();
         let known = known.unwrap_or_else(|| row.status());
         let (held, _) = cluster.held_status(row.name());
         match held {
-            Some(held) if age_of(&held.status) > age_of(&known) => held.status,
+            Some(held) if recency_of(&held.status) > recency_of(&known) => held.status,
             _ => known,
         }
     }
 
-    pub(super) fn newest(&self, cx: &Context<'_>, slot: Slot) -> Status {
+    pub(super) fn newest_status(&self, cx: &Context<'_>, slot: Slot) -> Status {
         self.newest_of(cx.row(slot), cx.cluster)
     }
 
@@ -80,7 +80,7 @@ impl Verdicts {
         }
 
         let at = cx.wall();
-        let newest = self.newest(cx, slot);
+        let newest = self.newest_status(cx, slot);
         cx.active[slot.index()].counters = Counters::new(to);
         self.effects.push_back(Effect::CountersReset(slot));
         if to == State::Down {
@@ -89,7 +89,7 @@ impl Verdicts {
 
         if newest.state == to && newest.transition > cx.row(slot).transition() {
             // Another node has already written this transition. Wait until that write is on the local disk.
-            self.awaited.insert(slot);
+            self.awaited_statuses.insert(slot);
             return;
         }
 
@@ -116,13 +116,13 @@ impl Verdicts {
         };
 
         // The status is about an outage if it begins, amends or ends one.
-        let is_about_outage =
-            status.is_outage() || (status.transition > 1 && self.newest(cx, slot).is_outage());
+        let is_about_outage = status.is_outage()
+            || (status.transition > 1 && self.newest_status(cx, slot).is_outage());
         if !is_about_outage {
             self.end_replaced_outages(cx, slot, &status);
         }
 
-        self.ahead.insert(slot, status);
+        self.unstored.insert(slot, status);
         cx.cluster.write(now, key, Some(entry.encode()));
         if is_about_outage {
             self.effects
@@ -144,7 +144,7 @@ impl Verdicts {
             self.end_replaced_outages(cx, slot, &entry.status);
         }
 
-        self.ahead.insert(slot, entry.status.clone());
+        self.unstored.insert(slot, entry.status.clone());
         let chosen = StatusEntry {
             is_chosen: true,
             ..entry
@@ -170,18 +170,18 @@ impl Verdicts {
 
     /// Records that a target's status is on disk. Returns whether this node is still writing a newer one.
     pub(crate) fn status_stored(&mut self, slot: Slot, entry: &StatusEntry) -> bool {
-        self.awaited.remove(&slot);
+        self.awaited_statuses.remove(&slot);
         self.failing_elsewhere.remove(&slot);
         self.amendments.track(slot, entry);
         let is_stored = |ahead: &Status| entry.status.transition >= ahead.transition;
-        if self.ahead.get(&slot).is_some_and(is_stored) {
-            self.ahead.remove(&slot);
+        if self.unstored.get(&slot).is_some_and(is_stored) {
+            self.unstored.remove(&slot);
         }
         self.is_writing(slot)
     }
 
     /// Whether this node has written a status that is not on disk yet.
     pub(crate) fn is_writing(&self, slot: Slot) -> bool {
-        self.ahead.contains_key(&slot)
+        self.unstored.contains_key(&slot)
     }
 }

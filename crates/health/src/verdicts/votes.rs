@@ -12,7 +12,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time, hash64};
 use model::{CheckResult, Definition, Reason, State, Zones, definition};
 
-use super::yields::Unable;
+use super::yields::YieldReason;
 use super::{Effect, Verdicts, Why};
 use crate::cluster::Members;
 use crate::cluster::{Cluster, LogEvent, Section, Vote, VoteReply, VoteRequest, Votes};
@@ -101,7 +101,7 @@ impl Verdicts {
     }
 
     pub(crate) fn drop_vote_round(&mut self, slot: Slot) {
-        self.vote_rounds.drop(slot);
+        self.vote_rounds.close(slot);
         self.outvoted.remove(&slot);
         self.unproven.remove(&slot);
     }
@@ -145,14 +145,14 @@ impl Verdicts {
             id: 0,
             slot,
             zones,
-            since: streak_start(cx.now, &definition),
+            failing_since: streak_start(cx.now, &definition),
             opened: cx.now,
             until: cx.now + wait,
             reason: why.reason,
             detail: why.detail,
             voters: panel.voters.iter().map(|id| (*id, None)).collect(),
             voters_wanted: panel.voters_wanted,
-            members: 0,
+            reported_members: 0,
             is_minority: panel.is_minority,
             stage: Stage::Requested,
         };
@@ -298,7 +298,7 @@ impl Verdicts {
             .collect();
 
         for slot in slots {
-            let Some(vote_round) = self.vote_rounds.drop(slot) else {
+            let Some(vote_round) = self.vote_rounds.close(slot) else {
                 continue;
             };
             self.end_vote_round(cx, &vote_round, Decision::Alone);
@@ -310,15 +310,15 @@ impl Verdicts {
         let slot = vote_round.slot;
         let is_confirmed =
             cx.row(slot).state() == State::Down && !self.is_down_on_one_vote(cx, slot);
-        if decision == Decision::Unconfirmed && is_confirmed && !self.ahead.contains_key(&slot) {
+        if decision == Decision::Unconfirmed && is_confirmed && !self.unstored.contains_key(&slot) {
             // Another owner has confirmed the outage during this round.
             return self.drop_vote_round(slot);
         }
 
-        let decision = self.adjusted(cx, vote_round, decision);
+        let decision = self.adjust_decision(cx, vote_round, decision);
         let is_timeout = vote_round.reason.is_timeout();
         if is_timeout && decision == Decision::Outvoted {
-            self.note_outvoted_timeout(cx, slot);
+            self.record_outvoted_timeout(cx, slot);
         }
 
         let is_contradicted = self.outvoted_at > Some(vote_round.opened);
@@ -326,8 +326,8 @@ impl Verdicts {
             // During this vote round, peers reached another target that timed out on this node. This node's
             // route is probably broken, and its many vote requests have overloaded the voters. Yield the
             // target instead of writing a status.
-            self.vote_rounds.drop(slot);
-            return self.yield_target(cx, slot, Unable::Outvoted);
+            self.vote_rounds.close(slot);
+            return self.yield_target(cx, slot, YieldReason::Outvoted);
         }
 
         let votes = self.votes_of(cx, vote_round, decision);
@@ -341,14 +341,14 @@ impl Verdicts {
 
         match decision {
             Decision::Down | Decision::Alone => self.declare_down(cx, vote_round, votes),
-            Decision::Outvoted => self.outvoted(cx, slot, votes),
+            Decision::Outvoted => self.handle_outvoted(cx, slot, votes),
             Decision::Unconfirmed => self.declare_unconfirmed(cx, vote_round, votes),
         }
         self.expect_late_votes(cx, vote_round);
     }
 
     /// Records that peers have reached a target that timed out here, which casts doubt on this node's path.
-    fn note_outvoted_timeout(&mut self, cx: &Context<'_>, slot: Slot) {
+    fn record_outvoted_timeout(&mut self, cx: &Context<'_>, slot: Slot) {
         self.outvoted_at = Some(cx.now);
 
         // The uplink is told only of the first lost round in a row.
@@ -362,7 +362,7 @@ impl Verdicts {
     /// Writes `unknown` with the reason `unconfirmed`, unless the target has that status already.
     fn declare_unconfirmed(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, votes: Votes) {
         let slot = vote_round.slot;
-        self.notify_missing_quorum(cx, vote_round);
+        self.log_missing_quorum(cx, vote_round);
 
         if !self.is_unconfirmed(cx, slot) {
             let why = Why {
@@ -381,7 +381,7 @@ impl Verdicts {
 
     /// Overrides a round's decision in special cases: if one node has already declared the target down alone,
     /// or if a peer's pass contradicts a timeout or a missed heartbeat.
-    fn adjusted(
+    fn adjust_decision(
         &mut self,
         cx: &mut Context<'_>,
         vote_round: &VoteRound,
@@ -399,8 +399,8 @@ impl Verdicts {
             Decision::Outvoted if is_down => Decision::Unconfirmed,
             // More voters saw a pass than a failure. A pass proves that the target works, whereas the timeout
             // here proves only that one network path is broken.
-            Decision::Unconfirmed if !is_down && is_timeout && vote_round.rather_passes() => {
-                self.vote_rounds.drop(slot);
+            Decision::Unconfirmed if !is_down && is_timeout && vote_round.has_more_passes() => {
+                self.vote_rounds.close(slot);
                 Decision::Outvoted
             }
             // A peer has received the push target's heartbeat, which has not been replicated here yet. The
@@ -408,7 +408,7 @@ impl Verdicts {
             Decision::Unconfirmed
                 if !is_down && vote_round.reason.is_missed() && vote_round.passes_elsewhere() =>
             {
-                self.vote_rounds.drop(slot);
+                self.vote_rounds.close(slot);
                 Decision::Outvoted
             }
             other => other,
@@ -418,10 +418,10 @@ impl Verdicts {
     /// Writes `down`, or only updates the votes if one node has already declared the target down alone.
     fn declare_down(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, votes: Votes) {
         let slot = vote_round.slot;
-        self.vote_rounds.drop(slot);
+        self.vote_rounds.close(slot);
         self.outvoted.remove(&slot);
 
-        let newest = self.newest(cx, slot);
+        let newest = self.newest_status(cx, slot);
         if newest.state != State::Down || !self.is_down_on_one_vote(cx, slot) {
             let why = Why {
                 reason: vote_round.reason,
@@ -434,21 +434,21 @@ impl Verdicts {
     }
 
     /// Logs, at most once a minute, which members are missing from the quorum.
-    fn notify_missing_quorum(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound) {
+    fn log_missing_quorum(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound) {
         let now = cx.now;
         let cluster = &*cx.cluster;
         let is_logged = self
             .quorum_logged_at
             .is_some_and(|at| now.since(at) < LOG_EVERY);
         let quorum = cluster.members().quorum_in(vote_round.zones.as_ref());
-        if is_logged || quorum.is_met(vote_round.since, vote_round.members) {
+        if is_logged || quorum.is_met(vote_round.failing_since, vote_round.reported_members) {
             return;
         }
 
-        let silent = quorum.silent(vote_round.since);
+        let silent = quorum.silent(vote_round.failing_since);
         let mut silent: Vec<Arc<str>> = silent.map(|id| cluster.members().name_of(id)).collect();
         silent.sort_unstable();
-        let members = quorum.members().max(vote_round.members);
+        let members = quorum.members().max(vote_round.reported_members);
         let unmet = quorum.unmet();
 
         self.quorum_logged_at = Some(now);
@@ -483,7 +483,7 @@ impl Verdicts {
     }
 
     /// Handles a lost vote round: keeps the target's state, and marks its status as `contested`.
-    fn outvoted(&mut self, cx: &mut Context<'_>, slot: Slot, votes: Votes) {
+    fn handle_outvoted(&mut self, cx: &mut Context<'_>, slot: Slot, votes: Votes) {
         let active = &mut cx.active[slot.index()];
         // Reset the streak, so that the target must fail `fall` more times before the next vote round.
         active.counters = Counters::new(active.counters.state);
@@ -500,11 +500,11 @@ impl Verdicts {
         let must_yield = *times >= OUTVOTED_MAX || self.is_unconfirmed(cx, slot);
 
         // Rewrite the status with the new votes. This is not a transition, so it causes no event.
-        let status = self.newest(cx, slot);
+        let status = self.newest_status(cx, slot);
         self.write_entry(cx, slot, status, Some(votes));
 
         if must_yield {
-            self.yield_target(cx, slot, Unable::Outvoted);
+            self.yield_target(cx, slot, YieldReason::Outvoted);
         }
     }
 }

@@ -26,7 +26,7 @@ use crate::timing::{
 
 /// Why a node yields one of its targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unable {
+pub(super) enum YieldReason {
     /// This node cannot probe the target.
     CannotProbe,
     /// Only this node sees the target fail.
@@ -40,7 +40,7 @@ pub(super) enum Unable {
 struct Yield {
     /// When the yield expires.
     until: Time,
-    why: Unable,
+    why: YieldReason,
 }
 
 /// Tracks a target that one owner after another yields for lack of a result. This allows the target's gap to
@@ -60,19 +60,19 @@ struct Relay {
 #[derive(Debug, Default)]
 pub(crate) struct Yields {
     /// For each target, the nodes that have yielded it.
-    unable: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
+    yielders: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// This node's yields, by target name.
-    yielded: BTreeMap<Arc<str>, Yield>,
+    own: BTreeMap<Arc<str>, Yield>,
     /// Maps each target whose checks here are inconclusive to the time of the first such check, and the
     /// cause.
     inconclusive: BTreeMap<Slot, (Time, Cause)>,
     relays: BTreeMap<Slot, Relay>,
     /// Targets for which this node, as a standby, has reached a verdict since the last inconclusive check.
-    failed: BTreeSet<Slot>,
+    standby_verdicts: BTreeSet<Slot>,
     /// The extra checks that run ahead of the schedule, sorted by due time.
     retries: BTreeSet<(Time, Slot)>,
     /// The yielded target probed last. Yielded targets are probed in turn until a broken route works again.
-    tried: Arc<str>,
+    last_tried: Arc<str>,
 }
 
 impl Yields {
@@ -94,7 +94,12 @@ impl Yields {
 
     /// If successive owners have yielded the target, extends `cause.delay` (the time without a result) to
     /// cover all of them. If `cause` is `None` but that time amounts to a gap, uses the first yield's cause.
-    pub(super) fn with_relay(&self, now: Time, slot: Slot, cause: Option<Cause>) -> Option<Cause> {
+    pub(super) fn extend_by_relay(
+        &self,
+        now: Time,
+        slot: Slot,
+        cause: Option<Cause>,
+    ) -> Option<Cause> {
         let Some(relay) = self.relays.get(&slot) else {
             return cause;
         };
@@ -105,7 +110,7 @@ impl Yields {
 
     /// The nodes that have yielded a target.
     pub(crate) fn nodes(&self, target: &str) -> impl Iterator<Item = &Arc<str>> {
-        self.unable.get(target).into_iter().flatten()
+        self.yielders.get(target).into_iter().flatten()
     }
 
     /// Whether any node has yielded a target.
@@ -114,14 +119,14 @@ impl Yields {
     }
 
     pub(crate) fn has_yielded(&self, node: &str, target: &str) -> bool {
-        self.unable
+        self.yielders
             .get(target)
             .is_some_and(|nodes| nodes.contains(node))
     }
 
     /// The targets that a node has yielded.
     pub(crate) fn targets<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Arc<str>> {
-        let all = self.unable.iter();
+        let all = self.yielders.iter();
         all.filter_map(move |(target, nodes)| nodes.contains(node).then_some(target))
     }
 
@@ -134,7 +139,7 @@ impl Yields {
 
     /// Forgets the inconclusive checks of a target, and returns whether there were any.
     pub(super) fn remove(&mut self, slot: Slot) -> bool {
-        self.failed.remove(&slot);
+        self.standby_verdicts.remove(&slot);
         let inconclusive = self.inconclusive.remove(&slot);
         if let Some((since, _)) = inconclusive {
             self.retries.remove(&(since + RETRY_AFTER, slot));
@@ -143,21 +148,21 @@ impl Yields {
     }
 
     /// Records that this node, as a standby, has reached a verdict. Returns whether it had done so before.
-    pub(super) fn repeats_verdict(&mut self, slot: Slot) -> bool {
-        !self.failed.insert(slot)
+    pub(super) fn record_standby_verdict(&mut self, slot: Slot) -> bool {
+        !self.standby_verdicts.insert(slot)
     }
 
     pub(super) fn retry_at(&mut self, at: Time, slot: Slot) {
         self.retries.insert((at, slot));
     }
 
-    /// Advances `tried` to the next target that this node has yielded, and wraps around after the last.
-    fn advance_tried(&mut self) {
+    /// Advances `last_tried` to the next target that this node has yielded, and wraps around after the last.
+    fn advance_last_tried(&mut self) {
         let later = self
-            .yielded
-            .range::<str, _>((Excluded(&*self.tried), Unbounded));
-        let next = later.chain(&self.yielded).next();
-        self.tried = next.map(|(name, _)| Arc::clone(name)).unwrap_or_default();
+            .own
+            .range::<str, _>((Excluded(&*self.last_tried), Unbounded));
+        let next = later.chain(&self.own).next();
+        self.last_tried = next.map(|(name, _)| Arc::clone(name)).unwrap_or_default();
     }
 }
 
@@ -209,7 +214,7 @@ impl Verdicts {
         key: &[u8],
     ) {
         let is_unable = cx.cluster.store.get(key).is_some();
-        let nodes = self.yields.unable.entry(Arc::clone(target)).or_default();
+        let nodes = self.yields.yielders.entry(Arc::clone(target)).or_default();
         let mut is_new = false;
         if is_unable {
             is_new = nodes.insert(Arc::clone(node));
@@ -217,7 +222,7 @@ impl Verdicts {
             nodes.remove(node);
         }
         if nodes.is_empty() {
-            self.yields.unable.remove(target);
+            self.yields.yielders.remove(target);
         }
 
         // Peers can also write and delete this node's yields, so update the local copy from the store.
@@ -225,14 +230,14 @@ impl Verdicts {
             if is_unable {
                 let inherited = Yield {
                     until: cx.now + PASSED_OVER_FOR,
-                    why: Unable::Inherited,
+                    why: YieldReason::Inherited,
                 };
                 self.yields
-                    .yielded
+                    .own
                     .entry(Arc::clone(target))
                     .or_insert(inherited);
             } else {
-                self.yields.yielded.remove(target);
+                self.yields.own.remove(target);
             }
         }
 
@@ -293,7 +298,7 @@ impl Verdicts {
             cx.cluster.own_target(now, unable);
         }
 
-        let yielded = self.yields.yielded.keys();
+        let yielded = self.yields.own.keys();
         let slots = yielded.filter_map(|target| Some(cx.known(target)?.slot));
         for slot in slots.collect::<Vec<_>>() {
             if cx.cluster.ownership.is_owner(slot, name) {
@@ -305,7 +310,7 @@ impl Verdicts {
     /// Whether this node must keep checking a target that it has yielded, because the owner cannot probe it
     /// either or is draining. A node that is still joining, or is isolated, counts as draining.
     pub(crate) fn must_retry(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let yielded = &self.yields.yielded;
+        let yielded = &self.yields.own;
         if yielded.is_empty() || !yielded.contains_key(cx.row(slot).name()) {
             return false;
         }
@@ -329,13 +334,13 @@ impl Verdicts {
         let cause = self.cause_of_inconclusive(cx, slot, inconclusive, detail);
 
         let active = &mut cx.active[slot.index()];
-        active.has_result = false;
+        active.confirms_status = false;
         if inconclusive == InconclusiveReason::NothingAnswers && active.counters.failures > 0 {
             // The uplink is down and may have caused the earlier failures too, so reset the streak. The
             // standbys keep their copy, and the next owner's check shows whether the failures were real.
             active.counters = Counters::new(active.counters.state);
             self.effects.push_back(Effect::CountersReset(slot));
-            self.vote_rounds.drop(slot);
+            self.vote_rounds.close(slot);
         }
 
         if inconclusive.is_about_registry() && active.interval.as_secs() > REGISTRY_RETRY.as_secs()
@@ -346,7 +351,7 @@ impl Verdicts {
         let since = self.record_inconclusive(cx, slot, cause);
         let is_lasting = self.calls_for_yield(cx, slot, inconclusive, cx.now.since(since));
         if is_lasting && is_in_contact(cx) {
-            self.yield_target(cx, slot, Unable::CannotProbe);
+            self.yield_target(cx, slot, YieldReason::CannotProbe);
         }
     }
 
@@ -386,7 +391,7 @@ impl Verdicts {
         };
 
         self.yields.inconclusive.insert(slot, (since, cause));
-        self.yields.failed.remove(&slot);
+        self.yields.standby_verdicts.remove(&slot);
         since
     }
 
@@ -434,8 +439,8 @@ impl Verdicts {
         if self.uplink.is_contradicted() {
             // Peers keep reaching targets that time out here, so this node may have yielded all its targets.
             // Probe one of them per second, to notice when the route works again.
-            self.yields.advance_tried();
-            let slot = cx.known(&self.yields.tried).map(|entry| entry.slot);
+            self.yields.advance_last_tried();
+            let slot = cx.known(&self.yields.last_tried).map(|entry| entry.slot);
             if let Some(slot) = slot.filter(|slot| cx.may_probe(*slot)) {
                 self.probe_for_self(cx, slot);
             }
@@ -468,30 +473,30 @@ impl Verdicts {
     /// Takes a yielded target back after a conclusive result. If this node yielded because it was outvoted,
     /// its results are in doubt. It then takes the target back only if no other node can check it.
     pub(super) fn end_yield_if_able(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        if self.yields.yielded.is_empty() || Defect::EveryNodeYields.is_in(cx.defect) {
+        if self.yields.own.is_empty() || Defect::EveryNodeYields.is_in(cx.defect) {
             return;
         }
         let name = cx.row(slot).shared_name();
-        let why = self.yields.yielded.get(&name).map(|own| own.why);
-        if why == Some(Unable::CannotProbe) || self.must_retry(cx, slot) {
+        let why = self.yields.own.get(&name).map(|own| own.why);
+        if why == Some(YieldReason::CannotProbe) || self.must_retry(cx, slot) {
             self.take_back_target(cx, &name);
         }
     }
 
     /// Yields a target to the next node in its order, because this node cannot probe it or is the
     /// only one to see it fail.
-    pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: Unable) {
+    pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: YieldReason) {
         let now = cx.now;
         let name = cx.row(slot).shared_name();
         // Yield if this node has any peer, even one in another zone. Such a peer cannot take the target over,
         // but it may send the alerts, and the yield informs it of the gap.
-        if cx.members().others() == 0 || self.yields.yielded.contains_key(&name) {
+        if cx.members().others() == 0 || self.yields.own.contains_key(&name) {
             return;
         }
 
         let key = unable_key(&cx.members().name, &name);
         let until = now + PASSED_OVER_FOR;
-        self.yields.yielded.insert(name, Yield { until, why });
+        self.yields.own.insert(name, Yield { until, why });
 
         let had_results = cx.active[slot.index()].passed.get().is_some();
         let value = self
@@ -505,7 +510,7 @@ impl Verdicts {
     /// Takes a yielded target back, for example because its definition has changed.
     pub(crate) fn take_back_target(&mut self, cx: &mut Context<'_>, name: &str) {
         let now = cx.now;
-        if self.yields.yielded.remove(name).is_some() {
+        if self.yields.own.remove(name).is_some() {
             let key = unable_key(&cx.members().name, name);
             cx.cluster.write(now, key, None);
         }
@@ -513,21 +518,21 @@ impl Verdicts {
 
     /// Retries the targets without a result after a reload, which may have fixed the cause.
     pub(crate) fn try_all_again(&mut self, cx: &mut Context<'_>) {
-        self.take_back(cx, |own| own.why != Unable::Outvoted);
-        self.check_inconclusive(cx);
+        self.take_back_where(cx, |own| own.why != YieldReason::Outvoted);
+        self.recheck_inconclusive(cx);
     }
 
     /// Rechecks the targets without a result after the uplink has returned. Also shortens this node's yields
     /// to at most `UNSTEADY_FOR`, except for the yields caused by lost votes.
     pub(super) fn uplink_returned(&mut self, cx: &mut Context<'_>) {
-        let yielded = self.yields.yielded.values_mut();
-        for own in yielded.filter(|own| own.why != Unable::Outvoted) {
+        let yielded = self.yields.own.values_mut();
+        for own in yielded.filter(|own| own.why != YieldReason::Outvoted) {
             own.until = own.until.min(cx.now + UNSTEADY_FOR);
         }
-        self.check_inconclusive(cx);
+        self.recheck_inconclusive(cx);
     }
 
-    fn check_inconclusive(&mut self, cx: &mut Context<'_>) {
+    fn recheck_inconclusive(&mut self, cx: &mut Context<'_>) {
         for slot in self.yields.inconclusive.keys().copied().collect::<Vec<_>>() {
             self.effects.push_back(Effect::GapChanged(slot));
             if cx.active[slot.index()].interval > RETRY_AFTER {
@@ -539,10 +544,10 @@ impl Verdicts {
     /// Takes back the targets whose yields have expired.
     pub(crate) fn expire_yields(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
-        self.take_back(cx, |own| own.until <= now);
+        self.take_back_where(cx, |own| own.until <= now);
 
-        for own in self.yields.yielded.values_mut() {
-            // `take_back` keeps an expired yield if this node is retrying the target. Extend such a yield, so
+        for own in self.yields.own.values_mut() {
+            // `take_back_where` keeps an expired yield if this node is retrying the target. Extend such a yield, so
             // that it is not examined again every second.
             if own.until <= now {
                 own.until = now + RETRY_AFTER * 6;
@@ -552,12 +557,12 @@ impl Verdicts {
 
     /// Ends the yields for which `selects` is true. A target that is being retried stays yielded until it has
     /// a result.
-    fn take_back(&mut self, cx: &mut Context<'_>, selects: impl Fn(Yield) -> bool) {
+    fn take_back_where(&mut self, cx: &mut Context<'_>, selects: impl Fn(Yield) -> bool) {
         let is_retried = |name: &str| {
             cx.known(name)
                 .is_some_and(|entry| self.must_retry(cx, entry.slot))
         };
-        let yielded = self.yields.yielded.iter();
+        let yielded = self.yields.own.iter();
         let ended = yielded.filter(|(name, own)| selects(**own) && !is_retried(name));
         let names: Vec<Arc<str>> = ended.map(|(name, _)| Arc::clone(name)).collect();
 

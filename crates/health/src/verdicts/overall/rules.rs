@@ -59,14 +59,14 @@ impl ZoneState<'_> {
 }
 
 /// The overall state according to the zones with fresh data; `None` if there are none.
-pub(crate) fn by_fresh(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
+pub(crate) fn state_by_fresh_zones(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     let count = |state| zones.iter().filter(|zone| zone.is_fresh(state)).count();
     apply(down_if, count(State::Up), count(State::Down))
 }
 
 /// Returns the overall state on the assumption that every [`Data::Awaited`] zone keeps its last state. A zone
 /// that has no state counts as up.
-fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
+fn state_by_last_reports(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     let counted = zones
         .iter()
         .filter(|zone| zone.data != Data::Missing && !zone.is_unconfirmed());
@@ -80,12 +80,13 @@ fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
 /// The overall state; `None` if it depends on a zone whose data is still awaited. After a restart or a
 /// partition, data arrives zone by zone, and the first zone to report must not decide alone.
 pub(crate) fn decide(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
-    by_fresh(down_if, zones).filter(|state| Some(*state) == by_last(down_if, zones))
+    state_by_fresh_zones(down_if, zones)
+        .filter(|state| Some(*state) == state_by_last_reports(down_if, zones))
 }
 
 /// Whether an outage lasts although a zone has lost its data. The outage lasts if a zone without data last
 /// saw the target down, and `down_if` gives `Down` when such zones count as down.
-pub(crate) fn lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
+pub(crate) fn outage_lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
     let up = zones.iter().filter(|zone| zone.is_fresh(State::Up)).count();
     let down = zones
         .iter()

@@ -55,7 +55,7 @@ pub(crate) struct VoteRound {
     /// The zones that vote and form the quorum; `None` for the whole cluster.
     pub(crate) zones: Option<Zones>,
     /// The time of the streak's first failure. Only later votes and packets count.
-    pub(crate) since: Time,
+    pub(crate) failing_since: Time,
     pub(crate) opened: Time,
     pub(crate) until: Time,
     pub(crate) reason: Reason,
@@ -65,7 +65,7 @@ pub(crate) struct VoteRound {
     /// The number of voters from which the majority is computed. It is not reduced if fewer are alive.
     pub(crate) voters_wanted: usize,
     /// The highest member count that a voter has reported.
-    pub(crate) members: usize,
+    pub(crate) reported_members: usize,
     /// Whether at least half of the members were dead when the voters were chosen. Such a round cannot decide
     /// `Down` even if those members return, because whatever revived them may also have fixed the target.
     pub(crate) is_minority: bool,
@@ -90,25 +90,25 @@ pub(crate) struct VoteRounds {
     open: BTreeMap<u64, VoteRound>,
     of_slot: BTreeMap<Slot, u64>,
     /// The next reminder or expiry of each round that is not overdue.
-    due: BTreeSet<(Time, u64)>,
+    timers: BTreeSet<(Time, u64)>,
     /// The time of the first failure of each round that is not overdue, with the round's id.
-    since: BTreeSet<(Time, u64)>,
+    streak_starts: BTreeSet<(Time, u64)>,
     /// Rounds that were opened or got a vote since they were last evaluated.
-    fresh: BTreeSet<u64>,
+    changed: BTreeSet<u64>,
     /// The rounds that have enough failure votes but no quorum yet, grouped by the zones that form the
     /// quorum. Each element is (time of the first failure, round id).
     awaiting_quorum: BTreeMap<Option<Zones>, BTreeSet<(Time, u64)>>,
     /// Votes received during the current input, including those for rounds that have ended.
     pub(crate) received: Vec<(NodeId, VoteReply)>,
-    last: u64,
+    last_id: u64,
 }
 
 impl VoteRounds {
-    /// Creates a table that numbers rounds from `last + 1`. `last` must differ between boots, or a late vote
+    /// Creates a table that numbers rounds from `last_id + 1`. `last_id` must differ between boots, or a late vote
     /// could match a new round about another target.
-    pub(crate) fn beginning_at(last: u64) -> Self {
+    pub(crate) fn beginning_at(last_id: u64) -> Self {
         Self {
-            last,
+            last_id,
             ..Self::default()
         }
     }
@@ -121,38 +121,38 @@ impl VoteRounds {
             Some(old) if old.stage != Stage::Overdue => return None,
             Some(old) => {
                 vote_round.inherit_from(old);
-                self.drop(vote_round.slot);
+                self.close(vote_round.slot);
             }
             None if self.open.len() >= VOTE_ROUNDS_MAX => return None,
             None => {
-                self.last += 1;
-                vote_round.id = self.last;
+                self.last_id += 1;
+                vote_round.id = self.last_id;
             }
         }
 
         let id = vote_round.id;
         self.of_slot.insert(vote_round.slot, id);
-        self.due.insert((vote_round.due(), id));
-        self.since.insert((vote_round.since, id));
-        self.fresh.insert(id);
+        self.timers.insert((vote_round.next_timer(), id));
+        self.streak_starts.insert((vote_round.failing_since, id));
+        self.changed.insert(id);
         self.open.insert(id, vote_round);
         Some(id)
     }
 
     /// Closes a slot's round, because the target has recovered or moved to another owner.
-    pub(crate) fn drop(&mut self, slot: Slot) -> Option<VoteRound> {
+    pub(crate) fn close(&mut self, slot: Slot) -> Option<VoteRound> {
         let id = self.of_slot.remove(&slot)?;
         let vote_round = self.open.remove(&id)?;
-        self.due.remove(&(vote_round.due(), id));
-        self.since.remove(&(vote_round.since, id));
+        self.timers.remove(&(vote_round.next_timer(), id));
+        self.streak_starts.remove(&(vote_round.failing_since, id));
         self.stop_awaiting(&vote_round);
-        self.fresh.remove(&id);
+        self.changed.remove(&id);
         Some(vote_round)
     }
 
     fn stop_awaiting(&mut self, vote_round: &VoteRound) {
         if let Some(rounds) = self.awaiting_quorum.get_mut(&vote_round.zones) {
-            rounds.remove(&(vote_round.since, vote_round.id));
+            rounds.remove(&(vote_round.failing_since, vote_round.id));
             if rounds.is_empty() {
                 self.awaiting_quorum.remove(&vote_round.zones);
             }
@@ -171,12 +171,12 @@ impl VoteRounds {
 
     /// Whether no round is running; overdue ones do not count.
     pub(crate) fn is_empty(&self) -> bool {
-        self.due.is_empty()
+        self.timers.is_empty()
     }
 
     /// Whether a round, overdue or not, has a vote that has not been evaluated.
     pub(crate) fn has_new_votes(&self) -> bool {
-        !self.fresh.is_empty()
+        !self.changed.is_empty()
     }
 
     /// Records a vote. Duplicates and votes from nodes that are not voters are ignored.
@@ -194,10 +194,11 @@ impl VoteRounds {
         // That voter may have counted the whole cluster instead of those zones.
         let abstains = matches!(reply.result, CheckResult::Inconclusive(_));
         if vote_round.zones.is_none() || !abstains {
-            vote_round.members = vote_round.members.max(usize::from(reply.members));
+            vote_round.reported_members =
+                vote_round.reported_members.max(usize::from(reply.members));
         }
 
-        self.fresh.insert(reply.vote_round);
+        self.changed.insert(reply.vote_round);
     }
 
     /// Returns the rounds that can be decided now, oldest first. Decided ones are removed; expired
@@ -219,8 +220,8 @@ impl VoteRounds {
             match vote_round.decision(now, &is_quorate) {
                 // The round stays open for late votes, but has no timer and awaits no quorum any more.
                 Some(Decision::Unconfirmed) => {
-                    self.due.remove(&(vote_round.due(), id));
-                    self.since.remove(&(vote_round.since, id));
+                    self.timers.remove(&(vote_round.next_timer(), id));
+                    self.streak_starts.remove(&(vote_round.failing_since, id));
                     vote_round.stage = Stage::Overdue;
                     let vote_round = vote_round.clone();
                     self.stop_awaiting(&vote_round);
@@ -228,7 +229,7 @@ impl VoteRounds {
                 }
                 Some(decision) => {
                     let slot = vote_round.slot;
-                    let vote_round = self.drop(slot).expect("the round is open");
+                    let vote_round = self.close(slot).expect("the round is open");
                     decided.push((vote_round, decision));
                 }
                 // The round has enough failure votes, so queue it until there is a quorum. An overdue round
@@ -236,7 +237,7 @@ impl VoteRounds {
                 // with this node.
                 None if vote_round.stage != Stage::Overdue && vote_round.has_enough_failures() => {
                     let rounds = self.awaiting_quorum.entry(vote_round.zones.clone());
-                    rounds.or_default().insert((vote_round.since, id));
+                    rounds.or_default().insert((vote_round.failing_since, id));
                 }
                 None => {}
             }
@@ -251,9 +252,9 @@ impl VoteRounds {
         now: Time,
         is_quorate: &impl Fn(Option<&Zones>, Time, usize) -> bool,
     ) -> BTreeSet<u64> {
-        let mut candidates = std::mem::take(&mut self.fresh);
+        let mut candidates = std::mem::take(&mut self.changed);
 
-        let expired = self.due.iter().take_while(|(due, _)| *due <= now);
+        let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
         candidates.extend(expired.map(|(_, id)| *id));
 
         // A quorum needs packets sent after a round's first failure, and the rounds are sorted by that time.
@@ -274,7 +275,7 @@ impl VoteRounds {
     /// Returns each round once, after a third of its time, so that the caller repeats its vote requests.
     pub(crate) fn remind(&mut self, now: Time) -> Vec<VoteRound> {
         let mut reminded = Vec::new();
-        let due = self.due.iter().take_while(|(due, _)| *due <= now);
+        let due = self.timers.iter().take_while(|(due, _)| *due <= now);
         for (at, id) in due.copied().collect::<Vec<_>>() {
             let vote_round = self
                 .open
@@ -282,8 +283,8 @@ impl VoteRounds {
                 .expect("a round with a timer is open");
             if vote_round.stage == Stage::Requested {
                 vote_round.stage = Stage::Reminded;
-                self.due.remove(&(at, id));
-                self.due.insert((vote_round.due(), id));
+                self.timers.remove(&(at, id));
+                self.timers.insert((vote_round.next_timer(), id));
                 reminded.push(vote_round.clone());
             }
         }
@@ -293,19 +294,19 @@ impl VoteRounds {
     /// The start of the newest failure streak among the rounds that are not overdue. To give all those rounds
     /// a quorum, a majority of the members must send packets after this time.
     pub(crate) fn quorum_needed_since(&self) -> Option<Time> {
-        self.since.last().map(|(since, _)| *since)
+        self.streak_starts.last().map(|(since, _)| *since)
     }
 
     /// The next reminder or expiry.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.due.first().map(|(due, _)| *due)
+        self.timers.first().map(|(due, _)| *due)
     }
 }
 
 impl VoteRound {
     /// When to repeat the vote requests or, after that, when the round expires. The result is in whole
     /// microseconds like [`Time`], so that a tick at exactly this time finds the round due.
-    const fn due(&self) -> Time {
+    const fn next_timer(&self) -> Time {
         match self.stage {
             Stage::Requested => {
                 Time(self.opened.0 + self.until.0.saturating_sub(self.opened.0) / 3)
@@ -319,13 +320,14 @@ impl VoteRound {
     fn inherit_from(&mut self, old: &Self) {
         // Keep the id, so that votes still in transit match.
         self.id = old.id;
-        self.members = old.members;
+        self.reported_members = old.reported_members;
 
         let is_same_failure = old.reason == self.reason;
         for (voter, vote) in &mut self.voters {
             let earlier = old.voters.get(voter).copied().flatten();
             *vote = earlier.filter(|(result, arrived_at)| {
-                *arrived_at > self.since && (is_same_failure || *result != CheckResult::Passed)
+                *arrived_at > self.failing_since
+                    && (is_same_failure || *result != CheckResult::Passed)
             });
         }
     }
@@ -365,7 +367,7 @@ impl VoteRound {
     }
 
     /// Whether more voters saw the target pass than fail.
-    pub(crate) fn rather_passes(&self) -> bool {
+    pub(crate) fn has_more_passes(&self) -> bool {
         self.passes() > self.failures()
     }
 
@@ -380,8 +382,14 @@ impl VoteRound {
         now: Time,
         is_quorate: &impl Fn(Option<&Zones>, Time, usize) -> bool,
     ) -> Option<Decision> {
-        let has_quorum =
-            || !self.is_minority && is_quorate(self.zones.as_ref(), self.since, self.members);
+        let has_quorum = || {
+            !self.is_minority
+                && is_quorate(
+                    self.zones.as_ref(),
+                    self.failing_since,
+                    self.reported_members,
+                )
+        };
 
         if self.has_enough_failures() && has_quorum() {
             Some(Decision::Down)
@@ -411,14 +419,14 @@ mod tests {
             id: 0,
             slot: Slot(1),
             zones: None,
-            since: Time(1),
+            failing_since: Time(1),
             opened: Time(2),
             until: Time(1_000),
             reason: Reason::Refused,
             detail: None,
             voters: voters.iter().map(|&id| (NodeId(id), None)).collect(),
             voters_wanted,
-            members: 0,
+            reported_members: 0,
             is_minority: false,
             stage: Stage::Requested,
         }
@@ -525,7 +533,8 @@ mod tests {
         );
         assert_expires(&mut vote_rounds, false);
         let mut reopened = vote_round(&[2, 3, 1, 4], 4);
-        (reopened.since, reopened.opened, reopened.until) = (Time(950), Time(1_500), Time(2_500));
+        (reopened.failing_since, reopened.opened, reopened.until) =
+            (Time(950), Time(1_500), Time(2_500));
         assert_eq!(vote_rounds.open(reopened), Some(id));
         let earlier = |id: u64| vote_rounds.of(Slot(1)).unwrap().voters[&NodeId(id)].is_some();
         assert_eq!([earlier(1), earlier(2), earlier(3)], [false, true, false]);
@@ -538,7 +547,7 @@ mod tests {
         let mut vote_rounds = VoteRounds::default();
         for slot in 0..10_u32 {
             let mut vote_round = vote_round(&[1], 1);
-            (vote_round.slot, vote_round.since) = (Slot(slot), Time(u64::from(slot)));
+            (vote_round.slot, vote_round.failing_since) = (Slot(slot), Time(u64::from(slot)));
             let id = vote_rounds.open(vote_round).unwrap();
             cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
         }
@@ -570,7 +579,7 @@ mod tests {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1], 1)).unwrap();
         assert_eq!(vote_rounds.open(vote_round(&[1], 1)), None);
-        assert!(vote_rounds.drop(Slot(1)).is_some());
+        assert!(vote_rounds.close(Slot(1)).is_some());
         cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
         assert_eq!(rule(&mut vote_rounds, 2_000, true), None);
         assert!(vote_rounds.open(vote_round(&[1], 1)).is_some());

@@ -45,16 +45,16 @@ pub(in crate::verdicts) struct ConfirmationProbes {
     last_taken: Option<QueueKey>,
     /// Running probes, with the requester and its vote round.
     running: BTreeMap<(Slot, Ticket), (NodeId, u64)>,
-    last: u32,
-    /// Tokens left in the rate limiter, which was last refilled at `filled`.
+    last_ticket: u32,
+    /// Tokens left in the rate limiter, which was last refilled at `refilled_at`.
     tokens: u64,
-    filled: Time,
+    refilled_at: Time,
 }
 
 impl ConfirmationProbes {
     /// When the rate limit allows the next queued request.
     pub(in crate::verdicts) fn deadline(&self) -> Option<Time> {
-        let soon = self.filled + Duration::from_millis(1_000 / TURNS);
+        let soon = self.refilled_at + Duration::from_millis(1_000 / TURNS);
         (!self.waiting.is_empty()).then_some(soon)
     }
 
@@ -87,16 +87,16 @@ impl ConfirmationProbes {
     }
 
     /// Adds the tokens that have accrued at `rate` per second, up to the supply for one second.
-    fn fill(&mut self, now: Time, rate: u64) {
-        let gained = crate::timing::micros(now.since(self.filled)) * rate / 1_000_000;
-        // Advance `filled` only after a whole token is gained. Frequent calls would round every gain to zero.
+    fn refill(&mut self, now: Time, rate: u64) {
+        let gained = crate::timing::micros(now.since(self.refilled_at)) * rate / 1_000_000;
+        // Advance `refilled_at` only after a whole token is gained. Frequent calls would round every gain to zero.
         if gained > 0 {
             self.tokens = (self.tokens + gained).min(rate);
-            self.filled = now;
+            self.refilled_at = now;
         }
     }
 
-    fn of(&self, slot: Slot) -> impl Iterator<Item = (&(Slot, Ticket), &(NodeId, u64))> {
+    fn running_for(&self, slot: Slot) -> impl Iterator<Item = (&(Slot, Ticket), &(NodeId, u64))> {
         self.running
             .range((slot, Ticket(0))..=(slot, Ticket(u32::MAX)))
     }
@@ -118,7 +118,7 @@ impl Verdicts {
         let now = cx.now;
         let slot = cx.known(&request.target).map(|entry| entry.slot);
         let is_under_way = slot.is_some_and(|slot| {
-            let mut probes = self.confirmation_probes.of(slot);
+            let mut probes = self.confirmation_probes.running_for(slot);
             probes.any(|(_, requester)| *requester == (from, request.vote_round))
         });
 
@@ -144,7 +144,7 @@ impl Verdicts {
         let spare = u64::from(spare);
         let rate = (own_rate * 2).min(spare * TURNS).max(CONFIRMATION_PROBES);
         let burst = spare.max(CONFIRMATION_PROBES);
-        self.confirmation_probes.fill(cx.now, rate);
+        self.confirmation_probes.refill(cx.now, rate);
         self.confirmation_probes.tokens = self.confirmation_probes.tokens.min(burst);
 
         while self.confirmation_probes.tokens > 0
@@ -159,7 +159,7 @@ impl Verdicts {
             }
 
             self.confirmation_probes.tokens -= 1;
-            self.confirmation_probe(cx, from, &request);
+            self.serve_vote_request(cx, from, &request);
         }
     }
 
@@ -170,7 +170,7 @@ impl Verdicts {
     }
 
     /// Starts the probe that a peer has requested, or abstains.
-    fn confirmation_probe(&mut self, cx: &mut Context<'_>, from: NodeId, request: &VoteRequest) {
+    fn serve_vote_request(&mut self, cx: &mut Context<'_>, from: NodeId, request: &VoteRequest) {
         let entry = cx.known(&request.target);
         let slot = entry.map(|entry| entry.slot).filter(|slot| {
             cx.may_probe(*slot)
@@ -200,8 +200,8 @@ impl Verdicts {
         }
 
         let probes = &mut self.confirmation_probes;
-        probes.last = probes.last.wrapping_add(1);
-        let ticket = Ticket(Ticket::VOTE | probes.last);
+        probes.last_ticket = probes.last_ticket.wrapping_add(1);
+        let ticket = Ticket(Ticket::VOTE | probes.last_ticket);
         probes.running.insert((slot, ticket), (from, vote_round));
 
         let due = cx.now;
@@ -210,7 +210,7 @@ impl Verdicts {
     }
 
     pub(crate) fn is_probed_for_others(&self, slot: Slot) -> bool {
-        self.confirmation_probes.of(slot).next().is_some()
+        self.confirmation_probes.running_for(slot).next().is_some()
     }
 
     /// Sends a vote with this node's member count, so that a requester that has lost its disk does not
