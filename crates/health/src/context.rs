@@ -105,12 +105,30 @@ impl<'a> Context<'a> {
         self.targets.is_live(slot)
     }
 
+    /// The catalogue's entry for the target with this name; `None` if no such target is defined.
     pub(crate) fn known(&self, name: &str) -> Option<Entry> {
         self.targets.get(name)
     }
 
+    /// The slot of the target with this name; `None` if no such target is defined.
+    pub(crate) fn slot_of(&self, name: &str) -> Option<Slot> {
+        self.targets.get(name).map(|entry| entry.slot)
+    }
+
+    /// The real row of a target that is *masked*: shown as `unknown` because none of its zones has a live
+    /// node. Returns `None` for any other target.
     pub(crate) fn masked(&self, slot: Slot) -> Option<&'a Row> {
         self.targets.masked().get(&slot)
+    }
+
+    /// Whether a target is shown as `unknown` because none of its zones has a live node.
+    pub(crate) fn is_masked(&self, slot: Slot) -> bool {
+        self.masked(slot).is_some()
+    }
+
+    /// A target's row with its stored status, even while the target is [masked](Self::masked).
+    pub(crate) fn unmasked_row(&self, slot: Slot) -> &'a Row {
+        self.masked(slot).unwrap_or_else(|| self.row(slot))
     }
 
     pub(crate) fn view(&self) -> &'a View {
@@ -123,6 +141,21 @@ impl<'a> Context<'a> {
 
     pub(crate) fn owns(&self, slot: Slot) -> bool {
         self.active[slot.index()].role == Role::Owner
+    }
+
+    /// Whether every eligible node has yielded a target, so that no node is expected to get a result for it.
+    pub(crate) fn is_yielded_by_all(&self, slot: Slot) -> bool {
+        self.owned(slot).is_fallback
+    }
+
+    /// Whether this node checks a target on its schedule, in any role.
+    pub(crate) fn is_checked_here(&self, slot: Slot) -> bool {
+        self.active[slot.index()].role != Role::None
+    }
+
+    /// Whether any other member is alive or only suspected.
+    pub(crate) fn has_live_peer(&self) -> bool {
+        self.cluster.living_in(None) > 1
     }
 
     /// The zones that a target is restricted to.

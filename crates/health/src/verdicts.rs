@@ -5,6 +5,10 @@
 //! target goes to the next node (`yields.rs`). If no node gets one, it has a gap (`coverage.rs`). Start
 //! reading at [`Verdicts::count`], and drain [`Verdicts::poll`] after every call. This module does not know
 //! when checks start or who is notified.
+//!
+//! A target's *owner* is the node that checks it and writes its status. A *streak* is a run of results that
+//! has not changed the status yet: `fall` failures make a target down, and `rise` passes make it up again.
+//! An *outage* is the state `down`, or `unknown` because too few voters have confirmed a failure.
 
 mod amend;
 mod cause;
@@ -198,7 +202,7 @@ impl Verdicts {
         self.yields.remove(slot);
     }
 
-    /// Forgets a deleted target, whose slot will be reused.
+    /// Forgets everything about a deleted target, because its slot will be reused for another.
     pub(crate) fn remove(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.drop_vote_round(slot);
         self.disown(slot);

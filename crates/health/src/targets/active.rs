@@ -24,6 +24,7 @@ pub(crate) struct ActiveCheck {
     pub(crate) rule: Rule,
     pub(crate) ticket: Ticket,
     pub(crate) is_live: bool,
+    /// Some node has checked the target with its current settings, so it needs no early first check.
     pub(crate) was_checked: bool,
     /// A check has completed since this node began to check the target with its current settings.
     pub(crate) had_result: bool,
@@ -63,6 +64,21 @@ pub(crate) struct ActiveCheck {
 }
 
 impl ActiveCheck {
+    /// When the last check began; `None` if this node knows of no check that it has started.
+    pub(crate) fn last_started(&self) -> Option<Time> {
+        (self.last_start != Time::ZERO).then_some(self.last_start)
+    }
+
+    /// Whether the target is in a streak of failed checks that has not changed its state yet.
+    pub(crate) const fn has_failures(&self) -> bool {
+        self.counters.failures > 0
+    }
+
+    /// The value of [`Self::passed`] on this process's clock; `None` if it is unset or precedes the process.
+    pub(crate) fn last_passed(&self) -> Option<Time> {
+        self.passed.get()?.time()
+    }
+
     /// Whether the last check confirmed the target's status and began at most two intervals ago. A target is
     /// checked once per interval, so an older result means that this process has stalled.
     pub(crate) fn has_recent_result(&self, now: Time) -> bool {

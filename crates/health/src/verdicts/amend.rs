@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, Wall};
-use model::{CheckResult, Reason, State, Status};
+use model::{CheckResult, Reason, State};
 
-use super::status::{may_write_status, recency_of};
+use super::status::{Recency, may_write_status, recency_of};
 use super::votes::rounds::VoteRound;
 use super::{Effect, Verdicts};
 use crate::cluster::{Vote, VoteReply, Votes, status_key};
@@ -32,7 +32,7 @@ pub(super) struct Amendments {
     contested: BTreeSet<Slot>,
     /// The vote rounds that were decided before all votes had arrived. Maps a round's id to its target and
     /// the sort key (`recency_of`) of the target's status after the decision.
-    incomplete: BTreeMap<u64, (Slot, (u32, Wall, u8))>,
+    incomplete: BTreeMap<u64, (Slot, Recency)>,
     /// Late votes that wait until their target's status is on disk, and can be read from the store.
     parked: BTreeMap<Slot, BTreeMap<NodeId, VoteReply>>,
     /// Parked votes whose status has reached the disk, and which are due for another attempt.
@@ -65,6 +65,16 @@ impl Amendments {
     }
 }
 
+/// The votes of a status with the result of `voter` filled in; `None` unless that vote is listed as missing.
+fn votes_with(entry: &StatusEntry, voter: Arc<str>, result: CheckResult) -> Option<Votes> {
+    let mut votes = Votes::clone(entry.votes.as_ref()?);
+    let mut missing = votes.votes.iter_mut().filter(|vote| vote.passed.is_none());
+    let vote = missing.find(|vote| vote.node == voter)?;
+    *vote = Vote::of(voter, Some(result));
+    Some(votes)
+}
+
+/// Whether the status records that the owner saw a failure, but a majority of the voters saw a pass.
 fn is_contested(entry: &StatusEntry) -> bool {
     entry.votes.as_ref().is_some_and(|votes| votes.contested)
 }
@@ -80,7 +90,7 @@ impl Verdicts {
         }
     }
 
-    /// Sets [`Status::resumed`], unless another write of the status is pending.
+    /// Sets [`model::Status::resumed`], unless another write of the status is pending.
     pub(crate) fn set_resumed(&mut self, cx: &mut Context<'_>, slot: Slot, resumed: Option<Wall>) {
         let entry = self.amendable_entry(cx, slot);
         if let Some(mut entry) = entry.filter(|entry| entry.status.resumed != resumed) {
@@ -94,22 +104,23 @@ impl Verdicts {
         }
     }
 
-    /// Makes a job `unknown` until its first run after the maintenance window that closed at `end`.
+    /// Makes a job (a `push` target) `unknown` until its first run after the maintenance window that closed
+    /// at `end`, so that a failure during the window causes no alert after it.
     pub(crate) fn excuse_job(&mut self, cx: &mut Context<'_>, slot: Slot, end: Wall) {
+        // Forget the failures so far.
         self.drop_vote_round(slot);
         cx.active[slot.index()].counters = Counters::new(State::Unknown);
         self.effects.push_back(Effect::CountersReset(slot));
 
+        // An unconfirmed outage has the state `unknown` too, but only a transition ends it.
         let mut status = self.newest_status(cx, slot);
-        let detail = Some(AFTER_MAINTENANCE.into());
-        if status.state != State::Unknown || status.is_outage() {
+        let needs_transition = status.state != State::Unknown || status.is_outage();
+        if needs_transition {
             status = status.changed(State::Unknown, cx.wall(), Reason::None, None, 0);
         }
-        let status = Status {
-            detail,
-            resumed: Some(end),
-            ..status
-        };
+
+        status.detail = Some(AFTER_MAINTENANCE.into());
+        status.resumed = Some(end);
         self.write_entry(cx, slot, status, None);
     }
 
@@ -135,45 +146,46 @@ impl Verdicts {
         }
     }
 
-    /// Fills in a missing vote in the status that its round has decided. Returns `None` if it writes nothing.
-    fn add_late_vote(
-        &mut self,
-        cx: &mut Context<'_>,
-        from: NodeId,
-        reply: &VoteReply,
-    ) -> Option<()> {
-        let passed = match reply.result {
-            CheckResult::Passed => true,
-            CheckResult::Failed(_) => false,
-            CheckResult::Inconclusive(_) => return None,
+    /// Adds a vote that has arrived after its round was decided to the votes in the target's stored status.
+    /// Does nothing if the voter abstains, or if the vote no longer fits that status.
+    fn add_late_vote(&mut self, cx: &mut Context<'_>, from: NodeId, reply: &VoteReply) {
+        let saw_failure = match reply.result {
+            CheckResult::Passed => false,
+            CheckResult::Failed(_) => true,
+            CheckResult::Inconclusive(_) => return,
         };
-        let (slot, decided_status) = *self.amendments.incomplete.get(&reply.vote_round)?;
+        let Some(&(slot, decided_status)) = self.amendments.incomplete.get(&reply.vote_round)
+        else {
+            return;
+        };
 
         // A status that is not on disk yet cannot be amended, so keep the vote for a later attempt.
-        if self.unstored.contains_key(&slot) {
+        if self.is_writing(slot) {
             let parked = self.amendments.parked.entry(slot).or_default();
             parked.insert(from, reply.clone());
+            return;
         }
-        let entry = self.amendable_entry(cx, slot)?;
+        let Some(entry) = self.amendable_entry(cx, slot) else {
+            return;
+        };
 
-        // Ignore the vote if the status has changed since the round was decided. Also ignore the vote if one
-        // node of a two-node cluster declared the target down alone, because that status gets a new round.
-        if recency_of(&entry.status) != decided_status || entry.sole_voter().is_some() {
-            return None;
+        // A `down` that one node of a two-node cluster has declared alone gets a new round instead.
+        let has_status_changed = recency_of(&entry.status) != decided_status;
+        let was_declared_alone = entry.sole_voter().is_some();
+        if has_status_changed || was_declared_alone {
+            return;
         }
 
-        let mut votes = Votes::clone(entry.votes.as_ref()?);
-        let voter = cx.members().name_of(from);
-        let mut missing = votes.votes.iter_mut().filter(|vote| vote.passed.is_none());
-        let vote = missing.find(|vote| vote.node == voter)?;
-        *vote = Vote::of(voter, Some(reply.result));
+        let Some(votes) = votes_with(&entry, cx.members().name_of(from), reply.result) else {
+            return;
+        };
 
-        let agrees_with_down = !passed && entry.status.state == State::Down;
+        // A vote that merely agrees with `down` adds little, so such votes are rate-limited.
+        let agrees_with_down = saw_failure && entry.status.state == State::Down;
         if agrees_with_down && !self.amendments.admit_agreeing(cx.now) {
-            return None;
+            return;
         }
         self.write_entry(cx, slot, entry.status, Some(votes));
-        Some(())
     }
 
     /// A target's stored status, if this node may rewrite it and has no pending write of it.
@@ -181,7 +193,7 @@ impl Verdicts {
         if !may_write_status(cx, slot) || self.is_writing(slot) {
             return None;
         }
-        let (entry, _) = cx.cluster.held_status(cx.row(slot).name());
+        let (entry, _siblings) = cx.cluster.held_status(cx.row(slot).name());
         entry
     }
 }

@@ -10,7 +10,7 @@ use super::Verdicts;
 use crate::cluster::Cluster;
 use crate::cluster::keys::alerts::Key;
 use crate::context::Context;
-use crate::targets::{Role, Row};
+use crate::targets::Row;
 
 fn key_of(row: &Row) -> Vec<u8> {
     Key::Container(row.shared_name()).to_bytes()
@@ -21,33 +21,35 @@ impl Verdicts {
     pub(crate) fn container_watch(&self, row: &Row, cluster: &Cluster, now: Time) -> Watch {
         let status = self.newest_of(row, cluster);
         let stored = || Watch::decode(cluster.store.get(&key_of(row))?).ok();
-        let known = self.containers.get(&row.slot).cloned().or_else(stored);
+        let remembered = self.containers.get(&row.slot).cloned().or_else(stored);
 
-        let mut watch = known.unwrap_or_else(|| Watch::of_status(&status));
+        let mut watch = remembered.unwrap_or_else(|| Watch::of_status(&status));
         watch.advance(now, status.is_outage());
         watch
     }
 
-    /// Takes the memory back after a check.
+    /// Keeps the [`Watch`] that a check of a container has returned, for the next check. Also writes it to
+    /// the store if it has changed, and records a crash that the check has found. Only the owner does this.
     pub(crate) fn store_container_watch(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
         report: &Report,
     ) {
-        if cx.active[slot.index()].role != Role::Owner {
+        if !cx.owns(slot) {
             return;
         }
 
+        // Compare with the copy in memory if there is one, because the store shows a write only once that
+        // write is on disk.
         let key = key_of(cx.row(slot));
-        let value = report.watch.encode();
-        let is_unchanged = match self.containers.insert(slot, report.watch.clone()) {
-            // The store does not show a write until it is on disk.
-            Some(previous) => previous.encode() == value,
-            None => cx.cluster.store.get(&key) == Some(&value),
+        let encoded = report.watch.encode();
+        let has_changed = match self.containers.insert(slot, report.watch.clone()) {
+            Some(previous) => previous.encode() != encoded,
+            None => cx.cluster.store.get(&key) != Some(&encoded),
         };
-        if !is_unchanged {
-            cx.cluster.write(cx.now, key, Some(value));
+        if has_changed {
+            cx.cluster.write(cx.now, key, Some(encoded));
         }
 
         if let Some(cause) = report.crash {
@@ -60,18 +62,21 @@ impl Verdicts {
         self.containers.remove(&slot);
     }
 
-    /// Adds a transition from up to up, whose reason is the cause of the crash.
+    /// Enters a container's crash in the history of a target that has stayed up, as a transition from up to
+    /// up whose reason is `cause`.
     fn record_crash(&mut self, cx: &mut Context<'_>, slot: Slot, cause: Reason) {
-        let newest = self.newest_status(cx, slot);
-        if newest.state != State::Up {
+        let current = self.newest_status(cx, slot);
+        if current.state != State::Up {
             return;
         }
 
-        let changed = newest.changed(State::Up, cx.wall(), cause, None, 0);
+        // Take only the list of transitions from the changed status. The target is still up since the same
+        // time, and has no failure reason.
+        let changed = current.changed(State::Up, cx.wall(), cause, None, 0);
         let status = Status {
             transition: changed.transition,
             recent: changed.recent,
-            ..newest
+            ..current
         };
         self.write_entry(cx, slot, status, None);
     }

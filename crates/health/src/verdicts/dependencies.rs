@@ -1,4 +1,7 @@
 //! Finds the dependencies of a target that may be about to go down.
+//!
+//! A target lists its *dependencies* in `depends_on`, and is their *dependent*. The outage of a dependency
+//! suppresses the alerts of its dependents.
 
 use base::Slot;
 use model::alerting::after;
@@ -29,6 +32,7 @@ impl Verdicts {
         causes.next().cloned()
     }
 
+    /// The slots of the probes behind `targets`: each target's own, or those of its per-zone checks.
     fn checks_of(&self, targets: &[&Row]) -> Vec<Slot> {
         let mut checks = Vec::new();
         for row in targets {
@@ -40,12 +44,20 @@ impl Verdicts {
         checks
     }
 
-    /// Whether the alert of a target that has just gone down waits for the verdict on a dependency.
+    /// Whether the alert of a target that has just gone down must wait, because one of its dependencies may
+    /// be about to go down too and would then suppress the alert.
     pub(crate) fn awaits_dependency(&self, cx: &Context<'_>, row: &OpenRow) -> bool {
+        // The alert waits for `DEPENDENCY_WAIT` at most. A start in the future would prolong that.
         let wall = cx.wall();
-        let since = row.status.since;
-        let is_new = since <= after(wall, CLOCK_TOLERANCE) && wall < after(since, DEPENDENCY_WAIT);
-        let Some(onset) = row.status.onset.filter(|_| is_new) else {
+        let down_since = row.status.since;
+        let has_begun = down_since <= after(wall, CLOCK_TOLERANCE);
+        let may_still_wait = has_begun && wall < after(down_since, DEPENDENCY_WAIT);
+        if !may_still_wait {
+            return false;
+        }
+
+        // The onset says when the target began to fail. Without it, no dependency's check can be compared.
+        let Some(onset) = row.status.onset else {
             return false;
         };
 
@@ -56,51 +68,63 @@ impl Verdicts {
             .any(|check| self.may_go_down(cx, check, row, onset))
     }
 
-    /// Whether the dependency's check in `slot` may yet explain the outage of `dependent`, which has this onset.
+    /// Whether the dependency that is checked in `slot` may yet go down and explain the outage of
+    /// `dependent`. `onset` says when the dependent last passed and first failed.
     fn may_go_down(&self, cx: &Context<'_>, slot: Slot, dependent: &OpenRow, onset: Onset) -> bool {
-        // A zone's new outage may still change the overall state, but an old one has not.
-        if cx.row(slot).is_outage() {
-            return cx.row(slot).since() >= onset.passed_at;
+        // The dependency as a whole has no outage, so this is the check of one of its zones. A new outage
+        // there may still bring the whole dependency down, whereas an old one has not done so.
+        let check = cx.row(slot);
+        if check.is_outage() {
+            return check.since() >= onset.passed_at;
         }
 
+        // The dependency is already failing, here or on the peer that owns it.
         let active = &cx.active[slot.index()];
-        let is_failing = active.counters.failures > 0
-            || active.counters.state == model::State::Down
-            || self.reported_failure(cx, slot).is_some();
-        if is_failing {
+        let is_failing_here = active.has_failures() || active.counters.state == model::State::Down;
+        if is_failing_here || self.reported_failure(cx, slot).is_some() {
             return true;
         }
 
-        // A pass since the dependent's first failure clears the dependency.
-        let passed_here = active.passed.get().and_then(|passed| passed.time());
-        if passed_here.is_some_and(|at| cx.clock.wall(at) >= onset.failed_at) {
+        // The dependency has passed since the dependent's first failure, so it is not the cause.
+        let last_pass = active.last_passed().map(|at| cx.clock.wall(at));
+        if last_pass.is_some_and(|at| at >= onset.failed_at) {
             return false;
         }
 
-        // Another owner reports only failures, so its silence counts once it has had time to check.
-        // Every outage of a flapping target could be over by then.
-        let asked_within =
+        // Nothing is known yet. Do not wait for a flapping dependent, whose outage could be over by then.
+        if dependent.status.flapping.is_some() {
+            return false;
+        }
+
+        // An owner reports only failures. Wait until it has had the time to learn of the dependent's failure,
+        // to check the dependency and to report the result.
+        let time_to_learn =
             dependent.definition.timeout + dependent.definition.interval.min(RECHECK);
-        let (_, timeout) = cx.row(slot).pace();
-        dependent.status.flapping.is_none()
-            && cx.wall() < after(onset.failed_at, asked_within + timeout + REPORT_TAKES)
+        let (_interval, time_to_check) = check.pace();
+        cx.wall()
+            < after(
+                onset.failed_at,
+                time_to_learn + time_to_check + REPORT_TAKES,
+            )
     }
 }
 
-/// The dependencies of a target that can be probed.
+/// The rows of the targets that a target depends on, except those that run no probe: paused ones and jobs.
 fn dependencies<'a>(cx: &Context<'a>, slot: Slot) -> Vec<&'a Row> {
-    // A per-zone check has the dependencies of its target.
-    let (name, zone) = split_zone(cx.row(slot).name());
-    let target = zone
-        .and_then(|_| cx.known(name))
-        .map_or(slot, |entry| entry.slot);
+    // A per-zone check has the dependencies of the target that it belongs to.
+    let target = match split_zone(cx.row(slot).name()) {
+        (target_name, Some(_zone)) => cx.slot_of(target_name).unwrap_or(slot),
+        (_, None) => slot,
+    };
 
     let definition = cx.row(target).definition();
-    let names = definition
-        .alerting
+    let Some(alerting) = &definition.alerting else {
+        return Vec::new();
+    };
+    alerting
+        .depends_on
         .iter()
-        .flat_map(|alerting| &alerting.depends_on);
-    let rows = names.filter_map(|name| cx.targets.rows().get(cx.known(name)?.slot));
-    rows.filter(|row| !row.is_paused() && row.probe_tag() != Push::TAG)
+        .filter_map(|name| cx.targets.rows().get(cx.slot_of(name)?))
+        .filter(|row| !row.is_paused() && row.probe_tag() != Push::TAG)
         .collect()
 }

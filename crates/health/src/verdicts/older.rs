@@ -4,6 +4,8 @@
 //! therefore writes a yield to the store on its behalf. The older member deletes these yields when it
 //! restarts (`node/boot.rs`).
 
+use std::sync::Arc;
+
 use base::Slot;
 use model::probe_wire_version;
 
@@ -15,23 +17,26 @@ use crate::context::Context;
 /// Scanning a million targets takes 20 s, with 10 ms of work in each second.
 const SCAN_MAX: usize = 50_000;
 
+/// The members that lack the protocol version `wire`, if this node is the one that yields on their behalf.
+fn members_to_yield_for(cx: &Context<'_>, wire: u8) -> Vec<Arc<str>> {
+    if cx.cluster.is_first_since(wire) {
+        cx.members().older_than(wire)
+    } else {
+        Vec::new()
+    }
+}
+
 impl Verdicts {
     /// Yields targets on behalf of members whose release cannot run their probes. Call it once a second; each
     /// call continues the scan of the targets.
     pub(crate) fn yield_for_older(&mut self, cx: &mut Context<'_>) {
+        // `WIRE` is this release's protocol version.
         if cx.members().older_than(WIRE).is_empty() {
             return;
         }
-
-        // For each protocol version, list the members that lack it, if this node is the one that yields for them.
-        let lacking = |wire| {
-            if cx.cluster.is_first_since(wire) {
-                cx.members().older_than(wire)
-            } else {
-                Vec::new()
-            }
-        };
-        let lacking_by_version: Vec<_> = (0..=WIRE).map(lacking).collect();
+        let lacking_by_version: Vec<_> = (0..=WIRE)
+            .map(|wire| members_to_yield_for(cx, wire))
+            .collect();
         if lacking_by_version.iter().all(Vec::is_empty) {
             return;
         }
@@ -45,14 +50,15 @@ impl Verdicts {
             let Some(row) = cx.targets.rows().get(slot) else {
                 continue;
             };
-            let needed_version = probe_wire_version(row.probe_tag());
-            let Some(older) =
-                needed_version.and_then(|wire| lacking_by_version.get(usize::from(wire)))
-            else {
+            let Some(needed_version) = probe_wire_version(row.probe_tag()) else {
+                continue;
+            };
+            let Some(older_members) = lacking_by_version.get(usize::from(needed_version)) else {
                 continue;
             };
 
-            for node in older {
+            // A yield is an entry in the store. Its value, the cause, may be empty.
+            for node in older_members {
                 if !self.yields.has_yielded(node, row.name()) {
                     let key = unable_key(node, row.name());
                     cx.cluster.write(cx.now, key, Some(Vec::new()));

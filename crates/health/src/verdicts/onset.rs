@@ -1,18 +1,21 @@
-//! Notes when and where a target began to fail, for the status of its outage.
+//! Records when and where a target began to fail, for the status of its outage.
+//!
+//! This [`Onset`] has the times of the last pass and of the first failure, and the address that failed. The
+//! alerts compare onsets to tell whether two outages began together, and so may have one cause.
 
-use base::{Slot, Wall};
+use base::{Slot, Time, Wall};
 use model::alerting::after;
 use model::outcome::Probed;
 use model::{CheckResult, Onset, State, Status};
 
 use super::Verdicts;
 use crate::context::Context;
-use crate::targets::Role;
 use crate::timing::RECHECK;
 
 impl Verdicts {
-    /// Notes the result of a regular check. Call this before the result is counted. `previous_due` returns
-    /// when the scheduled check before it was due.
+    /// Updates a target's onset from the result of a regular check: a failure begins or continues it, and a
+    /// pass discards it. Call this before the result is counted. `previous_due` returns when the scheduled
+    /// check before this one was due.
     pub(crate) fn update_onset(
         &mut self,
         cx: &mut Context<'_>,
@@ -29,63 +32,70 @@ impl Verdicts {
                 return;
             }
         };
+
+        // The status already has the onset of an ongoing outage, and a job has no onset.
         let row = cx.row(slot);
         let counters = cx.active[slot.index()].counters;
-        let is_known = counters.state == State::Down && !reason.is_other_kind(row.reason());
-        if is_known || row.probe_tag() == model::Push::TAG {
+        let is_same_outage = counters.state == State::Down && !reason.is_other_kind(row.reason());
+        let is_job = row.probe_tag() == model::Push::TAG;
+        if is_same_outage || is_job {
             return;
         }
 
         // A failure continues the onset of an open streak, and otherwise begins a new one.
-        let is_yielded = self.yields.is_yielded(row.name());
-        let witnessed_at = self.witnessed.remove(&slot);
-        let continued = cx
-            .active
-            .onsets
-            .get(&slot)
-            .filter(|_| counters.failures > 0);
-        let mut onset = continued.copied().unwrap_or_else(|| {
-            let onset = estimate_onset(cx, slot, previous_due(cx, slot), is_yielded);
-            let passed_at = witnessed_at.map_or(onset.passed_at, |at| at.max(onset.passed_at));
-            Onset { passed_at, ..onset }
-        });
+        let extra_pass_at = self.witnessed.remove(&slot);
+        let mut onset = match cx.active.onsets.get(&slot) {
+            Some(onset) if counters.failures > 0 => *onset,
+            _ => {
+                let is_yielded = self.yields.is_yielded(row.name());
+                let mut onset = estimate_onset(cx, slot, previous_due(cx, slot), is_yielded);
+                // A probe outside the schedule may have passed later than the last regular check.
+                if let Some(at) = extra_pass_at {
+                    onset.passed_at = onset.passed_at.max(at);
+                }
+                onset
+            }
+        };
 
         // The address of a proxy or a resolver says nothing about the target.
-        let is_direct = probed.transit.proxy.is_none() && !probed.transit.is_forwarded;
-        onset.address = probed.address.filter(|_| is_direct);
+        let is_indirect = probed.transit.proxy.is_some() || probed.transit.is_forwarded;
+        onset.address = if is_indirect { None } else { probed.address };
         cx.active.onsets.insert(slot, onset);
     }
 
-    /// Notes the result of an extra probe of a target that this node checks. A neighbour's timeout causes such a
-    /// probe, so a pass is often the only proof that the two did not fail together.
+    /// Remembers that a probe outside the schedule has passed, for a target that this node checks. A
+    /// neighbour's timeout causes such a probe, so the pass is often the only proof that the two did not
+    /// fail together.
     pub(super) fn record_extra_pass(&mut self, cx: &Context<'_>, probed: &Probed) {
-        let is_checked_here = cx.active[probed.slot.index()].role != Role::None;
-        if is_checked_here && probed.result == CheckResult::Passed {
+        if cx.is_checked_here(probed.slot) && probed.result == CheckResult::Passed {
             let started = cx.now - probed.latency.unwrap_or(probed.timeout);
             self.witnessed.insert(probed.slot, cx.clock.wall(started));
         }
     }
 
-    /// The onset to store in a target's new status.
+    /// Removes the onset that was recorded during a target's streak, and returns the onset to store in its
+    /// new `status`. Only an outage has one.
     pub(super) fn take_onset(
         &self,
         cx: &mut Context<'_>,
         slot: Slot,
         status: &Status,
     ) -> Option<Onset> {
-        let noted = cx.active.onsets.remove(&slot);
+        let of_streak = cx.active.onsets.remove(&slot);
         if !status.is_outage() {
             return None;
         }
-        let Some(noted) = noted.or_else(|| self.onset_in_zones(cx, slot)) else {
-            return status.onset;
-        };
 
-        // An outage that continues keeps the times of its onset, and only its address is updated.
-        Some(Onset {
-            address: noted.address,
-            ..status.onset.unwrap_or(noted)
-        })
+        // A target that is checked from each zone has no streak of its own, so combine its zones' onsets.
+        let observed = of_streak.or_else(|| self.onset_in_zones(cx, slot));
+        match (status.onset, observed) {
+            // An outage that continues keeps the times of its onset, and only its address is updated.
+            (Some(stored), Some(observed)) => Some(Onset {
+                address: observed.address,
+                ..stored
+            }),
+            (stored, observed) => stored.or(observed),
+        }
     }
 
     /// Combines the onsets of a target's per-zone checks.
@@ -100,32 +110,52 @@ impl Verdicts {
     }
 }
 
-/// The onset of a target that fails on this node, and has inherited none.
+/// Estimates the onset of a target that has just failed on this node, and has no onset from an earlier
+/// failure. `previous_due` is when the scheduled check before this one was due, and `is_yielded` is whether
+/// any node has yielded the target.
 ///
-/// A check that another node or process may have made at the time `due` is assumed to have passed. In doubt,
-/// an outage thus looks too recent to share a ring, which costs a second ring instead of a missing one.
-fn estimate_onset(cx: &Context<'_>, slot: Slot, due: Wall, is_yielded: bool) -> Onset {
+/// If another node or process may have made that previous check, it is assumed to have passed. In doubt, an
+/// outage thus looks too recent to share an earlier outage's notification, which costs a second notification
+/// instead of a missing one.
+fn estimate_onset(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: bool) -> Onset {
+    let row = cx.row(slot);
     let active = &cx.active[slot.index()];
-    let interval = i64::try_from(active.interval.as_millis()).expect("at most a day");
-    // Failures that are already counted place the first one that many intervals earlier.
-    let inherited = interval * i64::from(active.counters.failures);
-    let failed_at = Wall(cx.clock.wall(active.last_start).0 - inherited);
 
-    let passed_here = active.passed.get().and_then(|passed| passed.time());
-    let was_away = passed_here.is_some_and(|at| cx.continuity.was_behind_since(at));
-    let passed_at = match passed_here.map(|at| cx.clock.wall(at)) {
-        // Peers take the checks of a node that is cut off. A former owner makes the one that an early check replaces.
-        Some(at) if was_away || due <= after(at, RECHECK) => at.max(due),
-        Some(at) => at,
-        // A pass would have marked a new or resumed target as up.
-        None if cx.row(slot).state() == State::Unknown => cx.row(slot).since(),
-        // The check before this one did not pass either, or its node would not have yielded the target.
-        None if is_yielded => Wall(due.0 - inherited - interval),
-        None => Wall(due.0 - inherited),
+    // A streak that was inherited from another node places the first failure that many intervals earlier.
+    let interval_millis = i64::try_from(active.interval.as_millis()).expect("at most a day");
+    let streak_millis = interval_millis * i64::from(active.counters.failures);
+    let failed_at = Wall(cx.clock.wall(active.last_start).0 - streak_millis);
+
+    let due_before_streak = Wall(previous_due.0 - streak_millis);
+    let passed_at = match active.last_passed() {
+        Some(at) => last_pass_on_any_node(cx, at, previous_due),
+        // The target is new or resumed, and has never passed. A pass would have marked it as up.
+        None if row.state() == State::Unknown => row.since(),
+        // The check before the streak did not pass either, or its node would not have yielded the target.
+        None if is_yielded => Wall(due_before_streak.0 - interval_millis),
+        None => due_before_streak,
     };
+
     Onset {
-        passed_at: passed_at.max(cx.row(slot).since()),
+        // The last pass cannot precede the target's current state.
+        passed_at: passed_at.max(row.since()),
         failed_at,
         address: None,
+    }
+}
+
+/// The time of a target's last pass, given that it last passed on this node at `passed_here`. Another node
+/// may have made the check that was due at `previous_due`.
+fn last_pass_on_any_node(cx: &Context<'_>, passed_here: Time, previous_due: Wall) -> Wall {
+    let passed_at = cx.clock.wall(passed_here);
+
+    // Peers take the checks of a node that is cut off. A former owner makes the one that an early check
+    // replaces.
+    let was_cut_off = cx.continuity.was_behind_since(passed_here);
+    let was_due_soon_after = previous_due <= after(passed_at, RECHECK);
+    if was_cut_off || was_due_soon_after {
+        passed_at.max(previous_due)
+    } else {
+        passed_at
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! Such a target is checked separately from each zone, and has an owner and a schedule like any other.
 //! Instead of probing, the owner evaluates the per-zone checks, on schedule and whenever one of them changes.
-//! The rules are in `docs/internals/zones.md`.
+//! The setting `down_if` says how many zones must fail for an overall `down`. A failure in fewer zones is a
+//! *partial outage*, which raises a warning. The rules are in `docs/internals/zones.md`.
 
 pub(crate) mod rules;
 
@@ -17,29 +18,37 @@ use model::{
     split_zone,
 };
 
-use super::{Effect, Verdicts, Warnings};
+use super::{Effect, Verdicts, Warnings, Why};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::{Counters, Row};
 use crate::timing::{GATHER, RESTART, SPREAD};
 use rules::{Data, ZoneState, decide, describe, outage_lasts, state_by_fresh_zones};
 
+/// How long an overall status may be replicated ahead of the per-zone status that has caused it.
+const REPLICATION_LAG_MILLIS: u64 = 45_000;
+/// How long before an overall `down` or a warning the zone that has caused it may already have recovered.
+const EARLY_RECOVERY_MILLIS: i64 = 10_000;
+
 /// The state of all targets that are checked separately from each zone (`each`).
 #[derive(Debug, Default)]
 pub(crate) struct Overalls {
     all: BTreeMap<Slot, Overall>,
-    /// The targets in `touched` are due for evaluation. The targets in `waiting` have a running timer, and
-    /// are evaluated once a second.
+    /// The targets that are due for evaluation.
     touched: BTreeSet<Slot>,
+    /// The targets that have a running timer, and are evaluated once a second.
     waiting: BTreeSet<Slot>,
-    /// The times at which three conditions began. In `stale_since`, a per-zone check has no fresh data. In
-    /// `partial_since`, a target is down in too few zones to be down overall. In `falling_since`, an overall `down` is
-    /// being delayed. Losing one of these times only delays a status change.
+
+    // Losing the time of one of these timers only delays a change of status.
+    /// Since when each per-zone check has had no fresh data.
     stale_since: BTreeMap<Slot, Time>,
+    /// Since when each target has been down in some zones, but in too few to be down overall.
     partial_since: BTreeMap<Slot, Time>,
+    /// Since when the overall `down` of each target has been delayed.
     falling_since: BTreeMap<Slot, Time>,
 }
 
+/// The per-zone checks of one target, and the rules that combine them.
 #[derive(Debug)]
 struct Overall {
     checks: Box<[Slot]>,
@@ -72,13 +81,16 @@ impl Overalls {
         self.all.get(&slot).map_or(&[], |overall| &overall.checks)
     }
 
-    /// Records a target's definition and per-zone checks. `None` means that the target has no `each`.
+    /// Replaces what is known about a target with its new definition and per-zone checks, and schedules an
+    /// evaluation. `overall` is `None` if the target is not, or no longer, checked from each zone.
     pub(super) fn define(&mut self, slot: Slot, overall: Option<(Arc<Definition>, Box<[Slot]>)>) {
         self.forget_timers(slot);
         self.all.remove(&slot);
+
         if let Some((definition, checks)) = overall
             && let Some(Locations::Each(_, down_if)) = definition.from
         {
+            // A zone needs up to `of` checks to go down, and `rise` checks to recover.
             let rule = definition.rule;
             let rules = Rules {
                 down_if,
@@ -116,7 +128,8 @@ impl Overalls {
     }
 }
 
-/// Returns how long `condition` has held for a slot. The start times are kept in `all`.
+/// Starts a slot's timer in `all` if `condition` holds, and otherwise clears it. Returns how long the
+/// condition has held.
 fn update_timer(
     all: &mut BTreeMap<Slot, Time>,
     slot: Slot,
@@ -140,27 +153,25 @@ impl Verdicts {
         self.overalls.define(slot, overall);
     }
 
-    /// How long an outage in some zone has gone unreported, with neither an overall `down` nor a warning. The
-    /// time comes from the stored statuses, so it does not restart when the owner changes.
+    /// How long an outage in some zone has gone unreported, with neither an overall `down` nor a warning.
+    /// Returns `None` if there is no such outage. The time comes from the stored statuses, so it does not
+    /// restart when the owner changes.
     fn unreported_for(
         &self,
         cx: &Context<'_>,
         slot: Slot,
         warnings: &Warnings,
     ) -> Option<Duration> {
-        let lasted = self.down_for(cx, slot)?;
+        let down_for = self.down_for(cx, slot)?;
+
         let row = cx.row(slot);
-        let mut stored = warnings
-            .get(row.name())
-            .into_iter()
-            .flat_map(|all| all.iter());
-        let has_warning = stored.any(|warning| matches!(warning, Warning::Partial(_)));
-        if row.is_outage() || row.is_paused() || has_warning {
+        let is_reported = row.is_outage() || partial_reported_at(warnings, row).is_some();
+        if is_reported || row.is_paused() {
             return None;
         }
 
         // Exclude the time before this node started or woke up, since a report may not have arrived yet.
-        Some(lasted.min(cx.continuity.running_for(cx.now)))
+        Some(down_for.min(cx.continuity.running_for(cx.now)))
     }
 
     /// The time since a target last went down in a zone or changed its overall state, whichever is later.
@@ -176,6 +187,7 @@ impl Verdicts {
             .max()?;
         let since = last_down.max(cx.row(slot).since());
 
+        // Another node's clock may have put `since` into the future, which counts as no time.
         let millis = u64::try_from(cx.wall().0 - since.0);
         Some(Duration::from_millis(millis.unwrap_or(0)))
     }
@@ -187,8 +199,9 @@ impl Verdicts {
             .any(|&check| cx.row(check).state() == State::Down && self.has_result(cx, check, None))
     }
 
-    /// If a zone sees an outage that the owning peer has not reported yet, returns (time waited, time limit).
-    /// After the limit, the target has a gap, because an owner on a lossy link may never report the outage.
+    /// If a zone sees an outage that the peer that owns the target has not reported yet, returns how long
+    /// this node has waited for the report, and how long it may wait. After that limit, the target has a gap,
+    /// because an owner on a lossy link may never report the outage.
     pub(crate) fn awaited_report(
         &self,
         cx: &Context<'_>,
@@ -200,6 +213,7 @@ impl Verdicts {
             return None;
         }
 
+        // The owner itself may wait for the verdicts of the other zones, so allow for that and for a margin.
         let waited = self.unreported_for(cx, slot, warnings)?;
         let limit = rules.verdict_time(cx.row(slot)) + RESTART / 2;
         Some((waited, limit))
@@ -230,14 +244,16 @@ impl Verdicts {
 
     /// Evaluates the overall status of a target with per-zone checks (`each`) when its check is due.
     pub(crate) fn check_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) {
-        if self.evaluate_overall(cx, slot, warnings) {
+        let has_written = self.evaluate_overall(cx, slot, warnings);
+        if has_written {
             // The evaluation wrote to the store too late for the write to be sent in this turn. Schedule
             // another evaluation, only to force another turn that sends the write.
             self.overalls.touch(slot);
         }
     }
 
-    /// Combines a target's per-zone checks into its overall status. Returns whether anything was written.
+    /// Combines a target's per-zone checks into its overall status and warnings, if this node owns the
+    /// target. Returns whether it has written either.
     fn evaluate_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) -> bool {
         let Some(overall) = self.overalls.all.get(&slot) else {
             self.overalls.forget_timers(slot);
@@ -253,6 +269,7 @@ impl Verdicts {
             return false;
         }
 
+        // Find out what each zone reports, and how far that can be trusted.
         let rules = overall.rules;
         let version_before = cx.cluster.store.version();
         let checks: Vec<Row> = overall
@@ -260,18 +277,15 @@ impl Verdicts {
             .iter()
             .map(|check| cx.row(*check).clone())
             .collect();
-        let waited = self.unreported_for(cx, slot, warnings).unwrap_or_default();
+        let unreported_for = self.unreported_for(cx, slot, warnings).unwrap_or_default();
         let zones: Vec<ZoneState<'_>> = checks
             .iter()
-            .map(|check| self.zone_state(cx, check, rules, waited))
+            .map(|check| self.zone_state(cx, check, rules, unreported_for))
             .collect();
 
-        // If every zone is up and the stored status says just that, there is no status to write.
-        let is_calm = zones.iter().all(|zone| zone.is_fresh(State::Up))
-            && cx.row(slot).state() == State::Up
-            && cx.row(slot).status().detail.is_none()
-            && !self.unstored.contains_key(&slot);
-        let result = if is_calm {
+        // Usually every zone is up and the status says so already, which leaves no status to write.
+        let is_up_everywhere = zones.iter().all(|zone| zone.is_fresh(State::Up));
+        let result = if is_up_everywhere && self.shows_plain_up(cx, slot) {
             self.overalls.falling_since.remove(&slot);
             CheckResult::Passed
         } else {
@@ -279,54 +293,69 @@ impl Verdicts {
         };
         self.update_overall_warnings(cx, slot, rules, &zones, warnings);
         self.effects.push_back(Effect::Overall(slot, result));
+        self.count_evaluation_as_check(cx, slot);
 
-        // Advance the watermark even if no zone has fresh data. A zone's data becomes fresh only when a
-        // watermark arrives, so a watermark that waited for fresh data could cause a deadlock.
+        // A status goes to the store directly, whereas warnings are written through an effect.
+        let has_written_status = cx.cluster.store.version() != version_before;
+        let writes_warnings = |effect: &Effect| matches!(effect, Effect::Warnings(..));
+        has_written_status || self.effects.iter().any(writes_warnings)
+    }
+
+    /// Whether a target's status is `up` without any remark about its zones, and no newer one is being
+    /// written.
+    fn shows_plain_up(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        let row = cx.row(slot);
+        row.state() == State::Up && row.status().detail.is_none() && !self.is_writing(slot)
+    }
+
+    /// Includes the evaluation of an overall status in this node's watermark, like a finished check.
+    ///
+    /// This happens even if no zone has fresh data. A zone's data becomes fresh only when a watermark
+    /// arrives, so a watermark that waited for fresh data could cause a deadlock.
+    fn count_evaluation_as_check(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let active = &mut cx.active[slot.index()];
         active.last_start = cx.now;
         active.was_checked = true;
         active.counters = Counters::new(active.counters.state);
         self.advance_watermark(cx, slot);
-
-        let is_warning = |effect: &Effect| matches!(effect, Effect::Warnings(..));
-        cx.cluster.store.version() != version_before || self.effects.iter().any(is_warning)
     }
 
-    /// The state of a per-zone check, and how far it can be trusted. `waited` is how long an outage in some
-    /// zone has gone unreported.
+    /// Returns the state of a per-zone check, and how far it can be trusted. Also updates the timer that
+    /// measures how long the zone has had no fresh data. `unreported_for` is how long an outage in any zone
+    /// has gone unreported.
     fn zone_state<'a>(
         &mut self,
         cx: &Context<'_>,
         check: &'a Row,
         rules: Rules,
-        waited: Duration,
+        unreported_for: Duration,
     ) -> ZoneState<'a> {
         let now = cx.now;
         let wall = cx.wall();
 
         // A check whose zone has no live node is shown as `unknown`, so use the row behind that mask.
-        let masked = cx.masked(check.slot);
-        let real = masked.unwrap_or(check);
-        let state = real.state();
-        let is_masked = masked.is_some();
-        let status = (state != State::Up).then(|| real.status());
-        let reason = status.as_ref().map_or(Reason::None, |status| status.reason);
-        let detail = status
+        let behind_mask = cx.masked(check.slot);
+        let has_live_node = behind_mask.is_none();
+        let row = behind_mask.unwrap_or(check);
+        let state = row.state();
+        let failure = (state != State::Up).then(|| row.status());
+        let reason = failure
             .as_ref()
-            .and_then(|status| Some(status.detail.as_ref()?.for_node()));
-        let trace_id = detail.and_then(Detail::trace_id);
+            .map_or(Reason::None, |status| status.reason);
+        let trace_id = failure.as_ref().and_then(trace_id_of);
 
         let has_verdict = matches!(state, State::Up | State::Down) || reason == Reason::Unconfirmed;
         let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, now, || wall);
         let is_fresh = has_verdict && is_recent && self.gap_cause(cx, check.slot).is_none();
 
-        // Wait for data that is not fresh, but only for a limited time.
+        // Wait for data that is not fresh, but only for as long as a verdict or a restart of the zone's nodes
+        // takes. The report of an outage is never held back for longer than a verdict takes.
         let stale_for = update_timer(&mut self.overalls.stale_since, check.slot, now, !is_fresh);
         let verdict_time = rules.verdict_time(check);
-        let limit = if is_masked { RESTART } else { verdict_time };
+        let wait_max = if has_live_node { verdict_time } else { RESTART };
         let data = if is_fresh || Defect::StaleZonesCount.is_in(cx.defect) {
             Data::Fresh
-        } else if stale_for < limit && waited < verdict_time {
+        } else if stale_for < wait_max && unreported_for < verdict_time {
             Data::Awaited
         } else {
             Data::Missing
@@ -341,7 +370,8 @@ impl Verdicts {
         }
     }
 
-    /// Writes a new overall status if the zones call for one. Returns the result for the uptime history.
+    /// Writes a new overall status if the zones call for one. Returns how this evaluation counts in the
+    /// uptime history: as a pass, a failure, or inconclusive if the zones allow no decision.
     fn update_status(
         &mut self,
         cx: &mut Context<'_>,
@@ -352,48 +382,80 @@ impl Verdicts {
     ) -> CheckResult {
         let status = self.newest_status(cx, slot);
         let wanted = self.wanted_status(cx, slot, rules, zones, &status, warnings);
-        let is_falling = matches!(wanted, Some((State::Down, _))) && !status.is_outage();
-        let falling_for = update_timer(&mut self.overalls.falling_since, slot, cx.now, is_falling);
+        let is_going_down = matches!(wanted, Some((State::Down, _))) && !status.is_outage();
+        let delayed_for = update_timer(
+            &mut self.overalls.falling_since,
+            slot,
+            cx.now,
+            is_going_down,
+        );
 
         let Some((state, reason)) = wanted else {
-            if zones.iter().any(|zone| zone.data == Data::Awaited) {
-                self.overalls.waiting.insert(slot);
-            }
-            if let Some(cause) = self.permanent_cause_in_all_zones(cx, slot) {
-                self.declare_permanent_gap(cx, slot, cause);
-            }
+            self.stay_undecided(cx, slot, zones);
             return CheckResult::Inconclusive(InconclusiveReason::Waiting);
         };
 
         // Delay an overall `down` while some zone sees the target as up. Zones fail within moments of each
         // other, and one notification should name all the failing zones.
-        let is_split = zones.iter().any(|zone| zone.reports(State::Up));
-        let (_, timeout) = cx.row(slot).pace();
-        let is_early = is_falling && is_split && falling_for < GATHER.min(timeout + SPREAD);
-        if is_early && !Defect::FirstZoneDecides.is_in(cx.defect) {
+        let is_up_somewhere = zones.iter().any(|zone| zone.reports(State::Up));
+        let (_interval, timeout) = cx.row(slot).pace();
+        let delay_max = GATHER.min(timeout + SPREAD);
+        let awaits_other_zones = is_going_down && is_up_somewhere && delayed_for < delay_max;
+        if awaits_other_zones && !Defect::FirstZoneDecides.is_in(cx.defect) {
             self.overalls.waiting.insert(slot);
             return CheckResult::Failed(reason);
         }
 
         let detail = describe(zones);
-        let is_transition =
-            state != status.state || (state == State::Unknown && reason != status.reason);
-        if is_transition {
-            self.declare(cx, slot, state, reason, detail);
-        } else if reason != status.reason || detail.clone().map(Into::into) != status.detail {
-            // Only the reason or detail has changed. Do not count that as a transition, so that it causes no
-            // event and loses against a concurrent change of state.
-            let amended = Status {
-                reason,
-                detail: detail.map(Into::into),
-                ..status
-            };
-            self.write_entry(cx, slot, amended, None);
-        }
+        self.write_overall_status(cx, slot, status, state, Why { reason, detail });
 
         match state {
             State::Up => CheckResult::Passed,
             State::Down | State::Unknown | State::Paused => CheckResult::Failed(reason),
+        }
+    }
+
+    /// Handles a target whose zones allow no decision. Its status stays, unless no zone can check it until
+    /// the config changes.
+    fn stay_undecided(&mut self, cx: &mut Context<'_>, slot: Slot, zones: &[ZoneState<'_>]) {
+        // The wait for a zone's data may expire, so evaluate the target again in a second.
+        if zones.iter().any(|zone| zone.data == Data::Awaited) {
+            self.overalls.waiting.insert(slot);
+        }
+        if let Some(cause) = self.permanent_cause_in_all_zones(cx, slot) {
+            self.declare_permanent_gap(cx, slot, cause);
+        }
+    }
+
+    /// Replaces the `current` overall status with one that has this `state`, reason and detail, if they
+    /// differ.
+    fn write_overall_status(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        current: Status,
+        state: State,
+        why: Why,
+    ) {
+        let Why { reason, detail } = why;
+
+        // In the state `unknown`, the reason tells whether there is an outage, so a new one is a transition.
+        let has_new_reason = reason != current.reason;
+        let is_transition = state != current.state || (state == State::Unknown && has_new_reason);
+        if is_transition {
+            return self.declare(cx, slot, state, reason, detail);
+        }
+
+        // Do not count a mere change of the reason or detail as a transition, so that it causes no event and
+        // loses against a concurrent change of state.
+        let detail = detail.map(Into::into);
+        if has_new_reason || detail != current.detail {
+            let amended = Status {
+                reason,
+                detail,
+                ..current
+            };
+            self.write_entry(cx, slot, amended, None);
         }
     }
 
@@ -408,7 +470,8 @@ impl Verdicts {
         causes.reduce(Option::and).flatten()
     }
 
-    /// The state and reason that the target should have; `None` to keep the present ones.
+    /// The overall state and reason that the `zones` call for, given the current `status`. Returns `None` if
+    /// the current status must stay as it is.
     fn wanted_status(
         &self,
         cx: &Context<'_>,
@@ -431,23 +494,21 @@ impl Verdicts {
         if decided == State::Down {
             // The healthy zones may have stopped sending data, so that only failing zones remain. Keep the
             // target up, unless another zone has gone down since the partial outage was reported.
-            if has_lost_zone
-                && status.state == State::Up
-                && let Some(reported_at) = partial_since(warnings, cx.row(slot))
-                && !self.has_zone_entered(cx, slot, State::Down, reported_at)
-            {
+            let was_up = status.state == State::Up;
+            if has_lost_zone && was_up && self.is_partial_outage_unchanged(cx, slot, warnings) {
                 return Some((State::Up, Reason::None));
             }
 
             // Prefer the reason of a zone in which the failure is not mere silence.
-            let down = zones.iter().filter(|zone| zone.is_fresh(State::Down));
-            let reasons = down.map(|zone| zone.reason);
+            let failing_zones = zones.iter().filter(|zone| zone.is_fresh(State::Down));
+            let reasons = failing_zones.map(|zone| zone.reason);
             if let Some(reason) = reasons.min_by_key(|reason| reason.is_silent()) {
                 return Some((State::Down, reason));
             }
         }
 
-        // If the failing zones have only stopped sending data, that is not a recovery. Keep the status.
+        // The zones with data say that the target is up. But if the failing zones have only stopped sending
+        // data, that is not a recovery, so keep the status.
         if status.is_outage() && has_lost_zone && outage_lasts(down_if, zones) {
             return None;
         }
@@ -456,6 +517,19 @@ impl Verdicts {
             return None;
         }
         Some((State::Up, Reason::None))
+    }
+
+    /// Whether a partial outage has been reported, and no further zone has gone down since.
+    fn is_partial_outage_unchanged(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        warnings: &Warnings,
+    ) -> bool {
+        let Some(reported_at) = partial_reported_at(warnings, cx.row(slot)) else {
+            return false;
+        };
+        !self.has_zone_entered(cx, slot, State::Down, reported_at)
     }
 
     /// Whether the per-zone status that caused an overall `down` or a warning at time `at` may not have
@@ -467,13 +541,13 @@ impl Verdicts {
         at: Wall,
         zones: &[ZoneState<'_>],
     ) -> bool {
-        // The failing zone may have recovered just before `at`, so include recoveries up to 10 s earlier.
-        let since = Wall(at.0 - 10_000);
-        let may_lag = cx.wall().0.abs_diff(at.0) < 45_000
-            || zones.iter().any(|zone| zone.data != Data::Fresh);
-        may_lag
-            && zones.iter().all(|zone| zone.state == State::Up)
-            && !self.has_zone_entered(cx, slot, State::Up, since)
+        let is_recent = cx.wall().0.abs_diff(at.0) < REPLICATION_LAG_MILLIS;
+        let may_lag = is_recent || zones.iter().any(|zone| zone.data != Data::Fresh);
+        let all_appear_up = zones.iter().all(|zone| zone.state == State::Up);
+
+        // If a zone has recovered since, its failure has arrived and is over.
+        let since = Wall(at.0 - EARLY_RECOVERY_MILLIS);
+        may_lag && all_appear_up && !self.has_zone_entered(cx, slot, State::Up, since)
     }
 
     /// Whether the target has entered `state` in some zone at or after `since`.
@@ -483,7 +557,8 @@ impl Verdicts {
         checks.any(|check| check.state() == state && check.since() >= since)
     }
 
-    /// Raises or ends the warning about a partial outage, and copies the zones' warnings to the target.
+    /// Updates the warnings of a target that is checked from each zone: raises or ends the warning about a
+    /// partial outage, and copies the zones' own warnings to the target.
     fn update_overall_warnings(
         &mut self,
         cx: &mut Context<'_>,
@@ -492,56 +567,69 @@ impl Verdicts {
         zones: &[ZoneState<'_>],
         warnings: &Warnings,
     ) {
-        // The zones with fresh data may already justify an overall `down`, while the verdict waits for
-        // another zone. Do not warn about a partial outage then, because it may turn out to be a full one.
-        let may_fall = state_by_fresh_zones(rules.down_if, zones) == Some(State::Down)
-            && !self.awaits_only_watermarks(cx, slot, rules, zones);
-        let is_up = cx.active[slot.index()].counters.state == State::Up;
-        let is_failing_somewhere = zones
-            .iter()
-            .any(|zone| zone.is_fresh(State::Down) || zone.is_unconfirmed());
-        let is_partial = is_up && !may_fall && is_failing_somewhere;
-        let lasted = update_timer(&mut self.overalls.partial_since, slot, cx.now, is_partial);
-        if !is_partial && warnings.is_empty() {
+        let partial = self.update_partial_warning(cx, slot, rules, zones, warnings);
+        // Usually no target has any warning, so there is nothing to copy or to end.
+        if partial.is_none() && warnings.is_empty() {
             return;
         }
 
-        let stored = warnings
-            .get(cx.row(slot).name())
-            .cloned()
-            .unwrap_or_default();
-        let stored_of = |kind| {
-            stored
-                .iter()
-                .find(|warning| warning.incident().kind == kind)
-                .cloned()
-        };
-
-        // Keep the partial-outage warning during a full outage, since ending it would look like a recovery.
-        let begins = is_partial && self.is_lasting_partial(cx, slot, rules, lasted);
-        let partial = stored_of(Kind::Condition(Condition::Partial))
-            .filter(|warning| !is_up || self.may_still_fail(cx, slot, warning, zones))
-            .or_else(|| begins.then(|| Warning::Partial(cx.wall())));
-
-        // Time alone can begin or end that warning, so evaluate the target again in a second.
-        let is_about_to_begin = is_partial && partial.is_none();
-        let is_about_to_end = partial.is_some() && !is_failing_somewhere;
-        if is_about_to_begin || is_about_to_end {
-            self.overalls.waiting.insert(slot);
-        }
-
+        // Of each other kind, the target gets the earliest warning among its zones.
+        let stored = stored_warnings(warnings, cx.row(slot));
         let earliest = |kind| self.earliest_zone_warning(cx, slot, kind, warnings);
         let wanted = Vec::from_iter(Kind::ALL.iter().filter_map(|&kind| match kind {
             Kind::Condition(Condition::Partial) => partial.clone(),
             // A stored warning about slowness stays unchanged for as long as any zone has one.
             Kind::Condition(Condition::Slow) => {
-                earliest(kind).map(|slow| stored_of(kind).unwrap_or(slow))
+                let in_zone = earliest(kind)?;
+                Some(warning_of_kind(stored, kind).cloned().unwrap_or(in_zone))
             }
             _ => earliest(kind),
         }));
-        if wanted != *stored {
+
+        if wanted != stored {
             self.effects.push_back(Effect::Warnings(slot, wanted));
         }
+    }
+
+    /// Times a target's partial outage, and returns the warning that the target should have about it, if any.
+    fn update_partial_warning(
+        &mut self,
+        cx: &Context<'_>,
+        slot: Slot,
+        rules: Rules,
+        zones: &[ZoneState<'_>],
+        warnings: &Warnings,
+    ) -> Option<Warning> {
+        // The zones with fresh data may already justify an overall `down`, while the verdict waits for
+        // another zone. That is no partial outage, because it may turn out to be a full one.
+        let may_go_down = state_by_fresh_zones(rules.down_if, zones) == Some(State::Down)
+            && !self.awaits_only_watermarks(cx, slot, rules, zones);
+        let is_up = cx.active[slot.index()].counters.state == State::Up;
+        let is_failing_somewhere = zones
+            .iter()
+            .any(|zone| zone.is_fresh(State::Down) || zone.is_unconfirmed());
+        let is_partial = is_up && is_failing_somewhere && !may_go_down;
+        let partial_for = update_timer(&mut self.overalls.partial_since, slot, cx.now, is_partial);
+
+        // A stored warning ends only while the target is up, since ending it during a full outage would look
+        // like a recovery.
+        let stored = stored_warnings(warnings, cx.row(slot));
+        let has_ended = |warning| is_up && !self.may_still_fail(cx, slot, warning, zones);
+        let warning = match warning_of_kind(stored, Kind::Condition(Condition::Partial)) {
+            Some(warning) if !has_ended(warning) => Some(warning.clone()),
+            _ if is_partial && self.is_lasting_partial(cx, slot, rules, partial_for) => {
+                Some(Warning::Partial(cx.wall()))
+            }
+            _ => None,
+        };
+
+        // Time alone can begin or end the warning, so evaluate the target again in a second.
+        let is_about_to_begin = is_partial && warning.is_none();
+        let is_about_to_end = warning.is_some() && !is_failing_somewhere;
+        if is_about_to_begin || is_about_to_end {
+            self.overalls.waiting.insert(slot);
+        }
+        warning
     }
 
     /// Whether the partial outage that `warning` reports may continue in some zone.
@@ -555,13 +643,15 @@ impl Verdicts {
         let may_fail = |zone: &ZoneState<'_>| match zone.state {
             State::Up => false,
             State::Down => true,
+            // The zone may have an unconfirmed outage, or its verdict may still come.
             State::Unknown | State::Paused => zone.data != Data::Missing,
         };
         zones.iter().any(may_fail)
             || self.may_await_cause(cx, slot, warning.incident().began, zones)
     }
 
-    /// The earliest warning of one kind among a target's per-zone checks. The higher level wins a tie.
+    /// The earliest warning of one `kind` among a target's per-zone checks, if any has one. Of two that began
+    /// together, the more severe one is returned.
     fn earliest_zone_warning(
         &self,
         cx: &Context<'_>,
@@ -592,12 +682,13 @@ impl Verdicts {
         let awaits_healthy_zone = zones
             .iter()
             .any(|zone| zone.state == State::Up && zone.data == Data::Awaited);
-        let mut checks = self.overalls.zone_checks(slot).iter();
+        let is_undecided = || decide(rules.down_if, zones).is_none();
+        let can_all_zones_check = || {
+            let mut checks = self.overalls.zone_checks(slot).iter();
+            checks.all(|check| self.gap_cause(cx, *check).is_none())
+        };
 
-        has_just_started
-            && decide(rules.down_if, zones).is_none()
-            && awaits_healthy_zone
-            && checks.all(|check| self.gap_cause(cx, *check).is_none())
+        has_just_started && awaits_healthy_zone && is_undecided() && can_all_zones_check()
     }
 
     /// Ends a paused target's partial-outage warning, so that resuming the target does not send it again.
@@ -613,33 +704,35 @@ impl Verdicts {
     }
 
     /// Whether a partial outage has lasted too long to be merely the start or the end of a full outage.
+    /// `observed_for` is how long this node has seen it as the owner.
     fn is_lasting_partial(
         &self,
         cx: &Context<'_>,
         slot: Slot,
         rules: Rules,
-        lasted: Duration,
+        observed_for: Duration,
     ) -> bool {
         let (interval, timeout) = cx.row(slot).pace();
 
-        // At the start of a full outage, the other zones need time to fail too. `lasted` restarts when the
-        // owner changes, so also use `down_for`, which comes from stored statuses.
-        let partial_for = lasted.max(self.down_for(cx, slot).unwrap_or_default());
-        let is_past_start = partial_for >= interval + timeout + SPREAD;
+        // At the start of a full outage, the other zones need time to fail too. `observed_for` restarts when
+        // the owner changes, so also use `down_for`, which comes from stored statuses.
+        let partial_for = observed_for.max(self.down_for(cx, slot).unwrap_or_default());
+        let could_have_failed = partial_for >= interval + timeout + SPREAD;
 
-        // At the end of a full outage, the remaining zones need time to recover too.
+        // At the end of a full outage, the remaining zones need time to recover too. A target's first status
+        // follows no outage.
         let status = self.newest_status(cx, slot);
         let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
         let is_first_status = status.transition <= 1;
-        let is_past_end =
-            is_first_status || up_for.max(lasted) >= rises_in(rules, interval, timeout);
+        let could_have_recovered =
+            is_first_status || up_for.max(observed_for) >= rises_in(rules, interval, timeout);
 
-        is_past_start && is_past_end && !Defect::PartialIsSilent.is_in(cx.defect)
+        could_have_failed && could_have_recovered && !Defect::PartialIsSilent.is_in(cx.defect)
     }
 }
 
 /// The state and reason that a target should have while its zones allow no decision; `None` to keep the
-/// present ones. Only an unconfirmed outage can begin or end then.
+/// present ones. Only an *unconfirmed* outage, for which a zone has got too few votes, can begin or end then.
 fn status_while_undecided(
     down_if: DownIf,
     zones: &[ZoneState<'_>],
@@ -649,18 +742,36 @@ fn status_while_undecided(
     let is_unconfirmed_somewhere = zones.iter().any(ZoneState::is_unconfirmed);
 
     if is_up_somewhere {
-        let is_refuted = status.is_unconfirmed()
-            && state_by_fresh_zones(down_if, zones) != Some(State::Down)
-            && !is_unconfirmed_somewhere;
-        is_refuted.then_some((State::Up, Reason::None))
+        // End an unconfirmed outage once nothing supports it any more.
+        let seems_down = state_by_fresh_zones(down_if, zones) == Some(State::Down);
+        let is_supported = seems_down || is_unconfirmed_somewhere;
+        let ends_outage = status.is_unconfirmed() && !is_supported;
+        ends_outage.then_some((State::Up, Reason::None))
     } else {
+        // No zone sees the target up, so one zone's unconfirmed outage is that of the whole target.
         let begins_outage = is_unconfirmed_somewhere && !status.is_outage();
         begins_outage.then_some((State::Unknown, Reason::Unconfirmed))
     }
 }
 
+/// The trace id of the check that has caused a status, if its detail has one.
+fn trace_id_of(status: &Status) -> Option<u128> {
+    Detail::trace_id(status.detail.as_ref()?.for_node())
+}
+
+/// The warnings that are stored for a target.
+fn stored_warnings<'a>(warnings: &'a Warnings, row: &Row) -> &'a [Warning] {
+    warnings.get(row.name()).map_or(&[], |stored| stored)
+}
+
+fn warning_of_kind(warnings: &[Warning], kind: Kind) -> Option<&Warning> {
+    warnings
+        .iter()
+        .find(|warning| warning.incident().kind == kind)
+}
+
 /// When a target's partial outage was reported, if it has that warning.
-fn partial_since(warnings: &Warnings, row: &Row) -> Option<Wall> {
+fn partial_reported_at(warnings: &Warnings, row: &Row) -> Option<Wall> {
     let stored = warnings.get(row.name())?;
     stored.iter().find_map(|warning| match warning {
         Warning::Partial(since) => Some(*since),

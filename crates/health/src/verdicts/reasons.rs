@@ -13,8 +13,9 @@ use crate::targets::Role;
 use crate::timing::NEWS_MAX;
 
 impl Verdicts {
-    /// Counts a failure of a target that is already down, and returns whether to record a new reason. A new
-    /// reason needs `fall` failures of the new kind in a row, and recent contact with a quorum.
+    /// Counts a failure of a target that is already down, if it is of another kind than the stored reason.
+    /// Returns whether the caller must now write the new reason. That takes `fall` failures of the new kind
+    /// in a row, and recent contact with a quorum.
     pub(super) fn count_new_reason(
         &mut self,
         cx: &mut Context<'_>,
@@ -22,27 +23,29 @@ impl Verdicts {
         reason: Reason,
     ) -> bool {
         let active = &cx.active[slot.index()];
-        if active.counters.state != State::Down || active.role != Role::Owner {
+        let is_owned_and_down = active.counters.state == State::Down && active.role == Role::Owner;
+        if !is_owned_and_down {
             return false;
         }
 
-        let status = cx.row(slot).status();
-        let is_same = !reason.is_other_kind(status.reason);
-        if is_same || status.state != State::Down {
+        // A failure of the stored kind interrupts the count.
+        let stored = cx.row(slot).status();
+        let is_new_kind = stored.state == State::Down && reason.is_other_kind(stored.reason);
+        if !is_new_kind {
             self.new_reasons.remove(&slot);
             return false;
         }
 
-        let fall = active.rule.fall;
-        let (last_reason, count) = self.new_reasons.entry(slot).or_default();
+        // A failure of yet another kind restarts it.
+        let (last_reason, in_a_row) = self.new_reasons.entry(slot).or_default();
         if last_reason.is_other_kind(reason) {
-            *count = 1;
+            *in_a_row = 1;
         } else {
-            *count = count.saturating_add(1);
+            *in_a_row = in_a_row.saturating_add(1);
         }
         *last_reason = reason;
 
-        *count >= fall && self.has_recent_quorum(cx, slot)
+        *in_a_row >= active.rule.fall && self.has_recent_quorum(cx, slot)
     }
 
     /// Whether packets from a quorum have arrived recently. A node on the minority side of a partition must
@@ -52,7 +55,7 @@ impl Verdicts {
         cx.quorum_of(slot).is_met(since, 0)
     }
 
-    /// Writes a transition from `down` to `down` with the new reason.
+    /// Writes a transition from `down` to `down` with the new reason. The status keeps the outage's votes.
     pub(super) fn declare_new_reason(
         &mut self,
         cx: &mut Context<'_>,

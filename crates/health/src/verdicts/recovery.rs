@@ -9,13 +9,35 @@ use base::Slot;
 use model::State;
 
 use super::Verdicts;
+use crate::cluster::Vote;
 use crate::context::Context;
+use crate::targets::StatusEntry;
 use crate::timing::REBOOT;
 
+fn votes_in(entry: &StatusEntry) -> &[Vote] {
+    entry.votes.as_ref().map_or(&[], |stored| &stored.votes)
+}
+
+fn saw_pass(vote: &Vote) -> bool {
+    vote.passed == Some(true)
+}
+
+/// The nodes that saw the failure behind a status: its voters, or its writer if there was no vote.
+fn nodes_that_saw_failure(entry: &StatusEntry) -> Vec<&Arc<str>> {
+    let votes = votes_in(entry);
+    // A writer that has only chosen among concurrent statuses has seen nothing itself.
+    if votes.is_empty() && !entry.is_chosen {
+        return vec![&entry.by];
+    }
+    let failures = votes.iter().filter(|vote| vote.passed == Some(false));
+    failures.map(|vote| &vote.node).collect()
+}
+
 impl Verdicts {
-    /// If only other nodes have seen the target's outage, returns a message that explains why a pass here
-    /// does not count. `None` means that the pass counts.
+    /// Decides whether a pass on this node must be ignored, because only other nodes have seen the target's
+    /// outage. If so, returns a message that names them. `None` means that the pass counts.
     pub(super) fn outage_elsewhere(&self, cx: &Context<'_>, slot: Slot) -> Option<Arc<str>> {
+        // The pass counts if there is no outage, or if this node has seen the failure or has no peers.
         let active = &cx.active[slot.index()];
         if active.counters.state == State::Up || active.has_failed || cx.is_alone {
             return None;
@@ -25,42 +47,40 @@ impl Verdicts {
             return None;
         }
 
-        let entry = row.entry();
         // A push target looks the same from every node, so a pass on any node ends its outage. Any pass also
         // ends an outage that one node of a two-node cluster declared without the other node's vote.
+        let entry = row.entry();
         if row.definition().probe.is_push() || entry.sole_voter().is_some() {
             return None;
         }
 
-        let votes = entry.votes.as_ref().map_or(&[][..], |stored| &stored.votes);
-        // Too few voters confirmed this outage, but none saw the target pass. Nothing then suggests that the
-        // target fails from only some nodes, so a pass on this node proves the recovery.
-        if row.state() != State::Down && !votes.iter().any(|vote| vote.passed == Some(true)) {
+        // If too few voters confirmed the outage but none saw a pass, nothing suggests that the target fails
+        // from only some nodes. A pass on this node then proves the recovery.
+        let votes = votes_in(&entry);
+        let is_unconfirmed = row.state() != State::Down;
+        if is_unconfirmed && !votes.iter().any(saw_pass) {
             return None;
         }
 
-        // Without votes, the status's writer saw the failure, unless it only chose among concurrent writes.
+        // Otherwise only the nodes that saw the failure may end the outage.
         let me = &cx.members().name;
-        let voters = votes.iter().filter(|vote| vote.passed == Some(false));
-        let writer = (votes.is_empty() && !entry.is_chosen).then_some(&entry.by);
-        let mut failed = Vec::from_iter(voters.map(|vote| &vote.node).chain(writer));
-        if failed.contains(&me) {
+        let mut observers = nodes_that_saw_failure(&entry);
+        if observers.contains(&me) {
             return None;
         }
 
-        // Only the nodes that saw the failure (`failed`) may end the outage.
-        let has_voted_pass = votes
-            .iter()
-            .any(|vote| vote.node == *me && vote.passed == Some(true));
-        failed.retain(|name| self.is_worth_waiting_for(cx, slot, name, has_voted_pass));
-
-        let names = Vec::from_iter(failed.into_iter().map(|name| &**name)).join(", ");
-        (!names.is_empty()).then(|| format!("it passes here, but has failed from {names}").into())
+        // If none of them can be expected to check the target again, the pass counts after all.
+        let has_voted_pass = votes.iter().any(|vote| vote.node == *me && saw_pass(vote));
+        observers.retain(|name| self.is_worth_waiting_for(cx, slot, name, has_voted_pass));
+        let names = Vec::from_iter(observers.into_iter().map(|name| &**name)).join(", ");
+        if names.is_empty() {
+            return None;
+        }
+        Some(format!("it passes here, but has failed from {names}").into())
     }
 
-    /// Whether to leave the end of an outage to the named node, because it can check the target or may be
-    /// restarting. If this node voted "passed" during the outage (`has_voted_pass`), another pass here proves
-    /// no recovery, so it waits even for a dead node.
+    /// Whether to leave the end of an outage to the node `name`, which has seen the failure. `has_voted_pass`
+    /// is whether this node saw the target pass when it voted on the outage.
     fn is_worth_waiting_for(
         &self,
         cx: &Context<'_>,
@@ -68,13 +88,17 @@ impl Verdicts {
         name: &Arc<str>,
         has_voted_pass: bool,
     ) -> bool {
-        let mut members = cx.cluster.ownership.members();
-        if let Some(member) = members.find(|member| member.name == *name) {
-            return member.is_eligible(cx.zones_of(slot))
-                && !self.yields.has_yielded(name, cx.row(slot).name());
+        // Wait for a live node if it can check the target.
+        let mut live_members = cx.cluster.ownership.members();
+        if let Some(member) = live_members.find(|member| member.name == *name) {
+            let is_in_target_zones = member.is_eligible(cx.zones_of(slot));
+            return is_in_target_zones && !self.yields.has_yielded(name, cx.row(slot).name());
         }
 
-        let absence = cx.now.since(cx.members().last_packet_or_start(name));
-        (has_voted_pass || absence < REBOOT) && cx.members().is_known(name)
+        // Wait for a dead member while it may be rebooting. If the target passed here even during the outage,
+        // another pass proves no recovery, so wait for as long as the node is a member.
+        let absent_for = cx.now.since(cx.members().last_packet_or_start(name));
+        let may_be_rebooting = absent_for < REBOOT;
+        cx.members().is_known(name) && (may_be_rebooting || has_voted_pass)
     }
 }

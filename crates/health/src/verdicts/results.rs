@@ -1,4 +1,9 @@
 //! Applies the `fall` and `rise` rules to check results, and acts when they call for a new state.
+//!
+//! A target goes down after `fall` failures in a row, and recovers after `rise` passes. Until then, its
+//! [`Counters`] hold the *streak*, and they are *at rest* when there is none. A result also ends the target's
+//! *gap*, a time without results, and advances this node's *watermark*, which tells the peers since when all
+//! its targets have been checked.
 
 use std::sync::Arc;
 
@@ -14,7 +19,8 @@ use crate::defect::Defect;
 use crate::targets::{Counters, Role};
 
 impl Verdicts {
-    /// Counts the final result of a check.
+    /// Counts the final result of a check, after any test of its path. A pass or a failure may change the
+    /// target's state. Most inconclusive results begin or continue a gap.
     pub(super) fn apply_result(
         &mut self,
         cx: &mut Context<'_>,
@@ -44,6 +50,7 @@ impl Verdicts {
                 self.wait_for_heartbeat(cx, slot)
             }
             CheckResult::Inconclusive(inconclusive) => {
+                // Two kinds of cause also replace the status, which would otherwise be outdated for long.
                 self.declare_gap_if_permanent(cx, slot, inconclusive);
                 if inconclusive.is_about_registry() {
                     self.settle_without_registry(cx, slot, inconclusive, detail.clone());
@@ -53,7 +60,7 @@ impl Verdicts {
         }
     }
 
-    /// Counts a passing check towards the `rise` rule.
+    /// Counts a passing check towards the `rise` rule, and acts if that makes the target up.
     fn count_pass(&mut self, cx: &mut Context<'_>, slot: Slot, detail: Option<Arc<str>>) {
         let active = &mut cx.active[slot.index()];
         active.has_passed = true;
@@ -64,64 +71,69 @@ impl Verdicts {
         }
 
         let before = active.counters;
-        let next = active.counters.step(active.rule, true);
-        self.update_coverage(cx, slot, CheckResult::Passed, next);
+        let passed = true;
+        let new_state = active.counters.step(active.rule, passed);
+        self.update_coverage(cx, slot, CheckResult::Passed, new_state);
 
-        // A pass interrupts any run of failures with a new reason.
+        // A pass interrupts any run of failures with a new reason. The map is nearly always empty.
         if !self.new_reasons.is_empty() {
             self.new_reasons.remove(&slot);
         }
 
         let reason = Reason::None;
-        self.conclude(cx, slot, before, next, Why { reason, detail });
+        self.conclude(cx, slot, before, new_state, Why { reason, detail });
     }
 
-    /// Counts a failed check towards the `fall` rule.
+    /// Counts a failed check towards the `fall` rule, and acts if that makes the target down. If the target
+    /// is down already, the failure may instead change the reason of its outage.
     fn count_failure(&mut self, cx: &mut Context<'_>, slot: Slot, why: Why) {
         let active = &mut cx.active[slot.index()];
         active.has_failed = true;
 
         let before = active.counters;
-        let next = active.counters.step(active.rule, false);
-        self.update_coverage(cx, slot, CheckResult::Failed(why.reason), next);
+        let passed = false;
+        let new_state = active.counters.step(active.rule, passed);
+        self.update_coverage(cx, slot, CheckResult::Failed(why.reason), new_state);
 
         if cx.row(slot).is_outage() {
             self.effects.push_back(Effect::StillFailing(slot));
         }
 
-        if next.is_none() && self.count_new_reason(cx, slot, why.reason) {
+        let keeps_state = new_state.is_none();
+        let changes_reason = keeps_state && self.count_new_reason(cx, slot, why.reason);
+        if changes_reason {
             self.declare_new_reason(cx, slot, why.reason, why.detail);
         } else {
-            self.conclude(cx, slot, before, next, why);
+            self.conclude(cx, slot, before, new_state, why);
         }
     }
 
     /// Ends the target's gap, or only this node's yield of it, if a pass or a failure that has just been
-    /// counted allows that. `next` is the new state that the result calls for, if any.
+    /// counted allows that. `new_state` is the state that the result calls for, or `None` if the state stays.
     fn update_coverage(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
         result: CheckResult,
-        next: Option<State>,
+        new_state: Option<State>,
     ) {
         // The check confirms the current status only if it causes no transition and leaves no streak open.
         let active = &mut cx.active[slot.index()];
-        let confirms_status = next.is_none() && active.counters.is_at_rest();
+        let confirms_status = new_state.is_none() && active.counters.is_at_rest();
         active.confirms_status = confirms_status;
+
+        // This node may be checking a target that it has yielded, as a standby. If the target fails, take it
+        // back only at this node's second verdict, so that the owner can finish its own first.
+        let is_standby_verdict = new_state.is_some() && !cx.owns(slot);
+        let is_repeated_verdict = is_standby_verdict && self.yields.record_standby_verdict(slot);
 
         // A failed check ends a gap only if the target already has an outage. Ending the gap earlier would
         // resolve the gap's alert before the outage's alert is raised.
-        let ends_gap = confirms_status || next == Some(State::Up) || cx.row(slot).is_outage();
-
-        // This node may be checking a yielded target as a standby. If the target fails, take it back only
-        // when this node reaches a `down` verdict for the second time, so the owner can finish its own first.
-        let is_standby_verdict = next.is_some() && !cx.owns(slot);
-        let is_overdue = is_standby_verdict && self.yields.record_standby_verdict(slot);
-
+        let goes_up = new_state == Some(State::Up);
+        let ends_gap = confirms_status || goes_up || cx.row(slot).is_outage();
         if ends_gap {
             self.end_gap(cx, slot);
-        } else if result == CheckResult::Passed || is_overdue {
+        } else if result == CheckResult::Passed || is_repeated_verdict {
             self.end_yield_if_able(cx, slot);
         }
     }
@@ -153,18 +165,21 @@ impl Verdicts {
         }
     }
 
-    /// Replaces the status of a target that no node can check until the config changes. Otherwise an earlier
-    /// `down` would stay published, and count as downtime, for as long.
+    /// Makes a target `unknown` if no node can check it until the config changes, as with a denied address.
+    /// Otherwise an earlier `down` would stay published, and count as downtime, for as long.
     fn declare_gap_if_permanent(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
         why: InconclusiveReason,
     ) {
+        if !InconclusiveReason::PERMANENT_GAP_CAUSES.contains(&why) {
+            return;
+        }
+
         // Other nodes may have other address rules or name servers, so they try first.
-        if InconclusiveReason::PERMANENT_GAP_CAUSES.contains(&why)
-            && (cx.owned(slot).is_fallback || cx.cluster.living_in(None) <= 1)
-        {
+        let is_last_to_try = cx.is_yielded_by_all(slot) || !cx.has_live_peer();
+        if is_last_to_try {
             self.declare_permanent_gap(cx, slot, why);
         }
     }
@@ -177,16 +192,20 @@ impl Verdicts {
         why: InconclusiveReason,
     ) {
         let status = self.newest_status(cx, slot);
-        if status.state != State::Paused && status.permanent_gap_cause() != Some(why) {
-            self.drop_vote_round(slot);
-            let detail = Some(why.description().into());
-            self.declare(cx, slot, State::Unknown, Reason::None, detail);
+        if status.state == State::Paused || status.permanent_gap_cause() == Some(why) {
+            return;
         }
+
+        self.drop_vote_round(slot);
+        let detail = Some(why.description().into());
+        self.declare(cx, slot, State::Unknown, Reason::None, detail);
     }
 
-    /// Includes a check that a domain's registry left inconclusive in the watermark. This node works, and a
-    /// stopped watermark would make its other targets stale and have it reported as down. But a watermark
-    /// vouches for the stored status, so `up` is replaced first.
+    /// Handles the check of a `domain` target to which the domain's registry has given no answer, by
+    /// including the check in this node's watermark anyway.
+    ///
+    /// This node works, and a stopped watermark would make its other targets stale and have it reported as
+    /// down. But a watermark vouches for the stored status, so an `up` is first replaced with `unknown`.
     fn settle_without_registry(
         &mut self,
         cx: &mut Context<'_>,
@@ -194,13 +213,15 @@ impl Verdicts {
         inconclusive: InconclusiveReason,
         detail: Option<Arc<str>>,
     ) {
-        // Requests queue up after every restart and takeover, and the last result is recent for a while.
-        let is_brief = inconclusive == InconclusiveReason::RegistryQueued
+        // Requests queue up after every restart and takeover, so an `up` stays valid for one interval.
+        let is_briefly_queued = inconclusive == InconclusiveReason::RegistryQueued
             && self.yields.inconclusive_for(cx.now, slot) < cx.active[slot.index()].interval;
+        let has_outdated_up = !is_briefly_queued && self.newest_status(cx, slot).state == State::Up;
 
-        if !is_brief && self.newest_status(cx, slot).state == State::Up {
+        if has_outdated_up {
             // A disconnected node must not overwrite the status of a target that others can check.
-            if cx.members().others() > 0 && !is_in_contact(cx) {
+            let has_peers = cx.members().others() > 0;
+            if has_peers && !is_in_contact(cx) {
                 return;
             }
 
@@ -212,25 +233,28 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Acts on a pass or a failure. `before` holds the previous counters, and `next` the new state, if any.
+    /// Acts on a pass or a failure that has just been counted, as far as this node's role allows. `before`
+    /// holds the counters before the result. `new_state` is the state that they now call for, or `None` if it
+    /// stays.
     fn conclude(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
         before: Counters,
-        next: Option<State>,
+        new_state: Option<State>,
         why: Why,
     ) {
         let active = &mut cx.active[slot.index()];
         match active.role {
             Role::None => {}
-            // A standby never writes a status, so keep its counters from changing to the new state.
-            Role::ActiveStandby => match next {
+            // A standby never writes a status, so undo the change of state in its counters. `held` keeps the
+            // deciding failure, so that the standby can reach the verdict quickly if it becomes the owner.
+            Role::ActiveStandby => match new_state {
                 Some(State::Down) => active.counters = before.held(active.rule),
                 Some(_) => active.counters = before,
                 None => {}
             },
-            Role::Owner | Role::HandingOver => match next {
+            Role::Owner | Role::HandingOver => match new_state {
                 Some(state) => self.change_state(cx, slot, before, state, why),
                 None => self.keep_state(cx, slot, before, why),
             },
@@ -239,7 +263,8 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Writes the new state that the counters call for, or first requests the votes that a `down` needs.
+    /// Writes the new `state` that a target's counters call for, or first requests the votes that a `down`
+    /// needs. `before` holds the counters before the last result.
     fn change_state(
         &mut self,
         cx: &mut Context<'_>,
@@ -249,7 +274,8 @@ impl Verdicts {
         why: Why,
     ) {
         if state == State::Down && self.needs_votes(cx, slot) {
-            // The state must not change before the votes are in, so undo the transition.
+            // The state must not change before the votes are in, so go back to the previous counters. `held`
+            // adds the deciding failure to them.
             let active = &mut cx.active[slot.index()];
             active.counters = before.held(active.rule);
             self.effects.push_back(Effect::CountersChanged(slot));
@@ -260,7 +286,8 @@ impl Verdicts {
         }
     }
 
-    /// Acts on a result that calls for no new state. `before` holds the previous counters.
+    /// Acts, as the owner, on a result that calls for no new state: opens or closes a vote round if needed,
+    /// and has the changed streak saved. `before` holds the counters before the result.
     fn keep_state(&mut self, cx: &mut Context<'_>, slot: Slot, before: Counters, why: Why) {
         // If one node of a two-node cluster declared the target down alone and both nodes are alive again,
         // put that `down` to a vote.
@@ -270,8 +297,9 @@ impl Verdicts {
             return self.request_votes(cx, slot, why);
         }
 
-        // Without a streak of failures, there is nothing left to vote on or to contest.
-        if cx.active[slot.index()].counters.failures == 0 {
+        // Without a streak of failures, there is nothing left to vote on. Any note in the status that the
+        // voters disagree with this node is obsolete too.
+        if !cx.active[slot.index()].has_failures() {
             self.drop_vote_round(slot);
             self.clear_contested(cx, slot);
         }
@@ -284,16 +312,19 @@ impl Verdicts {
         }
     }
 
-    /// Includes a target's last check in this node's watermarks. A `Basis::Settled` watermark includes the
-    /// check only if no verdict is pending.
+    /// Includes a target's last check in this node's watermarks, which tell the peers that its status is
+    /// fresh.
     pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        // A progress watermark needs only that the check had a result.
         let active = &mut cx.active[slot.index()];
         active.checked.raise(Dated::of(active.last_start));
 
+        // A settled watermark also needs that no verdict is pending.
         if !self.can_vouch_for(cx, slot) {
             return;
         }
 
+        // It advances once all targets with this interval have come to rest in the current round of checks.
         let active = &mut cx.active[slot.index()];
         let began = active.last_start;
         let rounds = &mut cx.freshness.rounds;
@@ -301,21 +332,24 @@ impl Verdicts {
         active.passed.raise(Dated::of(began));
     }
 
-    /// Whether this node may tell its peers that the stored status of a target is fresh.
+    /// Whether this node may tell its peers that the stored status of a target is fresh. It must own the
+    /// target and get results for it, and no new status may be on its way.
     fn can_vouch_for(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let active = &cx.active[slot.index()];
 
-        // A failure that too few voters confirmed leaves the streak open. Advance the watermark despite that
-        // streak, because its verdict, the state `unknown`, has already been written.
-        let is_written = active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot);
+        // A failure that too few voters have confirmed leaves the streak open. No verdict is pending despite
+        // that streak, because the state `unknown` has already been written.
+        let is_unconfirmed =
+            active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot);
         let is_settled = active.counters.is_at_rest()
-            || is_written
+            || is_unconfirmed
             || Defect::WatermarkIgnoresPending.is_in(cx.defect);
-        if active.role != Role::Owner || !is_settled || cx.owned(slot).is_fallback {
+        if !is_settled {
             return false;
         }
 
+        let is_able_owner = active.role == Role::Owner && !cx.is_yielded_by_all(slot);
         // The status is not fresh while another node's newer one has yet to reach this node's disk.
-        !self.awaited_statuses.contains(&slot)
+        is_able_owner && !self.awaited_statuses.contains(&slot)
     }
 }

@@ -12,8 +12,19 @@ use crate::defect::Defect;
 use crate::targets::{Counters, Role, Row, StatusEntry, is_outage};
 
 /// A sort key for the statuses of one target. The newer status has the greater key.
-pub(super) const fn recency_of(status: &Status) -> (u32, Wall, u8) {
-    (status.transition, status.since, status.state as u8)
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Recency {
+    transition: u32,
+    since: Wall,
+    state: u8,
+}
+
+pub(super) const fn recency_of(status: &Status) -> Recency {
+    Recency {
+        transition: status.transition,
+        since: status.since,
+        state: status.state as u8,
+    }
 }
 
 /// Whether this node owns a target, or is still handing it over.
@@ -41,12 +52,12 @@ impl Verdicts {
     /// A target's newest known status, even if it is not on disk or in the view yet. Always derive the next
     /// status from this one, because a write replaces every version that the store holds.
     pub(crate) fn newest_of(&self, row: &Row, cluster: &Cluster) -> Status {
-        let known = self.unstored.get(&row.slot).cloned();
-        let known = known.unwrap_or_else(|| row.status());
-        let (held, _) = cluster.held_status(row.name());
-        match held {
-            Some(held) if recency_of(&held.status) > recency_of(&known) => held.status,
-            _ => known,
+        let being_written = self.unstored.get(&row.slot).cloned();
+        let local = being_written.unwrap_or_else(|| row.status());
+        let (in_store, _siblings) = cluster.held_status(row.name());
+        match in_store {
+            Some(entry) if recency_of(&entry.status) > recency_of(&local) => entry.status,
+            _ => local,
         }
     }
 
@@ -66,7 +77,8 @@ impl Verdicts {
         self.declare_with(cx, slot, to, Why { reason, detail }, None);
     }
 
-    /// Like [`Self::declare`], but also stores the votes. Does nothing unless this node may write the status.
+    /// Writes a target's transition to the state `to`, with the `votes` that have decided it, and resets its
+    /// streak. Does nothing unless this node may write the status.
     pub(super) fn declare_with(
         &mut self,
         cx: &mut Context<'_>,
@@ -83,12 +95,15 @@ impl Verdicts {
         let newest = self.newest_status(cx, slot);
         cx.active[slot.index()].counters = Counters::new(to);
         self.effects.push_back(Effect::CountersReset(slot));
+        // A gap lasts through a streak of failures, and ends only now that the outage takes its place.
         if to == State::Down {
             self.end_gap(cx, slot);
         }
 
-        if newest.state == to && newest.transition > cx.row(slot).transition() {
-            // Another node has already written this transition. Wait until that write is on the local disk.
+        // Another node may already have written this transition. The row shows it once it is on the local
+        // disk.
+        let is_ahead_of_row = newest.transition > cx.row(slot).transition();
+        if newest.state == to && is_ahead_of_row {
             self.awaited_statuses.insert(slot);
             return;
         }
@@ -98,7 +113,8 @@ impl Verdicts {
         self.write_entry(cx, slot, status, votes);
     }
 
-    /// Writes a status to the store as it is, and remembers it until it is on disk.
+    /// Writes a status to the store as it is, and remembers it until it is on disk. If the status begins,
+    /// amends or ends an outage, it is also reported for the journal of incidents.
     pub(crate) fn write_entry(
         &mut self,
         cx: &mut Context<'_>,
@@ -106,7 +122,6 @@ impl Verdicts {
         status: Status,
         votes: Option<Votes>,
     ) {
-        let now = cx.now;
         let key = status_key(cx.row(slot).name());
         let entry = StatusEntry {
             status: status.clone(),
@@ -115,39 +130,44 @@ impl Verdicts {
             is_chosen: false,
         };
 
-        // The status is about an outage if it begins, amends or ends one.
-        let is_about_outage = status.is_outage()
-            || (status.transition > 1 && self.newest_status(cx, slot).is_outage());
+        // A target's first status has no predecessor, and so ends no outage.
+        let follows_outage = || status.transition > 1 && self.newest_status(cx, slot).is_outage();
+        let is_about_outage = status.is_outage() || follows_outage();
         if !is_about_outage {
+            // The write also replaces any concurrent status, which may have begun an outage.
             self.end_replaced_outages(cx, slot, &status);
         }
 
         self.unstored.insert(slot, status);
-        cx.cluster.write(now, key, Some(entry.encode()));
+        cx.cluster.write(cx.now, key, Some(entry.encode()));
         if is_about_outage {
             self.effects
                 .push_back(Effect::Outage(slot, Box::new(entry)));
         }
     }
 
-    /// Replaces concurrent writes of a status with the winning one, without counting a new transition.
+    /// Resolves concurrent writes of a target's status, as after a partition. The store keeps all of them, so
+    /// this writes the winning one again, which replaces the others and counts as no new transition.
     pub(crate) fn collapse(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let name = cx.row(slot).shared_name();
-        let (Some(entry), siblings) = cx.cluster.held_status(&name) else {
+        let (Some(winner), concurrent_writes) = cx.cluster.held_status(&name) else {
             return;
         };
-        if siblings <= 1 || self.is_writing(slot) || Defect::NoCollapse.is_in(cx.defect) {
+        // A write of this node that is on its way to the disk will replace them anyway.
+        let needs_collapse = concurrent_writes > 1 && !self.is_writing(slot);
+        if !needs_collapse || Defect::NoCollapse.is_in(cx.defect) {
             return;
         }
 
-        if !entry.status.is_outage() {
-            self.end_replaced_outages(cx, slot, &entry.status);
+        // A losing status may have begun an outage in the journal, which nothing else would end.
+        if !winner.status.is_outage() {
+            self.end_replaced_outages(cx, slot, &winner.status);
         }
 
-        self.unstored.insert(slot, entry.status.clone());
+        self.unstored.insert(slot, winner.status.clone());
         let chosen = StatusEntry {
             is_chosen: true,
-            ..entry
+            ..winner
         };
         cx.cluster
             .write(cx.now, status_key(&name), Some(chosen.encode()));
@@ -173,7 +193,7 @@ impl Verdicts {
         self.awaited_statuses.remove(&slot);
         self.failing_elsewhere.remove(&slot);
         self.amendments.track(slot, entry);
-        let is_stored = |ahead: &Status| entry.status.transition >= ahead.transition;
+        let is_stored = |written: &Status| entry.status.transition >= written.transition;
         if self.unstored.get(&slot).is_some_and(is_stored) {
             self.unstored.remove(&slot);
         }

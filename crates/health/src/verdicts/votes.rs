@@ -55,8 +55,9 @@ struct Panel {
 }
 
 impl Panel {
-    /// Chooses the next live peers in the target's ownership order, from the zones in `electorate` if it is
-    /// set. `previous` is the overdue round that the new one replaces.
+    /// Chooses the voters for a round: the first live peers in the order in which they would own the target.
+    /// If `electorate` is set, only the nodes of those zones may vote. `previous` is the overdue round that
+    /// the new one replaces.
     fn choose(
         cluster: &Cluster,
         definition: &Definition,
@@ -65,17 +66,18 @@ impl Panel {
     ) -> Self {
         let members = cluster.members();
 
-        // The quorum includes dead members, so losing voters does not lower the number of votes needed.
+        // The target's setting `confirm` is the number of voters, as far as the cluster has other members.
+        // Dead members count here, so losing voters does not lower the number of votes needed.
         let quorum = members.quorum_in(electorate);
         let voters_wanted = usize::from(definition.confirm).min(quorum.others());
 
-        let eligible: Vec<ownership::Member> = cluster
+        let live_members: Vec<ownership::Member> = cluster
             .ownership
             .members()
             .filter(|member| member.is_eligible(electorate))
             .cloned()
             .collect();
-        let mut voters: Vec<NodeId> = ownership::order(&definition.name, &eligible)
+        let mut voters: Vec<NodeId> = ownership::order(&definition.name, &live_members)
             .into_iter()
             .filter(|member| member.name != members.name)
             .filter_map(|member| members.living(&member.name))
@@ -88,7 +90,7 @@ impl Panel {
         Self {
             voters,
             voters_wanted,
-            is_minority: eligible.len() * 2 <= quorum.members(),
+            is_minority: live_members.len() * 2 <= quorum.members(),
         }
     }
 }
@@ -124,10 +126,11 @@ impl Verdicts {
         }
         // Only an overdue round is replaced. A running one has requested its votes already.
         let previous = self.vote_rounds.of(slot);
-        if previous.is_some_and(|vote_round| vote_round.stage != Stage::Overdue) {
+        if previous.is_some_and(VoteRound::is_running) {
             return;
         }
 
+        // If the target is restricted to zones, only their nodes vote.
         let definition = cx.row(slot).definition();
         let zones = cx.zones_of(slot).cloned();
         let electorate = zones
@@ -135,7 +138,10 @@ impl Verdicts {
             .filter(|_| !Defect::OtherZonesVote.is_in(cx.defect));
         let panel = Panel::choose(cx.cluster, &definition, electorate, previous);
 
-        let wait = if why.reason.is_missed() && !panel.voters.is_empty() {
+        // A voter that is silent may have received a job's missed heartbeat. Wait until it has responded or
+        // has been found missing.
+        let is_missed_heartbeat = why.reason.is_missed();
+        let wait = if is_missed_heartbeat && !panel.voters.is_empty() {
             HEARTBEAT_VOTE
         } else {
             vote_timeout(definition.timeout)
@@ -156,7 +162,10 @@ impl Verdicts {
             is_minority: panel.is_minority,
             stage: Stage::Requested,
         };
-        if self.vote_rounds.open(vote_round).is_some() {
+
+        // Opening fails if too many rounds are open. The target's next failure then tries again.
+        let is_opened = self.vote_rounds.open(vote_round).is_some();
+        if is_opened {
             self.send_requests(cx, slot, &definition, &panel.voters);
         }
     }
@@ -170,6 +179,7 @@ impl Verdicts {
         voters: &[NodeId],
     ) {
         let vote_round = self.vote_rounds.of(slot).expect("the caller has opened it");
+        // A voter abstains if its own definition of the target has another checksum.
         let request = VoteRequest {
             vote_round: vote_round.id,
             target: Arc::clone(&definition.name),
@@ -199,7 +209,9 @@ impl Verdicts {
         Some(next_round.map_or(self.ping_at, |due| due.min(self.ping_at)))
     }
 
-    /// Pings the members whose packets a round still needs for its quorum.
+    /// Pings the members that a running round has yet to hear from. A `down` needs a quorum, which is a
+    /// packet from a majority of the members since the target's first failure, and a reply to a ping is such
+    /// a packet.
     pub(crate) fn ping_silent_members(&mut self, cluster: &mut Cluster, now: Time) {
         let Some(since) = self.vote_rounds.quorum_needed_since() else {
             return;
@@ -209,11 +221,13 @@ impl Verdicts {
         }
         self.ping_at = now + PING_EVERY;
 
-        // `None` stands for the whole cluster.
+        // Consider the whole cluster, and each set of zones in which a round awaits its quorum.
+        let whole_cluster = None;
+        let reported_members = 0;
         let mut silent = BTreeSet::new();
-        for zones in self.vote_rounds.electorates().chain([None]) {
+        for zones in self.vote_rounds.electorates().chain([whole_cluster]) {
             let quorum = cluster.members().quorum_in(zones);
-            if !quorum.is_met(since, 0) {
+            if !quorum.is_met(since, reported_members) {
                 silent.extend(quorum.silent(since));
             }
         }
@@ -242,7 +256,8 @@ impl Verdicts {
     fn decide_open_rounds(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         let cluster = &mut *cx.cluster;
-        if self.vote_rounds.is_empty() && !self.vote_rounds.has_new_votes() {
+        let has_work = !self.vote_rounds.is_empty() || self.vote_rounds.has_new_votes();
+        if !has_work {
             return;
         }
 
@@ -250,6 +265,7 @@ impl Verdicts {
             cluster.members().quorum_in(zones).is_met(since, members)
         });
 
+        // A request may have been lost, so each undecided round repeats it once before its deadline.
         let reminded = self.vote_rounds.remind(now);
         for vote_round in reminded {
             self.repeat_request(cx, &vote_round);
@@ -283,51 +299,55 @@ impl Verdicts {
         }
     }
 
-    /// Writes `down` without a vote for each open round if this node's only peer is gone.
+    /// Decides `down` without a vote for each open round whose only possible voter is gone. The survivor of a
+    /// two-node cluster has no majority, and would otherwise never write `down`.
     pub(crate) fn decide_alone(&mut self, cx: &mut Context<'_>) {
-        let stalled = cx.continuity.stalled();
-        let is_alone = |round: &&VoteRound| {
-            let partner = cx.members().lost_partner(round.zones.as_ref(), stalled);
-            partner.is_some()
+        // The peer's silence during a stall of this node does not count.
+        let stall_ended_at = cx.continuity.stalled();
+        let has_lost_only_peer = |round: &&VoteRound| {
+            let lost_peer = cx
+                .members()
+                .lost_partner(round.zones.as_ref(), stall_ended_at);
+            lost_peer.is_some()
         };
         let slots: Vec<Slot> = self
             .vote_rounds
             .all()
-            .filter(is_alone)
+            .filter(has_lost_only_peer)
             .map(|round| round.slot)
             .collect();
 
         for slot in slots {
-            let Some(vote_round) = self.vote_rounds.close(slot) else {
-                continue;
-            };
-            self.end_vote_round(cx, &vote_round, Decision::Alone);
+            if let Some(vote_round) = self.vote_rounds.close(slot) {
+                self.end_vote_round(cx, &vote_round, Decision::Alone);
+            }
         }
     }
 
-    /// Acts on the decision of a vote round.
+    /// Acts on the decision of a vote round: logs it, and writes the status that it calls for together with
+    /// the votes. A round that got no majority writes nothing if later events have made it meaningless.
     fn end_vote_round(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, decision: Decision) {
         let slot = vote_round.slot;
-        let is_confirmed =
-            cx.row(slot).state() == State::Down && !self.is_down_on_one_vote(cx, slot);
-        if decision == Decision::Unconfirmed && is_confirmed && !self.unstored.contains_key(&slot) {
-            // Another owner has confirmed the outage during this round.
+
+        // Another owner may have confirmed the outage during this round. Do not replace its `down`.
+        if decision == Decision::Unconfirmed && self.has_confirmed_down(cx, slot) {
             return self.drop_vote_round(slot);
         }
 
         let decision = self.adjust_decision(cx, vote_round, decision);
-        let is_timeout = vote_round.reason.is_timeout();
-        if is_timeout && decision == Decision::Outvoted {
-            self.record_outvoted_timeout(cx, slot);
-        }
 
-        let is_contradicted = self.outvoted_at > Some(vote_round.opened);
-        if is_timeout && is_contradicted && decision == Decision::Unconfirmed {
-            // During this vote round, peers reached another target that timed out on this node. This node's
-            // route is probably broken, and its many vote requests have overloaded the voters. Yield the
-            // target instead of writing a status.
-            self.vote_rounds.close(slot);
-            return self.yield_target(cx, slot, YieldReason::Outvoted);
+        // A timeout may be the fault of this node's own route, which the votes can reveal.
+        if vote_round.reason.is_timeout() {
+            if decision == Decision::Outvoted {
+                self.record_outvoted_timeout(cx, slot);
+            } else if decision == Decision::Unconfirmed
+                && self.was_outvoted_since(vote_round.opened)
+            {
+                // Peers have meanwhile reached another target that timed out here. The route is probably
+                // broken, and its many vote requests have overloaded the voters. Let the next node try.
+                self.vote_rounds.close(slot);
+                return self.yield_target(cx, slot, YieldReason::Outvoted);
+            }
         }
 
         let votes = self.votes_of(cx, vote_round, decision);
@@ -347,6 +367,19 @@ impl Verdicts {
         self.expect_late_votes(cx, vote_round);
     }
 
+    /// Whether a target's stored status is a `down` that needs no further votes, and this node is not
+    /// replacing it.
+    fn has_confirmed_down(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        let is_confirmed =
+            cx.row(slot).state() == State::Down && !self.is_down_on_one_vote(cx, slot);
+        is_confirmed && !self.is_writing(slot)
+    }
+
+    /// Whether this node has lost a vote round about any target's timeout after `since`.
+    fn was_outvoted_since(&self, since: Time) -> bool {
+        self.outvoted_at.is_some_and(|at| at > since)
+    }
+
     /// Records that peers have reached a target that timed out here, which casts doubt on this node's path.
     fn record_outvoted_timeout(&mut self, cx: &Context<'_>, slot: Slot) {
         self.outvoted_at = Some(cx.now);
@@ -359,7 +392,8 @@ impl Verdicts {
         }
     }
 
-    /// Writes `unknown` with the reason `unconfirmed`, unless the target has that status already.
+    /// Handles a round that has reached its deadline without a majority. Writes `unknown` with the reason
+    /// `unconfirmed`, unless the target has that status already.
     fn declare_unconfirmed(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, votes: Votes) {
         let slot = vote_round.slot;
         self.log_missing_quorum(cx, vote_round);
@@ -379,8 +413,9 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Overrides a round's decision in special cases: if one node has already declared the target down alone,
-    /// or if a peer's pass contradicts a timeout or a missed heartbeat.
+    /// Returns the decision to act on, which differs from the round's own `decision` in special cases. If
+    /// that turns an unconfirmed round into a lost one, the round is closed instead of waiting for late
+    /// votes.
     fn adjust_decision(
         &mut self,
         cx: &mut Context<'_>,
@@ -388,75 +423,74 @@ impl Verdicts {
         decision: Decision,
     ) -> Decision {
         let slot = vote_round.slot;
-        let is_down = self.is_down_on_one_vote(cx, slot);
-        let is_timeout = vote_round.reason.is_timeout();
-
-        match decision {
-            Decision::Unconfirmed if Defect::SilenceAgrees.is_in(cx.defect) => Decision::Down,
-            // One node has already declared the target down alone. No peer saw a pass, so the `down` stands.
-            Decision::Unconfirmed if is_down && !vote_round.passes_elsewhere() => Decision::Alone,
-            // The peer contradicts a `down` that one node declared alone, so the target must not stay down.
-            Decision::Outvoted if is_down => Decision::Unconfirmed,
-            // More voters saw a pass than a failure. A pass proves that the target works, whereas the timeout
-            // here proves only that one network path is broken.
-            Decision::Unconfirmed if !is_down && is_timeout && vote_round.has_more_passes() => {
-                self.vote_rounds.close(slot);
-                Decision::Outvoted
-            }
-            // A peer has received the push target's heartbeat, which has not been replicated here yet. The
-            // heartbeat was therefore not missed, so treat this node as outvoted.
-            Decision::Unconfirmed
-                if !is_down && vote_round.reason.is_missed() && vote_round.passes_elsewhere() =>
-            {
-                self.vote_rounds.close(slot);
-                Decision::Outvoted
-            }
-            other => other,
+        if decision == Decision::Unconfirmed && Defect::SilenceAgrees.is_in(cx.defect) {
+            return Decision::Down;
         }
+
+        // One node of a two-node cluster has already declared the target down, and this round reviews that.
+        if self.is_down_on_one_vote(cx, slot) {
+            return match decision {
+                // The peer has not seen a pass, so the `down` stands.
+                Decision::Unconfirmed if !vote_round.passes_elsewhere() => Decision::Alone,
+                // The peer disagrees. Being outvoted keeps a status, but this target must not stay down.
+                Decision::Outvoted => Decision::Unconfirmed,
+                other => other,
+            };
+        }
+
+        if decision == Decision::Unconfirmed && is_refuted_without_majority(vote_round) {
+            self.vote_rounds.close(slot);
+            return Decision::Outvoted;
+        }
+        decision
     }
 
-    /// Writes `down`, or only updates the votes if one node has already declared the target down alone.
+    /// Handles a round that has decided `down`: closes it, and writes that state with the votes. If one node
+    /// has already declared the target down alone, only the votes of that status are updated.
     fn declare_down(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, votes: Votes) {
         let slot = vote_round.slot;
         self.vote_rounds.close(slot);
         self.outvoted.remove(&slot);
 
         let newest = self.newest_status(cx, slot);
-        if newest.state != State::Down || !self.is_down_on_one_vote(cx, slot) {
-            let why = Why {
-                reason: vote_round.reason,
-                detail: vote_round.detail.clone(),
-            };
-            self.declare_with(cx, slot, State::Down, why, Some(votes));
-        } else if cx.row(slot).votes().as_deref() != Some(&votes) {
-            self.write_entry(cx, slot, newest, Some(votes));
-        }
-    }
-
-    /// Logs, at most once a minute, which members are missing from the quorum.
-    fn log_missing_quorum(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound) {
-        let now = cx.now;
-        let cluster = &*cx.cluster;
-        let is_logged = self
-            .quorum_logged_at
-            .is_some_and(|at| now.since(at) < LOG_EVERY);
-        let quorum = cluster.members().quorum_in(vote_round.zones.as_ref());
-        if is_logged || quorum.is_met(vote_round.failing_since, vote_round.reported_members) {
+        let is_already_down = newest.state == State::Down && self.is_down_on_one_vote(cx, slot);
+        if is_already_down {
+            let has_new_votes = cx.row(slot).votes().as_deref() != Some(&votes);
+            if has_new_votes {
+                self.write_entry(cx, slot, newest, Some(votes));
+            }
             return;
         }
 
-        let silent = quorum.silent(vote_round.failing_since);
-        let mut silent: Vec<Arc<str>> = silent.map(|id| cluster.members().name_of(id)).collect();
-        silent.sort_unstable();
-        let members = quorum.members().max(vote_round.reported_members);
-        let unmet = quorum.unmet();
-
-        self.quorum_logged_at = Some(now);
-        let log_event = LogEvent::QuorumMissing {
-            members,
-            silent,
-            unmet,
+        let why = Why {
+            reason: vote_round.reason,
+            detail: vote_round.detail.clone(),
         };
+        self.declare_with(cx, slot, State::Down, why, Some(votes));
+    }
+
+    /// If an unconfirmed round has lacked a quorum, logs which members were silent. Logs at most once a
+    /// minute.
+    fn log_missing_quorum(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound) {
+        let was_just_logged = self
+            .quorum_logged_at
+            .is_some_and(|at| cx.now.since(at) < LOG_EVERY);
+        let quorum = cx.members().quorum_in(vote_round.zones.as_ref());
+        if was_just_logged || quorum.is_met(vote_round.failing_since, vote_round.reported_members) {
+            return;
+        }
+
+        let silent_ids = quorum.silent(vote_round.failing_since);
+        let mut silent: Vec<Arc<str>> = silent_ids.map(|id| cx.members().name_of(id)).collect();
+        silent.sort_unstable();
+
+        let log_event = LogEvent::QuorumMissing {
+            members: quorum.members().max(vote_round.reported_members),
+            silent,
+            // The number of join addresses that count as members although they have never responded.
+            unmet: quorum.unmet(),
+        };
+        self.quorum_logged_at = Some(cx.now);
         self.effects.push_back(Effect::RareEvent(log_event));
     }
 
@@ -470,7 +504,7 @@ impl Verdicts {
         });
         let mut votes: Vec<Vote> = [mine].into_iter().chain(others).collect();
 
-        if decision == Decision::Alone && votes.len() == 1 {
+        if decision == Decision::Alone && vote_round.voters.is_empty() {
             // No voter was alive. List the only peer as not responding, so that readers see who is missing.
             let partner = cx
                 .members()
@@ -482,7 +516,8 @@ impl Verdicts {
         Votes { votes, contested }
     }
 
-    /// Handles a lost vote round: keeps the target's state, and marks its status as `contested`.
+    /// Handles a round in which the voters saw the target pass. The target keeps its state, and its status is
+    /// marked as `contested`. If this node keeps losing, it yields the target to the next node.
     fn handle_outvoted(&mut self, cx: &mut Context<'_>, slot: Slot, votes: Votes) {
         let active = &mut cx.active[slot.index()];
         // Reset the streak, so that the target must fail `fall` more times before the next vote round.
@@ -509,13 +544,30 @@ impl Verdicts {
     }
 }
 
+/// Whether the passes in a round refute the owner's failure, although they are no majority.
+fn is_refuted_without_majority(vote_round: &VoteRound) -> bool {
+    // A pass proves that the target works, whereas a timeout proves only that one network path is broken.
+    let is_refuted_timeout = vote_round.reason.is_timeout() && vote_round.has_more_passes();
+    // One pass means that a peer has received the job's heartbeat, which has not been replicated here yet.
+    let is_refuted_miss = vote_round.reason.is_missed() && vote_round.passes_elsewhere();
+    is_refuted_timeout || is_refuted_miss
+}
+
 /// Whether a member is likely to answer a vote request. The member must be alive and not suspected. If it
-/// did not answer in the previous round (`last`), it must also have sent a packet since `last` began.
-fn may_answer(members: &Members, id: NodeId, last: Option<&VoteRound>) -> bool {
+/// did not answer in the `previous` round, it must also have sent a packet since that round began.
+fn may_answer(members: &Members, id: NodeId, previous: Option<&VoteRound>) -> bool {
     let member = members.membership.member(id);
     let is_alive = member.is_some_and(|member| member.state == membership::State::Alive);
-    let unanswered = last.filter(|round| round.voters.get(&id).is_some_and(Option::is_none));
-    is_alive && unanswered.is_none_or(|round| members.last_packet_from(id) > Some(round.opened))
+    if !is_alive {
+        return false;
+    }
+
+    match previous {
+        Some(round) if round.awaits_vote_of(id) => members
+            .last_packet_from(id)
+            .is_some_and(|at| at > round.opened),
+        _ => true,
+    }
 }
 
 #[cfg(test)]

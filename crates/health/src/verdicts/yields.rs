@@ -3,6 +3,9 @@
 //! A yield is recorded in the store. All nodes then skip the yielding node when they choose the target's
 //! owner. A yield never stops the checks: if every eligible node has yielded, the first one still owns the
 //! target, and the others check it as standbys until one of them gets a conclusive result.
+//!
+//! A check is *inconclusive* if it neither passes nor fails. A target for which no node gets a result has a
+//! *gap*, which `coverage.rs` derives from the state in this file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -114,7 +117,7 @@ impl Yields {
     }
 
     /// Whether any node has yielded a target.
-    pub(super) fn is_yielded(&self, target: &str) -> bool {
+    pub(crate) fn is_yielded(&self, target: &str) -> bool {
         self.nodes(target).next().is_some()
     }
 
@@ -150,6 +153,30 @@ impl Yields {
     /// Records that this node, as a standby, has reached a verdict. Returns whether it had done so before.
     pub(super) fn record_standby_verdict(&mut self, slot: Slot) -> bool {
         !self.standby_verdicts.insert(slot)
+    }
+
+    /// Records that `node` has yielded `target`, and returns whether that is new.
+    fn add_yielder(&mut self, target: &Arc<str>, node: &Arc<str>) -> bool {
+        let nodes = self.yielders.entry(Arc::clone(target)).or_default();
+        nodes.insert(Arc::clone(node))
+    }
+
+    fn remove_yielder(&mut self, target: &str, node: &str) {
+        if let Some(nodes) = self.yielders.get_mut(target) {
+            nodes.remove(node);
+            if nodes.is_empty() {
+                self.yielders.remove(target);
+            }
+        }
+    }
+
+    /// Adopts a yield that the store has under this node's name, unless this node already knows it.
+    fn inherit_own(&mut self, now: Time, target: &Arc<str>) {
+        let inherited = Yield {
+            until: now + PASSED_OVER_FOR,
+            why: YieldReason::Inherited,
+        };
+        self.own.entry(Arc::clone(target)).or_insert(inherited);
     }
 
     pub(super) fn retry_at(&mut self, at: Time, slot: Slot) {
@@ -205,7 +232,8 @@ fn decode(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
 }
 
 impl Verdicts {
-    /// Applies a node's yield from the store, or its deletion.
+    /// Applies a change in the store: `node` has yielded `target`, or has withdrawn its yield. `key` is the
+    /// yield's key in the store.
     pub(crate) fn yield_stored(
         &mut self,
         cx: &mut Context<'_>,
@@ -213,51 +241,46 @@ impl Verdicts {
         target: &Arc<str>,
         key: &[u8],
     ) {
-        let is_unable = cx.cluster.store.get(key).is_some();
-        let nodes = self.yields.yielders.entry(Arc::clone(target)).or_default();
-        let mut is_new = false;
-        if is_unable {
-            is_new = nodes.insert(Arc::clone(node));
-        } else {
-            nodes.remove(node);
-        }
-        if nodes.is_empty() {
-            self.yields.yielders.remove(target);
+        let has_yielded = cx.cluster.store.get(key).is_some();
+        let is_new_yield = has_yielded && self.yields.add_yielder(target, node);
+        if !has_yielded {
+            self.yields.remove_yielder(target, node);
         }
 
         // Peers can also write and delete this node's yields, so update the local copy from the store.
         if *node == cx.members().name {
-            if is_unable {
-                let inherited = Yield {
-                    until: cx.now + PASSED_OVER_FOR,
-                    why: YieldReason::Inherited,
-                };
-                self.yields
-                    .own
-                    .entry(Arc::clone(target))
-                    .or_insert(inherited);
+            if has_yielded {
+                self.yields.inherit_own(cx.now, target);
             } else {
                 self.yields.own.remove(target);
             }
         }
 
-        let Some(slot) = cx.known(target).map(|entry| entry.slot) else {
+        // A yield can arrive before the target's definition. It is then applied when the target is added.
+        let Some(slot) = cx.slot_of(target) else {
             return;
         };
-        if !is_unable && self.yields.end_relay(slot) {
-            // The node withdrew its yield, so it probably has a result again. Re-evaluate the gap.
-            self.effects.push_back(Effect::GapChanged(slot));
-        }
-        if is_new && let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode) {
-            self.extend_relay(cx, slot, cause, delay);
+
+        if is_new_yield {
+            if let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode) {
+                self.extend_relay(cx, slot, cause, delay);
+            }
+        } else if !has_yielded {
+            // The node probably has a result again, so the target is no longer being passed on.
+            let had_relay = self.yields.end_relay(slot);
+            if had_relay {
+                self.effects.push_back(Effect::GapChanged(slot));
+            }
         }
 
-        let input = ownership::Input::Unable(slot, Arc::clone(node), is_unable);
+        // Choose the target's owner again, among the nodes that have not yielded it.
+        let input = ownership::Input::Unable(slot, Arc::clone(node), has_yielded);
         cx.cluster.own_target(cx.now, input);
     }
 
-    /// Adds a new yield to the target's [`Relay`]. Only a node that has had results reports a `delay`, and
-    /// only its yield can begin a relay.
+    /// Adds a new yield with this `cause` to the target's [`Relay`], which measures how long successive
+    /// owners have had no result. `delay` is how long the yielding node has been without one. It is `None` if
+    /// that node has never had a result, and such a yield can continue a relay but not begin one.
     fn extend_relay(
         &mut self,
         cx: &Context<'_>,
@@ -275,32 +298,36 @@ impl Verdicts {
                 is_long: false,
             });
         }
+        let Some(relay) = relays.get_mut(&slot) else {
+            return;
+        };
 
-        if let Some(relay) = relays.get_mut(&slot) {
-            let definition = cx.row(slot).definition();
-            relay.until = now + PASS_ON_MAX + definition.timeout;
+        // Keep the relay until the next owner has had the time to check the target and to yield it too.
+        let definition = cx.row(slot).definition();
+        relay.until = now + PASS_ON_MAX + definition.timeout;
 
-            let verdict_time = definition.interval * u32::from(definition.rule.fall - 1);
-            let without_result = relay.cause.delay + now.since(relay.began);
-            relay.is_long = without_result > verdict_time + RELAY_MAX;
-            self.effects.push_back(Effect::GapChanged(slot));
-        }
+        // The relay amounts to a gap once it has lasted clearly longer than a verdict would take.
+        let verdict_time = definition.interval * u32::from(definition.rule.fall - 1);
+        let without_result = relay.cause.delay + now.since(relay.began);
+        relay.is_long = without_result > verdict_time + RELAY_MAX;
+        self.effects.push_back(Effect::GapChanged(slot));
     }
 
-    /// Restores the yields of a returning member, which `ownership` dropped when the member left. Also
-    /// reviews whether this node must keep checking the targets that it yielded to the member (`must_retry`).
+    /// Applies the yields that concern the member `name`, which can own targets again after an absence.
     pub(crate) fn member_returned(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
-        let now = cx.now;
-        let targets = self.yields.targets(name);
-        let slots = Vec::from_iter(targets.filter_map(|target| Some(cx.known(target)?.slot)));
+        // `ownership` dropped the member's own yields when the member left, so tell it of them again.
+        let yielded_by_member = self.yields.targets(name);
+        let slots = Vec::from_iter(yielded_by_member.filter_map(|target| cx.slot_of(target)));
         for slot in slots {
-            let unable = ownership::Input::Unable(slot, Arc::clone(name), true);
-            cx.cluster.own_target(now, unable);
+            let has_yielded = true;
+            let input = ownership::Input::Unable(slot, Arc::clone(name), has_yielded);
+            cx.cluster.own_target(cx.now, input);
         }
 
-        let yielded = self.yields.own.keys();
-        let slots = yielded.filter_map(|target| Some(cx.known(target)?.slot));
-        for slot in slots.collect::<Vec<_>>() {
+        // The member may now own targets that this node has yielded. Review whether this node must keep
+        // checking those (`must_retry`).
+        let yielded_here = self.yields.own.keys();
+        for slot in yielded_here.filter_map(|target| cx.slot_of(target)) {
             if cx.cluster.ownership.is_owner(slot, name) {
                 self.effects.push_back(Effect::RoleChanged(slot));
             }
@@ -310,8 +337,10 @@ impl Verdicts {
     /// Whether this node must keep checking a target that it has yielded, because the owner cannot probe it
     /// either or is draining. A node that is still joining, or is isolated, counts as draining.
     pub(crate) fn must_retry(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let yielded = &self.yields.own;
-        if yielded.is_empty() || !yielded.contains_key(cx.row(slot).name()) {
+        // Most nodes have yielded nothing, and then need not read the target's name.
+        let own_yields = &self.yields.own;
+        let has_yielded = !own_yields.is_empty() && own_yields.contains_key(cx.row(slot).name());
+        if !has_yielded || Defect::EveryNodeYields.is_in(cx.defect) {
             return false;
         }
 
@@ -319,11 +348,11 @@ impl Verdicts {
             let owner = cx.cluster.ownership.owners(slot).next();
             owner.is_some_and(|owner| owner.standing == Standing::Draining)
         };
-        (cx.owned(slot).is_fallback || is_owner_draining())
-            && !Defect::EveryNodeYields.is_in(cx.defect)
+        cx.is_yielded_by_all(slot) || is_owner_draining()
     }
 
-    /// Handles an inconclusive check. Another node may be able to get a result.
+    /// Handles a check that has neither passed nor failed. Records its cause for the target's gap, and yields
+    /// the target if another node may be able to get a result.
     pub(super) fn count_inconclusive(
         &mut self,
         cx: &mut Context<'_>,
@@ -335,7 +364,7 @@ impl Verdicts {
 
         let active = &mut cx.active[slot.index()];
         active.confirms_status = false;
-        if inconclusive == InconclusiveReason::NothingAnswers && active.counters.failures > 0 {
+        if inconclusive == InconclusiveReason::NothingAnswers && active.has_failures() {
             // The uplink is down and may have caused the earlier failures too, so reset the streak. The
             // standbys keep their copy, and the next owner's check shows whether the failures were real.
             active.counters = Counters::new(active.counters.state);
@@ -343,19 +372,21 @@ impl Verdicts {
             self.vote_rounds.close(slot);
         }
 
-        if inconclusive.is_about_registry() && active.interval.as_secs() > REGISTRY_RETRY.as_secs()
-        {
+        // If a domain's registry has not answered, ask again sooner than a long interval would.
+        let has_long_interval = active.interval.as_secs() > REGISTRY_RETRY.as_secs();
+        if inconclusive.is_about_registry() && has_long_interval {
             self.yields.retry_at(registry_retry(cx.now, slot), slot);
         }
 
+        // A yield is useless while no peer would learn of it.
         let since = self.record_inconclusive(cx, slot, cause);
-        let is_lasting = self.calls_for_yield(cx, slot, inconclusive, cx.now.since(since));
-        if is_lasting && is_in_contact(cx) {
+        let should_yield = self.calls_for_yield(cx, slot, inconclusive, cx.now.since(since));
+        if should_yield && is_in_contact(cx) {
             self.yield_target(cx, slot, YieldReason::CannotProbe);
         }
     }
 
-    /// The cause of an inconclusive check. The failures just before it count as time without a result.
+    /// Builds the [`Cause`] that the gap of a target gets from an inconclusive check.
     fn cause_of_inconclusive(
         &self,
         cx: &Context<'_>,
@@ -363,11 +394,14 @@ impl Verdicts {
         inconclusive: InconclusiveReason,
         detail: Option<Arc<str>>,
     ) -> Cause {
+        let mut cause = Cause::of(inconclusive, detail);
+
+        // The failures just before this check have led to no verdict, so they count as time without a result.
         let active = &cx.active[slot.index()];
         let failures = active.counters.failures.min(active.rule.fall - 1);
-        let mut cause = Cause::of(inconclusive, detail);
         cause.delay = active.interval * u32::from(failures);
 
+        // If the network is the cause, the uplink can say which part of it is lost.
         if cause.is_no_uplink() {
             let loss = self.uplink.describe_loss(slot, active.path);
             cause.reason = loss.reason.into();
@@ -383,6 +417,8 @@ impl Verdicts {
             cause.delay = previous.delay;
             *since
         } else {
+            // This is the first such check, so a gap may begin. Try again soon, unless the next check is
+            // near.
             self.effects.push_back(Effect::GapChanged(slot));
             if cx.active[slot.index()].interval > RETRY_AFTER * 2 {
                 self.yields.retry_at(cx.now + RETRY_AFTER, slot);
@@ -404,6 +440,7 @@ impl Verdicts {
         lasted: Duration,
     ) -> bool {
         match inconclusive {
+            // The cause lies in this node's settings or network, so another node may succeed at once.
             InconclusiveReason::Unable
             | InconclusiveReason::Denied
             | InconclusiveReason::NameServer
@@ -411,39 +448,56 @@ impl Verdicts {
             // The next node would only send the same requests.
             InconclusiveReason::RegistryQueued => false,
             InconclusiveReason::RegistryUnavailable | InconclusiveReason::NoExpiryDate => {
+                // The first owner waits for a retry, plus a time that keeps its targets from moving at once.
                 let spread = Duration::from_secs(u64::from(slot.0) % REGISTRY_SPREAD.as_secs());
                 // Later owners do not wait, or the first yield would expire before the last is written.
                 let is_relayed = self.yields.is_yielded(cx.row(slot).name());
                 is_relayed || lasted >= REGISTRY_RETRY + spread
             }
+            // Any other cause may be brief, so wait for one retry.
             _ => lasted >= RETRY_AFTER,
         }
     }
 
-    /// Repeats the checks that had no result. Call it once a second.
+    /// Runs the timers of the targets that have no result. Call it once a second.
     pub(super) fn retry_inconclusive(&mut self, cx: &mut Context<'_>) {
+        self.request_due_retries(cx.now);
+        self.expire_relays(cx.now);
+
+        // If peers keep reaching targets that time out here, this node may have yielded all its targets. No
+        // regular check would then notice when its route works again.
+        if self.uplink.is_contradicted() {
+            self.probe_next_yielded_target(cx);
+        }
+    }
+
+    /// Requests the extra checks whose time has come.
+    fn request_due_retries(&mut self, now: Time) {
         while let Some(&(at, slot)) = self.yields.retries.first()
-            && at <= cx.now
+            && at <= now
         {
             self.yields.retries.pop_first();
             self.effects.push_back(Effect::CheckSoon(slot));
         }
+    }
 
-        let ended = self
+    /// Forgets the [`Relay`]s that no further yield has continued in time, which may end their targets' gaps.
+    fn expire_relays(&mut self, now: Time) {
+        let expired = self
             .yields
             .relays
-            .extract_if(.., |_, relay| relay.until <= cx.now);
+            .extract_if(.., |_, relay| relay.until <= now);
         self.effects
-            .extend(ended.map(|(slot, _)| Effect::GapChanged(slot)));
+            .extend(expired.map(|(slot, _)| Effect::GapChanged(slot)));
+    }
 
-        if self.uplink.is_contradicted() {
-            // Peers keep reaching targets that time out here, so this node may have yielded all its targets.
-            // Probe one of them per second, to notice when the route works again.
-            self.yields.advance_last_tried();
-            let slot = cx.known(&self.yields.last_tried).map(|entry| entry.slot);
-            if let Some(slot) = slot.filter(|slot| cx.may_probe(*slot)) {
-                self.probe_for_self(cx, slot);
-            }
+    /// Probes one of the targets that this node has yielded. Successive calls take them in turn.
+    fn probe_next_yielded_target(&mut self, cx: &mut Context<'_>) {
+        self.yields.advance_last_tried();
+        if let Some(slot) = cx.slot_of(&self.yields.last_tried)
+            && cx.may_probe(slot)
+        {
+            self.probe_for_self(cx, slot);
         }
     }
 
@@ -483,28 +537,28 @@ impl Verdicts {
         }
     }
 
-    /// Yields a target to the next node in its order, because this node cannot probe it or is the
-    /// only one to see it fail.
+    /// Yields a target to the next node in its order, by writing a yield with its cause to the store. Does
+    /// nothing if this node has no peers, or has yielded the target already.
     pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: YieldReason) {
-        let now = cx.now;
+        // Any peer suffices, even one in another zone. Such a peer cannot take the target over, but it may
+        // send the alerts, and the yield informs it of the gap.
         let name = cx.row(slot).shared_name();
-        // Yield if this node has any peer, even one in another zone. Such a peer cannot take the target over,
-        // but it may send the alerts, and the yield informs it of the gap.
-        if cx.members().others() == 0 || self.yields.own.contains_key(&name) {
+        let has_peers = cx.members().others() > 0;
+        if !has_peers || self.yields.own.contains_key(&name) {
             return;
         }
 
         let key = unable_key(&cx.members().name, &name);
-        let until = now + PASSED_OVER_FOR;
+        let until = cx.now + PASSED_OVER_FOR;
         self.yields.own.insert(name, Yield { until, why });
 
+        // The value is empty if no inconclusive check has caused the yield, as when this node was outvoted.
         let had_results = cx.active[slot.index()].passed.get().is_some();
-        let value = self
-            .yields
-            .cause(slot)
-            .map(|cause| encode(cause, had_results))
-            .unwrap_or_default();
-        cx.cluster.write(now, key, Some(value));
+        let value = match self.yields.cause(slot) {
+            Some(cause) => encode(cause, had_results),
+            None => Vec::new(),
+        };
+        cx.cluster.write(cx.now, key, Some(value));
     }
 
     /// Takes a yielded target back, for example because its definition has changed.
@@ -532,6 +586,8 @@ impl Verdicts {
         self.recheck_inconclusive(cx);
     }
 
+    /// Has the gap of each target without a result reviewed, and checks the target soon if its interval is
+    /// long.
     fn recheck_inconclusive(&mut self, cx: &mut Context<'_>) {
         for slot in self.yields.inconclusive.keys().copied().collect::<Vec<_>>() {
             self.effects.push_back(Effect::GapChanged(slot));
@@ -547,8 +603,8 @@ impl Verdicts {
         self.take_back_where(cx, |own| own.until <= now);
 
         for own in self.yields.own.values_mut() {
-            // `take_back_where` keeps an expired yield if this node is retrying the target. Extend such a yield, so
-            // that it is not examined again every second.
+            // `take_back_where` keeps an expired yield if this node is retrying the target. Extend such a
+            // yield, so that it is not examined again every second.
             if own.until <= now {
                 own.until = now + RETRY_AFTER * 6;
             }

@@ -96,6 +96,7 @@ pub(crate) fn outage_lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
     zones.iter().any(has_lost) && apply(down_if, up, down) == Some(State::Down)
 }
 
+/// The overall state if `up` zones see the target as up and `down` zones as down; `None` if both are zero.
 fn apply(down_if: DownIf, up: usize, down: usize) -> Option<State> {
     let is_down = match down_if {
         DownIf::Any => down > 0,
@@ -120,9 +121,9 @@ pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
     let unconfirmed = list(zones, |zone| zone.is_unconfirmed().then(|| zone.name()));
     let up = list(zones, |zone| zone.reports(State::Up).then(|| zone.name()));
     let no_data = list(zones, |zone| {
-        let is_listed =
+        let is_in_other_list =
             zone.reports(State::Down) || zone.is_unconfirmed() || zone.reports(State::Up);
-        (!is_listed).then(|| zone.name())
+        (!is_in_other_list).then(|| zone.name())
     });
 
     let detail = Detail::ByZone(ByZone {

@@ -57,6 +57,7 @@ pub(crate) struct VoteRound {
     /// The time of the streak's first failure. Only later votes and packets count.
     pub(crate) failing_since: Time,
     pub(crate) opened: Time,
+    /// The deadline, after which the round is unconfirmed.
     pub(crate) until: Time,
     pub(crate) reason: Reason,
     pub(crate) detail: Option<Arc<str>>,
@@ -104,8 +105,8 @@ pub(crate) struct VoteRounds {
 }
 
 impl VoteRounds {
-    /// Creates a table that numbers rounds from `last_id + 1`. `last_id` must differ between boots, or a late vote
-    /// could match a new round about another target.
+    /// Creates a table that numbers rounds from `last_id + 1`. `last_id` must differ between boots, or a late
+    /// vote could match a new round about another target.
     pub(crate) fn beginning_at(last_id: u64) -> Self {
         Self {
             last_id,
@@ -113,14 +114,14 @@ impl VoteRounds {
         }
     }
 
-    /// Opens a round and returns its id. An overdue round is reopened and keeps its votes newer than `since`,
-    /// except for passes that contradicted another kind of failure.
-    /// Returns `None` if the target already has a running round or too many rounds are open.
+    /// Opens a round and returns its id. If the target has an overdue round, the new one takes over its id
+    /// and its recent votes. Returns `None` if the target already has a running round, or if too many are
+    /// open.
     pub(crate) fn open(&mut self, mut vote_round: VoteRound) -> Option<u64> {
         match self.of(vote_round.slot) {
-            Some(old) if old.stage != Stage::Overdue => return None,
-            Some(old) => {
-                vote_round.inherit_from(old);
+            Some(existing) if existing.is_running() => return None,
+            Some(overdue) => {
+                vote_round.inherit_from(overdue);
                 self.close(vote_round.slot);
             }
             None if self.open.len() >= VOTE_ROUNDS_MAX => return None,
@@ -130,6 +131,8 @@ impl VoteRounds {
             }
         }
 
+        // Enter the round in all indexes. It counts as changed, because inherited votes may decide it at
+        // once.
         let id = vote_round.id;
         self.of_slot.insert(vote_round.slot, id);
         self.timers.insert((vote_round.next_timer(), id));
@@ -179,9 +182,12 @@ impl VoteRounds {
         !self.changed.is_empty()
     }
 
-    /// Records a vote. Duplicates and votes from nodes that are not voters are ignored.
+    /// Records a vote in its round, and marks the round for evaluation. Only the first vote of each of the
+    /// round's voters counts.
     pub(crate) fn record(&mut self, now: Time, from: NodeId, reply: VoteReply) {
+        // Keep every vote for `amend.rs`, which adds late ones to the status that their round has decided.
         self.received.push((from, reply.clone()));
+
         let Some(vote_round) = self.open.get_mut(&reply.vote_round) else {
             return;
         };
@@ -190,10 +196,12 @@ impl VoteRounds {
         };
         vote.get_or_insert((reply.result, now));
 
-        // For a target that is restricted to zones, ignore the member count of a voter that abstains.
-        // That voter may have counted the whole cluster instead of those zones.
+        // Each vote carries the voter's count of the members, and the quorum uses the highest. A voter that
+        // abstains may have counted the whole cluster instead of the target's zones, so ignore its count
+        // then.
         let abstains = matches!(reply.result, CheckResult::Inconclusive(_));
-        if vote_round.zones.is_none() || !abstains {
+        let may_have_miscounted = abstains && vote_round.zones.is_some();
+        if !may_have_miscounted {
             vote_round.reported_members =
                 vote_round.reported_members.max(usize::from(reply.members));
         }
@@ -201,8 +209,11 @@ impl VoteRounds {
         self.changed.insert(reply.vote_round);
     }
 
-    /// Returns the rounds that can be decided now, oldest first. Decided ones are removed; expired
-    /// ones are reported once and stay open. `is_quorate` takes a round's `zones`, `since` and `members`.
+    /// Returns the rounds that can be decided now, oldest first, each with its decision. A decided round is
+    /// closed, except that an unconfirmed one stays open as overdue.
+    ///
+    /// `is_quorate(zones, since, members)` returns whether a majority in `zones` has sent a packet after
+    /// `since`, given that voters have reported that many `members`.
     pub(crate) fn decide(
         &mut self,
         now: Time,
@@ -235,7 +246,7 @@ impl VoteRounds {
                 // The round has enough failure votes, so queue it until there is a quorum. An overdue round
                 // must wait for a new vote instead, because its voters may have been partitioned together
                 // with this node.
-                None if vote_round.stage != Stage::Overdue && vote_round.has_enough_failures() => {
+                None if vote_round.is_running() && vote_round.has_enough_failures() => {
                     let rounds = self.awaiting_quorum.entry(vote_round.zones.clone());
                     rounds.or_default().insert((vote_round.failing_since, id));
                 }
@@ -259,10 +270,12 @@ impl VoteRounds {
 
         // A quorum needs packets sent after a round's first failure, and the rounds are sorted by that time.
         // Once one round lacks a quorum, all later rounds do too, so stop there.
+        // The member counts that voters have reported are left to the decision itself.
+        let reported_members = 0;
         for (zones, rounds) in &self.awaiting_quorum {
             let quorate = rounds
                 .iter()
-                .take_while(|(since, _)| is_quorate(zones.as_ref(), *since, 0));
+                .take_while(|(since, _)| is_quorate(zones.as_ref(), *since, reported_members));
             candidates.extend(quorate.map(|(_, id)| *id));
         }
         candidates
@@ -272,7 +285,8 @@ impl VoteRounds {
         self.open.values()
     }
 
-    /// Returns each round once, after a third of its time, so that the caller repeats its vote requests.
+    /// Returns the rounds whose vote requests the caller must repeat now. A round is returned once, after a
+    /// third of its time, and its timer then moves on to its deadline.
     pub(crate) fn remind(&mut self, now: Time) -> Vec<VoteRound> {
         let mut reminded = Vec::new();
         let due = self.timers.iter().take_while(|(due, _)| *due <= now);
@@ -304,6 +318,16 @@ impl VoteRounds {
 }
 
 impl VoteRound {
+    /// Whether the round has not reached its deadline yet.
+    pub(super) fn is_running(&self) -> bool {
+        self.stage != Stage::Overdue
+    }
+
+    /// Whether `node` is one of the voters, and has not voted yet.
+    pub(super) fn awaits_vote_of(&self, node: NodeId) -> bool {
+        self.voters.get(&node).is_some_and(Option::is_none)
+    }
+
     /// When to repeat the vote requests or, after that, when the round expires. The result is in whole
     /// microseconds like [`Time`], so that a tick at exactly this time finds the round due.
     const fn next_timer(&self) -> Time {
@@ -326,8 +350,9 @@ impl VoteRound {
         for (voter, vote) in &mut self.voters {
             let earlier = old.voters.get(voter).copied().flatten();
             *vote = earlier.filter(|(result, arrived_at)| {
-                *arrived_at > self.failing_since
-                    && (is_same_failure || *result != CheckResult::Passed)
+                let is_in_streak = *arrived_at > self.failing_since;
+                let contradicts_other_failure = *result == CheckResult::Passed && !is_same_failure;
+                is_in_streak && !contradicts_other_failure
             });
         }
     }
@@ -395,7 +420,7 @@ impl VoteRound {
             Some(Decision::Down)
         } else if self.is_majority(self.passes()) {
             Some(Decision::Outvoted)
-        } else if now >= self.until && self.stage != Stage::Overdue {
+        } else if self.is_running() && now >= self.until {
             Some(Decision::Unconfirmed)
         } else {
             None

@@ -22,7 +22,7 @@ use model::{Check, CheckResult, InconclusiveReason, State};
 use super::definition_sum;
 use crate::cluster::{LogEvent, Section, VoteReply, VoteRequest};
 use crate::context::Context;
-use crate::targets::{Role, streak};
+use crate::targets::streak;
 use crate::timing::VOTE_QUEUED;
 use crate::verdicts::{Effect, Verdicts};
 
@@ -89,7 +89,8 @@ impl ConfirmationProbes {
     /// Adds the tokens that have accrued at `rate` per second, up to the supply for one second.
     fn refill(&mut self, now: Time, rate: u64) {
         let gained = crate::timing::micros(now.since(self.refilled_at)) * rate / 1_000_000;
-        // Advance `refilled_at` only after a whole token is gained. Frequent calls would round every gain to zero.
+        // Advance `refilled_at` only after a whole token is gained. Frequent calls would round every gain to
+        // zero.
         if gained > 0 {
             self.tokens = (self.tokens + gained).min(rate);
             self.refilled_at = now;
@@ -108,28 +109,26 @@ impl ConfirmationProbes {
 }
 
 impl Verdicts {
-    /// Queues a peer's request for a vote.
+    /// Queues a peer's request for a vote, unless it repeats a request whose probe is already running.
     pub(crate) fn vote_requested(
         &mut self,
         cx: &mut Context<'_>,
         from: NodeId,
         request: VoteRequest,
     ) {
-        let now = cx.now;
-        let slot = cx.known(&request.target).map(|entry| entry.slot);
-        let is_under_way = slot.is_some_and(|slot| {
+        let is_running = cx.slot_of(&request.target).is_some_and(|slot| {
             let mut probes = self.confirmation_probes.running_for(slot);
             probes.any(|(_, requester)| *requester == (from, request.vote_round))
         });
 
-        if !is_under_way {
+        if !is_running {
             let me = cx.members().me;
-            self.confirmation_probes.request(now, me, from, request);
+            self.confirmation_probes.request(cx.now, me, from, request);
         }
     }
 
-    /// Starts as many queued probes as the rate limit allows. `own_rate` is this node's checks per second,
-    /// and `spare` is how many more probes may run concurrently.
+    /// Starts the probes for as many queued vote requests as the rate limit allows. `own_rate` is this node's
+    /// scheduled checks per second, and `spare` is how many more probes may run concurrently.
     pub(crate) fn make_confirmation_probes(
         &mut self,
         cx: &mut Context<'_>,
@@ -140,7 +139,8 @@ impl Verdicts {
             return;
         }
 
-        // Each turn may use the spare capacity once, which limits both the rate and the size of a burst.
+        // Refill the token bucket, at twice the node's own rate. Each of the `TURNS` calls per second may use
+        // the spare capacity once, which limits both the rate and the size of a burst.
         let spare = u64::from(spare);
         let rate = (own_rate * 2).min(spare * TURNS).max(CONFIRMATION_PROBES);
         let burst = spare.max(CONFIRMATION_PROBES);
@@ -148,12 +148,14 @@ impl Verdicts {
         self.confirmation_probes.tokens = self.confirmation_probes.tokens.min(burst);
 
         while self.confirmation_probes.tokens > 0
-            && let Some((from, request, since)) = self.confirmation_probes.take()
+            && let Some((from, request, arrived_at)) = self.confirmation_probes.take()
         {
-            let waited = cx.now.since(since);
+            // Drop an old request if the other voters have meanwhile decided its round.
+            let waited = cx.now.since(arrived_at);
             if waited > VOTE_QUEUED && self.is_decided(cx, &request.target) {
                 continue;
             }
+            // A long wait is a sign that this node is overloaded.
             if waited > VOTE_QUEUED * 2 {
                 self.effects.push_back(Effect::ProbeDelayed);
             }
@@ -189,16 +191,19 @@ impl Verdicts {
         self.probe_for(cx, cx.members().me, 0, slot);
     }
 
-    /// Probes a target once, and sends the result to `from` unless that is this node.
+    /// Starts one probe of a target outside the schedule, for the `vote_round` of the node `from`.
+    /// [`Self::take_confirmation`] handles its result.
     fn probe_for(&mut self, cx: &mut Context<'_>, from: NodeId, vote_round: u64, slot: Slot) {
-        if cx.active[slot.index()].role == Role::None && !self.is_probed_for_others(slot) {
-            // This node does not normally check the target, so the agent needs its definition first.
-            let row = cx.row(slot).clone();
-            let definition = row.definition();
+        // The agent needs the target's definition first, unless it is already probing the target.
+        let is_prepared = cx.is_checked_here(slot) || self.is_probed_for_others(slot);
+        if !is_prepared {
+            let row = cx.row(slot);
             self.effects
-                .push_back(Effect::Define(slot, definition, row.source));
+                .push_back(Effect::Define(slot, row.definition(), row.source));
         }
 
+        // The ticket matches the result to this probe. Its `VOTE` bit sets it apart from those of regular
+        // checks.
         let probes = &mut self.confirmation_probes;
         probes.last_ticket = probes.last_ticket.wrapping_add(1);
         let ticket = Ticket(Ticket::VOTE | probes.last_ticket);
@@ -213,8 +218,11 @@ impl Verdicts {
         self.confirmation_probes.running_for(slot).next().is_some()
     }
 
-    /// Sends a vote with this node's member count, so that a requester that has lost its disk does not
-    /// mistake a few peers for the whole cluster.
+    /// Sends a vote to the node `to`. `slot` is `None` if this node abstains without having probed the
+    /// target.
+    ///
+    /// The vote includes how many members this node counts in the target's zones, so that a requester that
+    /// has lost its disk does not mistake a few peers for the whole cluster.
     fn send_vote(
         &mut self,
         cx: &mut Context<'_>,
@@ -233,7 +241,7 @@ impl Verdicts {
         cx.cluster.send_section(to, &reply);
     }
 
-    /// Sends the result of a confirmation probe as a vote, and logs it.
+    /// Sends the result of a probe as a vote to the node `from`, which has requested it, and logs the vote.
     fn reply(
         &mut self,
         cx: &mut Context<'_>,
@@ -256,22 +264,25 @@ impl Verdicts {
         }
     }
 
-    /// If `probed` is the result of a probe that a peer requested, sends the vote and returns `true`.
+    /// Handles the result of a probe that [`Self::probe_for`] has started, and sends it as a vote if a peer
+    /// has requested it. Returns `false`, and does nothing, if `probed` is the result of any other probe.
     pub(crate) fn take_confirmation(&mut self, cx: &mut Context<'_>, probed: &Probed) -> bool {
-        let key = (probed.slot, probed.ticket);
-        let Some((from, vote_round)) = self.confirmation_probes.running.remove(&key) else {
+        let slot = probed.slot;
+        let key = (slot, probed.ticket);
+        let Some((requester, vote_round)) = self.confirmation_probes.running.remove(&key) else {
             return false;
         };
 
-        let result = self.prove_vote(cx, probed, streak::evaluate(probed));
-        if from != cx.members().me {
-            self.reply(cx, from, vote_round, probed.slot, result);
+        // This node is the requester itself if the probe only tests its uplink.
+        let vote = self.prove_vote(cx, probed, streak::evaluate(probed));
+        if requester != cx.members().me {
+            self.reply(cx, requester, vote_round, slot, vote);
         }
 
-        // The definition that `probe_for` gave the agent is not needed after the last such probe.
-        let is_mine = cx.active[probed.slot.index()].role != Role::None;
-        if cx.is_live(probed.slot) && !is_mine && !self.is_probed_for_others(probed.slot) {
-            self.effects.push_back(Effect::Undefine(probed.slot));
+        // Let the agent drop the target's definition, unless regular checks or other votes still need it.
+        let is_still_needed = cx.is_checked_here(slot) || self.is_probed_for_others(slot);
+        if cx.is_live(slot) && !is_still_needed {
+            self.effects.push_back(Effect::Undefine(slot));
         }
         true
     }
