@@ -1,7 +1,7 @@
 //! The component that decides which targets this node checks, and when each check starts.
 //!
 //! For each target, the node may have a role, such as owner (`roles.rs`). If it does, the target has due
-//! times (`schedule.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A new owner makes up
+//! times (`due_times.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A new owner makes up
 //! for a missed check (`lapse.rs`) and continues the streak (`streaks.rs`). Start reading at
 //! [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that takes a [`Context`].
 
@@ -31,6 +31,7 @@ use crate::explain::Explanation;
 use crate::targets::{ActiveCheck, Role, Row};
 use crate::timing::{NodeClock, NodeTime, Slice};
 use crate::verdicts::Verdicts;
+pub(crate) use changes::{CheckChange, StoredStatus};
 pub(crate) use checks::Start;
 use deadlines::Deadlines;
 use dependencies::Dependencies;
@@ -38,6 +39,7 @@ use due_times::Schedule;
 pub(crate) use due_times::{next_due, phase};
 pub(crate) use lapse::Lapse;
 pub(crate) use lapse::previous_due;
+pub(crate) use overload::Load;
 use overload::Overload;
 use pace::Pace;
 use progress::Progress;
@@ -144,11 +146,13 @@ impl Scheduler {
         }
     }
 
+    /// When the scheduler needs its next tick: to start checks, flush streaks, end a handover or continue a
+    /// scan.
     pub(crate) fn deadline(&self, now: Time, clock: &NodeClock) -> Option<Time> {
-        if self.streaks.is_flushing()
+        let has_unfinished_work = self.streaks.is_flushing()
             || self.hanging.is_running()
-            || self.progress.scan.is_running()
-        {
+            || self.progress.scan.is_running();
+        if has_unfinished_work {
             return Some(now);
         }
 
@@ -157,12 +161,13 @@ impl Scheduler {
             (Some(a), Some(b)) => Some(a.min(b)),
             _ => a.or(b),
         };
-        let first = earlier(self.streaks.deadline(), self.handovers.first());
+        let flush_or_handover = earlier(self.streaks.deadline(), self.handovers.first());
         if self.is_stopping {
-            return first;
+            return flush_or_handover;
         }
+
         let next_check = earlier(self.next_group(clock), self.pace.deadline());
-        earlier(first, next_check)
+        earlier(flush_or_handover, next_check)
     }
 
     /// When the next group of scheduled checks starts.
@@ -174,11 +179,17 @@ impl Scheduler {
     pub(crate) fn remove(&mut self, cx: &mut Context<'_>, row: &Row) {
         let slot = row.slot;
         let role = cx.active[slot.index()].role;
+
+        // Take the target out of this node's watermark, and out of the checksum of its owner's targets.
         if role == Role::Owner {
             self.leave_round(cx, row);
         }
+        let no_checksum = None;
+        let no_foreign_status = 0;
         let assignments = &mut cx.freshness.assignments;
-        assignments.count(cx.now, slot, row.name(), None, 0);
+        assignments.count(cx.now, slot, row.name(), no_checksum, no_foreign_status);
+
+        // Stop checking it.
         self.delete_streak(row.name());
         if role != Role::None {
             self.unschedule(slot, &row.scheduled());
@@ -187,8 +198,8 @@ impl Scheduler {
         cx.active.deactivate(slot);
 
         // The next target in this slot must not inherit the time of this target's last check.
-        let owned = Owned::default();
-        self.effects.push_back(Effect::Owners(slot, owned));
+        self.effects
+            .push_back(Effect::Owners(slot, Owned::default()));
     }
 
     /// Stops starting checks, and saves and sends the changed streaks without the usual delay.
@@ -221,6 +232,7 @@ pub(crate) fn explain(
     row: &Row,
     active: &ActiveCheck,
 ) -> Explanation {
+    // A node has counters only for the targets that it checks.
     if !active.is_live {
         return Explanation {
             state: row.state(),

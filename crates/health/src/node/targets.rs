@@ -1,4 +1,8 @@
 //! Passes each change of a target's definition, status, pause or zones to the components.
+//!
+//! The config file and the API can both define a name, and the definition in effect is the [`Winner`]. A
+//! target's *row* holds that definition and its status, and shares their bytes with the store. While none of
+//! a target's zones has a live node, its row is *masked*: replaced with one that shows `unknown`.
 
 use std::sync::Arc;
 
@@ -9,11 +13,13 @@ use super::input::Output;
 use super::{Node, orphans};
 use crate::cluster::{definition_key, status_key};
 use crate::defect::Defect;
-use crate::schedule;
+use crate::schedule::{self, CheckChange, StoredStatus};
 use crate::targets::{self, Counters, Role, Row, StatusEntry, Winner};
 
 impl Node {
-    /// Sets or removes the definition that the config file or the API has for a target name.
+    /// Sets the definition that the config file or the API has for a target name, or removes it if
+    /// `definition` is `None`. Then adds, changes or removes the target, according to the definition that is
+    /// now in effect.
     pub(super) fn define(
         &mut self,
         name: &Arc<str>,
@@ -21,39 +27,28 @@ impl Node {
         definition: Option<Arc<Definition>>,
     ) {
         let (slot, before, after) = self.shared.targets.define(name, source, definition);
-        let winner = after.as_ref().map(|winner| &*winner.definition);
-        if before.is_none() && winner.is_none() {
-            return;
+        match (&before, &after) {
+            (None, None) => return,
+            (Some(before), Some(after)) if after.is_retitled(before) => {
+                return self.retitle(slot, after);
+            }
+            _ => {}
         }
-        if let (Some(before), Some(after)) = (&before, &after)
-            && after.is_retitled(before)
-        {
-            return self.retitle(slot, after);
-        }
+        let old = before.as_ref().map(|winner| &*winner.definition);
+        let new = after.as_ref().map(|winner| &*winner.definition);
 
         // The owner deletes a removed target's store entries. For a push target, the first standby deletes
         // them too, in case the owner has just died. A new job of the same name would inherit leftovers.
-        let cleans_up = self.heartbeats.is_push(slot) && self.is_first_standby(slot);
-        let deletes_orphans = cleans_up || self.owns(slot);
+        let is_standby_of_job = self.heartbeats.is_push(slot) && self.is_first_standby(slot);
+        let deletes_orphans = is_standby_of_job || self.owns(slot);
 
-        self.heartbeats.define(slot, winner);
-        self.incidents.define(slot, winner);
+        self.heartbeats.define(slot, new);
+        self.incidents.define(slot, new);
 
         // `from` selects the zones that check the target. They must be updated before the row changes.
-        let was_from = before.as_ref().and_then(|old| old.definition.from.clone());
-        let from = winner.and_then(|new| new.from.clone());
-        if before.is_some() && winner.is_some() && was_from != from {
-            self.incidents.relocate(slot, name);
-        }
-        self.unmask(slot);
-        if from != was_from {
-            let targets = &mut self.shared.targets;
-            let cluster = &self.shared.cluster;
-            let zones = targets.relocate(cluster.members(), slot, was_from.as_ref(), from.as_ref());
-            if after.is_some() {
-                self.restrict(slot, zones);
-            }
-        }
+        let has_locations = |definition: &Definition| definition.from.is_some();
+        let involves_zones = old.is_some_and(has_locations) || new.is_some_and(has_locations);
+        self.update_locations(slot, name, old, new);
 
         match (before, after) {
             (None, Some(winner)) => self.add_target(slot, &winner),
@@ -61,7 +56,7 @@ impl Node {
                 self.rebind(slot, &before, after)
             }
             (Some(before), Some(after)) => self.redefine(slot, &before, after),
-            (_, None) => self.remove_target(slot, cleans_up),
+            (_, None) => self.remove_target(slot, is_standby_of_job),
         }
 
         // Delete the store entries that the target no longer needs. Skip this during the boot: the current
@@ -70,8 +65,41 @@ impl Node {
             self.delete_orphans(name);
         }
         self.track_orphans(name);
-        if from.is_some() || was_from.is_some() {
+
+        if involves_zones {
             self.define_zone_checks(slot);
+        }
+    }
+
+    /// Prepares a target's row for a change of its definition from `old` to `new`: removes any mask, and
+    /// applies a change of the zones that check the target. `None` means that the target is new, or is being
+    /// removed.
+    fn update_locations(
+        &mut self,
+        slot: Slot,
+        name: &Arc<str>,
+        old: Option<&Definition>,
+        new: Option<&Definition>,
+    ) {
+        let old_from = old.and_then(|definition| definition.from.as_ref());
+        let new_from = new.and_then(|definition| definition.from.as_ref());
+        let has_moved = old_from != new_from;
+
+        let is_redefined = old.is_some() && new.is_some();
+        if has_moved && is_redefined {
+            self.incidents.relocate(slot, name);
+        }
+        self.unmask(slot);
+
+        if has_moved {
+            let members = self.shared.cluster.members();
+            let zones = self
+                .shared
+                .targets
+                .relocate(members, slot, old_from, new_from);
+            if new.is_some() {
+                self.restrict(slot, zones);
+            }
         }
     }
 
@@ -104,8 +132,9 @@ impl Node {
         self.verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, slot));
     }
 
-    /// Creates the row of a new target, and has its owners computed.
+    /// Creates the row of a new target, with any status that it already has, and has its owners computed.
     fn add_target(&mut self, slot: Slot, winner: &Winner) {
+        // Begin with the status that the boot has migrated from an older release, or else with `unknown`.
         let name = &winner.definition.name;
         let bytes = targets::encode(&mut self.shared.cluster.store, winner);
         let status = self
@@ -113,9 +142,10 @@ impl Node {
             .take_migrated(name)
             .unwrap_or_else(|| Status::new(self.shared.context().wall()));
         let origin = (winner.source, winner.shadowed);
+        let votes = None;
         let mut row = self
             .pauses
-            .apply(Row::new(slot, bytes, origin, &status, &None));
+            .apply(Row::new(slot, bytes, origin, &status, &votes));
 
         // The store may already hold a status, from a peer or from before a restart.
         let (stored, _siblings) = self.shared.cluster.held_write(name);
@@ -123,35 +153,38 @@ impl Node {
             row = row.with_entry(self.share_status(name, &entry, version), entry.status.state);
             self.verdicts.status_stored(slot, &entry);
         }
+        // No events were emitted for that status while the target was undefined.
         self.events(|events, cx| events.emit_early_transitions(cx, name, &row));
         self.put_row(row);
 
+        // Let `ownership` choose the target's owner and standbys.
         let now = self.shared.now;
         let cluster = &mut self.shared.cluster;
         let hash = ownership::KeyHash::of(name);
         cluster.own_target(now, ownership::Input::Defined(slot, hash));
+
         // Yields can arrive before the definition, so pass on those that are already known.
         for node in self.verdicts.yields().nodes(name) {
-            let is_unable = true;
-            cluster.own_target(
-                now,
-                ownership::Input::Unable(slot, Arc::clone(node), is_unable),
-            );
+            let has_yielded = true;
+            let input = ownership::Input::Unable(slot, Arc::clone(node), has_yielded);
+            cluster.own_target(now, input);
         }
     }
 
     /// Updates a row whose definition has the same content as before. Three things may still differ: the
     /// source, whether it overrides an API definition, and the allocation that the row shares with the store.
     fn rebind(&mut self, slot: Slot, before: &Winner, after: Winner) {
+        // If only the allocation can differ, there is nothing to do unless the store has one to share.
+        let has_same_source = *before == after;
         let key = definition_key(after.source, &after.definition.name);
-        if *before == after && self.shared.cluster.store.get(&key).is_none() {
+        if has_same_source && self.shared.cluster.store.get(&key).is_none() {
             return;
         }
 
+        // The store may have rewritten the unchanged definition into a new allocation. Unless the row already
+        // shares that one, it is updated below, which frees the old allocation.
         let bytes = targets::encode(&mut self.shared.cluster.store, &after);
-        // The store may have rewritten an unchanged definition into a new allocation. Return if the row
-        // already shares that allocation. If not, the row is updated below, which frees the old allocation.
-        if *before == after && self.row(slot).keeps(&bytes) {
+        if has_same_source && self.row(slot).keeps(&bytes) {
             return;
         }
 
@@ -174,8 +207,9 @@ impl Node {
         self.put_row(self.row(slot).with_definition(bytes, origin));
     }
 
-    /// Replaces a target's definition. Its status stays.
+    /// Replaces a target's definition, and adapts its schedule and counters. Its status stays.
     fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
+        // The present watermarks will stop covering the target, so keep the check time that they prove.
         self.scheduler(|scheduler, cx| scheduler.carry_freshness(cx, slot));
 
         // Take the target out of the schedule and the watermark's round, which depend on its old interval.
@@ -189,23 +223,18 @@ impl Node {
         // Discard any votes being collected, because they are about the old definition.
         self.verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
 
+        // Build the new row, and schedule the target by it.
         let bytes = targets::encode(&mut self.shared.cluster.store, &after);
         let origin = (after.source, after.shadowed);
         let row = self
             .pauses
             .apply(self.row(slot).with_definition(bytes, origin));
-        let old = &before.definition;
         let new = after.definition;
-        let is_check_changed = !self.config.probes.are_equal(&old.probe, &new.probe)
-            || old.rule != new.rule
-            || old.from != new.from;
+        let change = self.check_change(&before.definition, &new);
+        let cx = &mut self.shared.context();
+        self.scheduler
+            .redefine(cx, &self.verdicts, &row, &new, change);
 
-        self.scheduler.redefine(
-            &mut self.shared.context(),
-            &self.verdicts,
-            (&row, &new),
-            is_check_changed,
-        );
         if row.is_paused() {
             self.verdicts.stop_checking(slot);
         }
@@ -215,20 +244,31 @@ impl Node {
         }
         self.put_row(row);
 
-        // These steps read the new row.
+        // With the new row in place, put the target back into its owner's checksum and round.
         self.scheduler(|scheduler, cx| scheduler.refresh_assignment(cx, slot));
         if role == Role::Owner {
             self.scheduler(|scheduler, cx| scheduler.join_round(cx, slot));
         }
-        if is_check_changed {
+        if change == CheckChange::Changed {
             // If this node has yielded the target, the change may have fixed the cause.
             self.verdicts(|verdicts, cx| verdicts.take_back_target(cx, &new.name));
         }
         self.pause_or_resume(slot);
     }
 
-    /// Removes a target. This node deletes the stored status if it owns the target or `cleans_up` is set.
-    fn remove_target(&mut self, slot: Slot, cleans_up: bool) {
+    /// Whether the results of checks under the `old` definition still apply under the `new` one.
+    fn check_change(&self, old: &Definition, new: &Definition) -> CheckChange {
+        let has_same_probe = self.config.probes.are_equal(&old.probe, &new.probe);
+        if has_same_probe && old.rule == new.rule && old.from == new.from {
+            CheckChange::Same
+        } else {
+            CheckChange::Changed
+        }
+    }
+
+    /// Removes a target from all components, and frees its slot. The target's owner deletes its stored
+    /// status, and so does the first standby of a `push` target (`is_standby_of_job`).
+    fn remove_target(&mut self, slot: Slot, is_standby_of_job: bool) {
         let is_prepared = self.is_prepared(slot);
         let role = self.shared.active[slot.index()].role;
         self.shared.staging.change(slot, None);
@@ -236,6 +276,8 @@ impl Node {
         let name = row.shared_name();
         let status = row.status();
 
+        // End any outage in the log of events. If the target is defined again while its status is still in
+        // the store, the transitions of that status must not be emitted twice.
         self.events(|events, cx| events.close_outage(cx, &name, &status));
         if self.shared.cluster.store.get(&status_key(&name)).is_some() {
             self.events.mark_emitted(Arc::clone(&name), &status);
@@ -246,17 +288,20 @@ impl Node {
         self.incidents.remove(slot, &name, wall);
         self.journal.forget(slot);
         self.verdicts.forget_container(slot);
+        // Delete this node's yield of the target, if it has one.
         self.verdicts(|verdicts, cx| verdicts.take_back_target(cx, &name));
 
-        if cleans_up || matches!(role, Role::Owner | Role::HandingOver) {
-            let cx = &mut self.shared.context();
+        let deletes_status = is_standby_of_job || matches!(role, Role::Owner | Role::HandingOver);
+        let cx = &mut self.shared.context();
+        if deletes_status {
             self.journal.target_deleted(cx, &name, &status, cx.now);
             orphans::delete_status(cx, &name);
         } else if status.is_outage() {
-            // The target may have no owner, for example while the only node of its zone restarts.
-            self.orphans.status_stored(&self.shared.context(), &name);
+            // The target may have no owner, for example while the only node of its zone restarts. An outage
+            // must not linger, so start the expiry of its status at once.
+            self.orphans.status_stored(cx, &name);
         } else {
-            self.orphans.leave_to_owner(&self.shared.context(), &name);
+            self.orphans.leave_to_owner(cx, &name);
         }
 
         if is_prepared {
@@ -269,12 +314,15 @@ impl Node {
             .own_target(self.shared.now, ownership::Input::Undefined(slot));
     }
 
+    /// Starts or cancels the expiry of the store's entries for `name` that no definition needs.
     pub(super) fn track_orphans(&mut self, name: &Arc<str>) {
         let cx = &self.shared.context();
         let keys = orphans::unneeded(cx, &self.heartbeats, &self.incidents, name);
         self.orphans.track_entries(cx.now, name, !keys.is_empty());
     }
 
+    /// Deletes the store's entries for `name` that no definition needs, such as the warnings of a removed
+    /// target.
     pub(super) fn delete_orphans(&mut self, name: &Arc<str>) {
         let cx = &self.shared.context();
         let keys = orphans::unneeded(cx, &self.heartbeats, &self.incidents, name);
@@ -295,12 +343,14 @@ impl Node {
     pub(super) fn status_stored(&mut self, name: &Arc<str>) {
         let Some(slot) = self.shared.targets.get(name).map(|entry| entry.slot) else {
             // The target is unknown, because the status arrived before the definition or after its deletion.
-            if !self.orphans.status_stored(&self.shared.context(), name) {
+            let status_exists = self.orphans.status_stored(&self.shared.context(), name);
+            if !status_exists {
                 self.events.remove(name);
             }
             return;
         };
 
+        // The change applies to the target's real row, so lift any mask meanwhile.
         self.unmask(slot);
         let (stored, _siblings) = self.shared.cluster.held_write(name);
         match stored {
@@ -325,50 +375,57 @@ impl Node {
             .expect("it was just read")
     }
 
-    /// Updates a target's row, events, watermarks and counters from the status in the store.
+    /// Applies the status `entry` that the store now holds for a target, whichever node has written it: emits
+    /// its new transitions as events, and updates the target's row, watermarks and counters.
     fn adopt_status(&mut self, slot: Slot, name: &Arc<str>, entry: &StatusEntry, version: Version) {
         let (bytes, offset) = self.share_status(name, entry, version);
-        let is_behind = self.verdicts.status_stored(slot, entry);
+        let is_superseded = self.verdicts.status_stored(slot, entry);
         let row = self.row(slot).clone();
         let previous = row.entry();
         let previous_transition = row.transition();
         let state = entry.status.state;
 
-        let is_changed = previous.status != entry.status || previous.votes != entry.votes;
-        if is_changed {
+        let has_new_status = previous.status != entry.status;
+        let has_changed = has_new_status || previous.votes != entry.votes;
+        if has_changed {
             self.events(|events, _| {
                 events.emit_transitions(name, entry, |transition| {
                     transition.number > previous_transition
                 })
             });
         }
-        // Update the row if the status has changed, or if the store has rewritten an equal status into a new
-        // allocation. Switching the row to the new allocation frees the old one.
-        if is_changed || !row.keeps_entry(&bytes) {
+        // Update the row also if the store has rewritten an equal status into a new allocation. Switching the
+        // row to the new allocation frees the old one.
+        if has_changed || !row.keeps_entry(&bytes) {
             self.put_row(row.with_entry((bytes, offset), state));
         }
 
         // Earlier watermarks must not vouch for a new status that the owner may not know.
-        if previous.status == entry.status {
-            self.update_checksum(slot);
-        } else {
-            let is_uncovered = self.scheduler(|scheduler, cx| {
+        if has_new_status {
+            let is_excluded = self.scheduler(|scheduler, cx| {
                 scheduler.exclude_from_watermarks(cx, slot, entry, version.origin)
             });
-            if is_uncovered {
+            if is_excluded {
                 self.scheduler(|scheduler, cx| scheduler.await_new_check(cx, slot));
             }
+        } else {
+            self.update_checksum(slot);
         }
 
-        // While a newer local write is pending, the counters belong to that write and must stay.
-        let current_state = (!is_behind).then_some(state);
-        let is_first = previous_transition == 0;
-        self.scheduler(|scheduler, cx| scheduler.status_stored(cx, slot, current_state, is_first));
+        let stored = StoredStatus {
+            state,
+            is_superseded,
+            is_first: previous_transition == 0,
+        };
+        self.scheduler(|scheduler, cx| scheduler.status_stored(cx, slot, stored));
 
+        // If an outage has begun or ended, the same may be true of the target's dependencies.
         if entry.status.is_outage() != previous.status.is_outage() {
             let cx = &mut self.shared.context();
             self.scheduler.check_dependencies(cx, &self.verdicts, slot);
         }
+
+        // The owner also resolves concurrent writes, and corrects a status that disagrees with a pause.
         if self.owns(slot) {
             self.scheduler.update_failing(&self.shared.active, slot);
             self.verdicts(|verdicts, cx| verdicts.collapse(cx, slot));
@@ -376,22 +433,27 @@ impl Node {
         }
     }
 
-    /// Resets a target to `unknown` because its stored status was deleted although the target exists.
+    /// Resets a target to `unknown` because its stored status was deleted although the target exists. That
+    /// can happen when a target is deleted and defined again, so the old one's outage ends as at a deletion.
     fn reset_status(&mut self, slot: Slot, name: &Arc<str>) {
-        let row = self.row(slot).clone();
-        if row.transition() == 0 || self.verdicts.is_writing(slot) {
+        // There is nothing to reset if the target has no status yet, or if a new one is on its way.
+        let old_row = self.row(slot).clone();
+        let has_status = old_row.transition() > 0;
+        if !has_status || self.verdicts.is_writing(slot) {
             return;
         }
 
-        self.events(|events, cx| events.close_outage(cx, name, &row.status()));
+        self.events(|events, cx| events.close_outage(cx, name, &old_row.status()));
         let status = Status::new(self.shared.context().wall());
+        let votes = None;
         self.shared.active[slot.index()].counters = Counters::new(State::Unknown);
-        self.put_row(row.with_status(&status, &None));
+        self.put_row(old_row.with_status(&status, &votes));
         self.update_checksum(slot);
 
         if self.owns(slot) {
             let cx = &mut self.shared.context();
-            self.journal.target_deleted(cx, name, &row.status(), cx.now);
+            self.journal
+                .target_deleted(cx, name, &old_row.status(), cx.now);
             self.verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
             self.pause_or_resume(slot);
         }
@@ -402,7 +464,8 @@ impl Node {
         schedule::update_checksum(&mut self.shared.context(), slot, owned);
     }
 
-    /// Updates the rows after pauses have changed.
+    /// If an operator's pauses have changed, pauses or resumes the affected targets, and adds the pauses to
+    /// the next view.
     pub(super) fn apply_pauses(&mut self) {
         if !self.pauses.is_due() {
             return;
@@ -429,7 +492,8 @@ impl Node {
         self.shared.staging.open.pauses = Some(Arc::clone(self.pauses.pauses()));
     }
 
-    /// Makes a target's status agree with whether it is paused.
+    /// Writes the state `paused` for a target that has been paused, or `unknown` for one that has been
+    /// resumed. Does nothing if the status already agrees, or if this node may not write it.
     pub(super) fn pause_or_resume(&mut self, slot: Slot) {
         let row = self.row(slot);
         // Do nothing during the boot, or while the row lacks the latest pause change. In the second case,
@@ -440,7 +504,9 @@ impl Node {
 
         let is_paused = row.is_paused();
         let shows_pause = row.state() == State::Paused;
-        // A pause has ended the warnings. If they were kept, a resume would notify them again before any check.
+
+        // Delete a paused target's warnings. If they were kept, a resume would notify them again before any
+        // check.
         if shows_pause && self.incidents.warnings().contains_key(row.name()) && self.owns(slot) {
             self.incidents(|incidents, cx| incidents.store_warnings(cx, slot, &[]));
         }
@@ -464,10 +530,11 @@ impl Node {
             .own_target(self.shared.now, ownership::Input::Restricted(slot, zones));
     }
 
-    /// Creates and removes the per-zone checks of a target with `from.each`, after its definition changed.
+    /// Makes a target's per-zone checks agree with its definition. A target with `from.each` has one for each
+    /// zone, which is a hidden target of its own. Any other target, or a removed one, has none.
     fn define_zone_checks(&mut self, slot: Slot) {
+        // Define the checks that the target needs now. Those of its previous checks that remain are obsolete.
         let mut obsolete = self.verdicts.overalls().zone_checks(slot).to_vec();
-
         let overall = match self.latest_row(slot) {
             Some(row) if row.is_overall() => {
                 let definition = row.definition();
@@ -483,6 +550,8 @@ impl Node {
             let row = self.row(check);
             self.define(&row.shared_name(), row.source, None);
         }
+
+        // The target's new zones may have no live node.
         if self.shared.targets.is_live(slot) {
             self.mask(slot);
         }
@@ -517,8 +586,9 @@ impl Node {
         entry.slot
     }
 
-    /// Updates the zones after a change of members, then recomputes the overall status of the affected
-    /// targets that are checked from several zones.
+    /// Applies a change of members to the targets that depend on zones. Then recomputes the overall status of
+    /// the targets whose per-zone checks have changed. Both steps do only as much as this turn's slice
+    /// allows.
     pub(super) fn update_zones(&mut self) {
         if self.shared.targets.are_zones_old() {
             // Apply the change of members to target ownership before the zones are recomputed.
@@ -526,25 +596,12 @@ impl Node {
             self.verdicts(|verdicts, cx| verdicts.update_witnesses(cx));
             self.shared.targets.update_zones(&self.shared.cluster);
         }
-
         if self.shared.targets.is_reviewing_zones() {
-            while let Some(slot) = self
-                .shared
-                .targets
-                .next_to_define(&mut self.shared.cluster.slice)
-            {
-                let all = self.shared.targets.all_zones(self.shared.cluster.members());
-                self.restrict(slot, Some(all));
-                self.define_zone_checks(slot);
-            }
-            while let Some(slot) = self.shared.targets.next_to_mask(&mut self.shared.cluster) {
-                self.mask(slot);
-            }
-            self.apply_cluster_effects();
+            self.continue_zone_review();
         }
 
-        // Recompute the overall status of multi-zone targets. This loop never sees a half-applied change of
-        // zones, because the loops above stop early only when this tick's slice is used up.
+        // This loop never sees a half-applied change of zones, because the review above stops early only when
+        // the slice is used up.
         while self.verdicts.overalls().is_due() && self.shared.cluster.slice.take() {
             self.verdicts
                 .evaluate_next(&mut self.shared.context(), self.incidents.warnings());
@@ -552,29 +609,62 @@ impl Node {
         }
     }
 
-    /// Shows a target as `unknown` while none of its zones has a live node, and restores it otherwise. This
-    /// *mask* replaces only the local row, not the stored status.
-    pub(super) fn mask(&mut self, slot: Slot) {
-        let wall = self.shared.context().wall();
-        let defect = self.shared.defect;
-        let lost = self
+    /// Adapts as many targets to a change of the cluster's zones as this turn's slice allows.
+    fn continue_zone_review(&mut self) {
+        // A target that is checked from all zones gains or loses per-zone checks.
+        while let Some(slot) = self
             .shared
             .targets
-            .lost_zones_of(&self.shared.cluster, slot);
-        let Some(zones) = lost.filter(|_| !Defect::UncheckedKeepsState.is_in(defect)) else {
-            return self.unmask(slot);
+            .next_to_define(&mut self.shared.cluster.slice)
+        {
+            let all_zones = self.shared.targets.all_zones(self.shared.cluster.members());
+            self.restrict(slot, Some(all_zones));
+            self.define_zone_checks(slot);
+        }
+
+        // The zones of a restricted target may have lost their last live node, or regained one.
+        while let Some(slot) = self.shared.targets.next_to_mask(&mut self.shared.cluster) {
+            self.mask(slot);
+        }
+        self.apply_cluster_effects();
+    }
+
+    /// Shows a target as `unknown` if none of its zones has a live node, and restores its real row otherwise.
+    /// This *mask* replaces only the local row, not the stored status.
+    pub(super) fn mask(&mut self, slot: Slot) {
+        let defect = self.shared.defect;
+        let lost_zones = match self
+            .shared
+            .targets
+            .lost_zones_of(&self.shared.cluster, slot)
+        {
+            Some(zones) if !Defect::UncheckedKeepsState.is_in(defect) => zones,
+            _ => return self.unmask(slot),
         };
 
-        let Some(shown) = self.shared.targets.mask(slot, &zones, wall) else {
+        // There is no new row if the target is masked already.
+        let wall = self.shared.context().wall();
+        let Some(masked_row) = self.shared.targets.mask(slot, &lost_zones, wall) else {
             return;
         };
-        if Defect::MaskIsStored.is_in(defect) && shown.transition() < 8 {
-            let next =
-                |status: Status, _| status.changed(State::Up, status.since, Reason::None, None, 0);
-            let status = (0..8).fold(self.row(slot).status(), next);
-            self.verdicts(|verdicts, cx| verdicts.write_entry(cx, slot, status, None));
+        if Defect::MaskIsStored.is_in(defect) {
+            self.store_mask(slot, &masked_row);
         }
-        self.replace_row(shown);
+        self.replace_row(masked_row);
+    }
+
+    /// Implements the injected bug `MaskIsStored`: writes a status with enough transitions to beat the real
+    /// one.
+    fn store_mask(&mut self, slot: Slot, masked_row: &Row) {
+        const TRANSITIONS: u32 = 8;
+        if masked_row.transition() >= TRANSITIONS {
+            return;
+        }
+        let mut status = self.row(slot).status();
+        for _ in 0..TRANSITIONS {
+            status = status.changed(State::Up, status.since, Reason::None, None, 0);
+        }
+        self.verdicts(|verdicts, cx| verdicts.write_entry(cx, slot, status, None));
     }
 
     /// Undoes [`Self::mask`]. Call it before changing the target's row.

@@ -18,17 +18,18 @@ use crate::config::ConfigSync;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::heartbeats::Heartbeats;
-use crate::schedule::{self, Lapse, Scheduler, Start};
+use crate::schedule::{self, Lapse, Load, Scheduler, Start};
 use crate::verdicts::Verdicts;
 
 impl Node {
-    /// Runs the work that is due after an input.
+    /// Runs the work that is due after an input. `is_tick` is whether that input was `Input::Tick`.
     pub(super) fn turn(&mut self, is_tick: bool) {
         self.begin_turn();
         self.advance_verdicts();
         self.retry_stats_requests();
         self.end_handovers();
 
+        // Apply the changes to the targets, and do the periodic work once a second.
         let is_housekeeping_due = self.lifecycle.start_housekeeping(self.shared.now);
         self.advance_config(is_housekeeping_due);
         if is_housekeeping_due {
@@ -39,8 +40,8 @@ impl Node {
 
         // Run the uplink logic again, because the steps above may have requested a test of the uplink.
         self.verdicts(Verdicts::turn_uplink);
-        let reconnected = self.verdicts.uplink().restored();
-        self.shared.continuity.set_reconnected(reconnected);
+        let reconnected_at = self.verdicts.uplink().restored();
+        self.shared.continuity.set_reconnected(reconnected_at);
 
         self.advance_alerts(is_tick, is_housekeeping_due);
 
@@ -68,6 +69,7 @@ impl Node {
             self.heartbeats(Heartbeats::requests_refused);
         }
 
+        // Run the timers of the cluster's protocols. They may change the members, and so the targets' owners.
         if self.cluster_deadline() <= now {
             self.shared.cluster.tick(now, &mut self.shared.freshness);
             self.verdicts
@@ -85,6 +87,8 @@ impl Node {
         if has_slept {
             self.verdicts.woke(now);
         }
+
+        // A job cannot report to a node that is not running, so its deadline may have to be extended.
         self.heartbeats(Heartbeats::allow_for_restart);
     }
 
@@ -106,11 +110,13 @@ impl Node {
         }
     }
 
-    /// Continues to apply the cluster's newest revision and this node's config files.
+    /// Continues to apply the cluster's newest revision of the config, and this node's config files.
     fn advance_config(&mut self, is_housekeeping_due: bool) {
+        // A node that has never been in a cluster (`is_sole`) uses its own file, and needs no revisions.
         if !self.shared.members().is_sole {
             self.apply_revision();
             if is_housekeeping_due {
+                // The first sync of a new data directory also waits for the cluster's config to arrive.
                 let config = self.config_sync.files().stored(self.shared.members());
                 self.shared.cluster.advance_first_sync(config);
                 self.apply_cluster_effects();
@@ -157,25 +163,31 @@ impl Node {
         self.verdicts(Verdicts::retry);
         self.review_members_and_incidents();
 
+        // Keep the watermarks moving, and queue the extra checks of dependencies.
         self.scheduler(Scheduler::except_hanging);
         self.scheduler(Scheduler::review_dependencies);
+
+        // Drop what has expired.
         self.origins.retire_earlier(&mut self.shared.cluster, now);
         self.scheduler(Scheduler::expire_streaks);
         self.scheduler.forget_stopped(now);
-
         let wall = self.shared.clock.wall(now);
         self.notices
             .delete_expired(&mut self.shared.cluster, (now, wall));
+
+        // Bring the other entries of the store up to date.
         self.review_journal();
         self.sweep_orphans();
         self.sweep_leftovers();
         self.heartbeats(Heartbeats::add_timestamps);
         self.pauses.expire(&mut self.shared.cluster, (now, wall));
 
+        // Look after this node itself.
         self.review_own_warnings();
         self.confirm_overdue_writes();
+        let are_alerts_settled = self.incidents.is_settled();
         self.lifecycle
-            .finish_leave(&mut self.shared.context(), self.incidents.is_settled());
+            .finish_leave(&mut self.shared.context(), are_alerts_settled);
     }
 
     /// Records which members are reachable, and then reviews the incidents, which depend on that.
@@ -205,16 +217,21 @@ impl Node {
 
     /// Raises or clears the warnings about this node itself, such as overload.
     fn review_own_warnings(&mut self) {
-        if let Some(warning) = self.scheduler.review_overload(self.shared.now) {
-            self.incidents(|incidents, cx| {
-                incidents.report_fault(cx, Fault::Overload, warning.as_deref())
-            });
+        match self.scheduler.review_overload(self.shared.now) {
+            Load::Undecided => {}
+            Load::KeepsUp => self.report_overload(None),
+            Load::Overloaded(warning) => self.report_overload(Some(&warning)),
         }
 
         let cx = &mut self.shared.context();
         self.incidents
             .update_own_warnings(cx, self.verdicts.uplink(), self.pauses.pauses());
         self.apply_effects();
+    }
+
+    /// Raises the warning about overload with this text, or clears it.
+    fn report_overload(&mut self, warning: Option<&str>) {
+        self.incidents(|incidents, cx| incidents.report_fault(cx, Fault::Overload, warning));
     }
 
     /// Treats each write that no peer has confirmed in time as confirmed by the local disk alone.
@@ -242,8 +259,9 @@ impl Node {
         let now = self.shared.now;
         self.verdicts(Verdicts::decide_alone);
 
-        // Publish the list of this node's origins before the watermarks. A peer that receives a watermark
-        // then waits for the list before it trusts that watermark.
+        // Tell the peers about this node. Its origins, the IDs under which it has written to the store, go
+        // before the watermarks. A peer that receives a watermark then waits for the list before it trusts
+        // the watermark.
         self.origins
             .publish(&mut self.shared.cluster, now, self.config.release);
         self.incidents
@@ -251,17 +269,19 @@ impl Node {
         self.apply_effects();
         self.scheduler(Scheduler::publish_watermarks);
 
-        let is_out = |node: &str| self.incidents.is_node_out(node);
-        let late_owner_events = self
+        // Find the owners whose watermarks are late, and log them after the summary of the past second.
+        let has_alert = |node: &str| self.incidents.is_node_out(node);
+        let watermark_events = self
             .verdicts
-            .review_watermarks(&self.shared.context(), is_out);
-        for event in self.log_limiter.flush().chain(late_owner_events) {
+            .review_watermarks(&self.shared.context(), has_alert);
+        for event in self.log_limiter.flush().chain(watermark_events) {
             self.outputs.push_back(Output::Log(Box::new(event)));
         }
 
         self.verdicts(Verdicts::expire_yields);
         self.verdicts(Verdicts::yield_for_older);
 
+        // Clean up after the nodes and identities that are gone, and save the members if they have changed.
         self.origins
             .finish_retirements(&mut self.shared.cluster, now);
         origins::delete_former_identities(&mut self.shared.cluster, now);
@@ -286,6 +306,8 @@ impl Node {
         }
     }
 
+    /// Passes what the cluster has reported or requested to the component that handles it. [`Effect`]
+    /// describes each variant.
     fn apply_cluster_effect(&mut self, effect: Effect) {
         let cx = &mut self.shared.context();
         match effect {
@@ -300,6 +322,7 @@ impl Node {
                 self.verdicts(|verdicts, cx| verdicts.vote_requested(cx, from, request))
             }
             Effect::VoteReply(from, reply) => self.verdicts.vote_received(cx.now, from, reply),
+            // The member may have restarted and lost this node's watermarks and streaks, so send them again.
             Effect::Usable(member) => {
                 cx.freshness.repeat(cx.cluster, member);
                 self.scheduler.repeat_streaks(member);
@@ -349,11 +372,12 @@ impl Node {
         self.uplink(crate::uplink::Input::Contacted(contact, None, result));
     }
 
+    /// Handles a peer's report of a target's streak, the results that have not changed its status yet.
     fn streak_received(&mut self, streak: Streak) {
         let cx = &mut self.shared.context();
         self.verdicts.streak_received(cx, &streak);
 
-        // The target has begun to fail, and the cause may be a dependency that this node owns.
+        // If the target has begun to fail, the cause may be a dependency that this node owns.
         if let Some(target) = cx.known(&streak.target)
             && streak.failures > 0
             && !cx.row(target.slot).is_outage()
@@ -406,9 +430,11 @@ impl Node {
         self.alert(alerts::Input::Complete);
     }
 
-    /// Passes a changed key of the store to the component that owns it.
+    /// Passes a key that has been written or deleted in the store to the component that owns it, which then
+    /// reads the new value. [`Kind`] describes each kind of key.
     pub(super) fn key_stored(&mut self, key: &[u8]) {
         self.snapshot.invalidate();
+        // A key from a newer release is replicated, but otherwise ignored.
         let Some(kind) = kind_of(key) else {
             return;
         };
@@ -494,22 +520,27 @@ impl Node {
         self.config_sync(ConfigSync::finish_slice);
     }
 
-    /// Handles a change of a target's owner or standbys.
+    /// Handles a change of a target's owner or standbys: records them, and updates this node's role.
     fn owners_changed(&mut self, change: &Change) {
+        // The list of members shows how many targets each owns.
         self.snapshot.invalidate_members();
         let slot = change.slot;
-        let was_fallback = self.shared.staging.owned(slot).is_fallback;
+        let was_yielded_by_all = self.shared.staging.owned(slot).is_fallback;
         self.scheduler(|scheduler, cx| scheduler.assign(cx, change));
         if !self.shared.targets.is_live(slot) {
             return;
         }
 
-        // The target's incident depends on whether any node can probe it, which may have changed.
-        if was_fallback || change.is_fallback || self.verdicts.yields().cause(slot).is_some() {
+        // If this node or all nodes cannot probe the target, its gap depends on the owner. Evaluate it again.
+        let is_yielded_by_all = change.is_fallback;
+        let is_inconclusive_here = || self.verdicts.yields().cause(slot).is_some();
+        if was_yielded_by_all || is_yielded_by_all || is_inconclusive_here() {
             self.incidents.touch(slot);
         }
+        // The target's zones may have lost their last live node, or regained one.
         self.mask(slot);
 
+        // The streak must be sent before the role changes, because only an owner sends it.
         let cx = &mut self.shared.context();
         self.log_limiter.owners_changed(cx, &self.verdicts, change);
         schedule::pass_on_streak(cx, slot);
@@ -560,6 +591,7 @@ impl Node {
             .next_check(cx.now, cx.clock, cx.active, &self.verdicts)
     }
 
+    /// Runs a check that the scheduler has started: a probe, or the evaluation of a target's per-zone checks.
     pub(super) fn start(&mut self, start: Start) {
         match start {
             Start::Probe(check) => {
@@ -590,20 +622,22 @@ impl Node {
         }
     }
 
-    /// Lets the `incidents` component process what the current input has changed.
+    /// Lets the `incidents` component process what the current input has changed, if it has any work.
     fn update_incidents(&mut self) {
         if !self.incidents.is_due(self.shared.now) {
             return;
         }
 
-        if self.incidents.take_member_change() && !self.shared.members().is_sole {
+        // A change of members affects the incidents of nodes, and which nodes send the notifications.
+        let have_members_changed = self.incidents.take_member_change();
+        if have_members_changed && !self.shared.members().is_sole {
             self.update_absences();
             self.incidents(Incidents::update_senders);
         }
         self.turn_incidents();
 
-        // Every gap that opens or closes gives the holds work. If that waited for the next turn, one such
-        // change per turn would block all alerts.
+        // No alert is sent while the holds have work, and every gap that opens or closes gives them some. Do
+        // that work now and try again, or one such change per turn would block all alerts.
         if self.incidents.awaits_holds() {
             let is_review = false;
             self.update_holds(is_review);
@@ -621,7 +655,8 @@ impl Node {
         self.apply_effects();
     }
 
-    /// Tells the components which members are suspected or late, and which zones are lost.
+    /// Tells `verdicts` and `incidents` who is absent: the members that are suspected of being dead, the
+    /// owners whose watermarks are late, and the zones without a live node.
     fn update_absences(&mut self) {
         let cluster = &self.shared.cluster;
         let targets = &self.shared.targets;

@@ -8,7 +8,8 @@ use model::outcome::Probed;
 use model::{Check, Definition, State};
 
 use super::due_times::{Next, next_due, phase};
-use super::{Scheduler, Timing};
+use super::pace::Released;
+use super::{Load, Scheduler, Timing};
 use crate::context::Context;
 use crate::targets::{ActiveCheck, ActiveChecks, Role};
 use crate::timing::{FIRST_CHECK_AFTER, NodeClock, NodeTime, RECHECK, SKIP_COSTS_MAX, TOO_LATE};
@@ -23,14 +24,26 @@ pub(crate) enum Start {
     Overall(Slot),
 }
 
-/// Whether a target's last check is recent enough to cover the check that is due now, which is then skipped.
-/// `jumped` is the time of the last clock jump, which can make the same due time occur twice.
-fn is_just_checked(now: Time, active: &ActiveCheck, jumped: Time) -> bool {
-    if active.last_start == Time::ZERO {
+/// Whether a target's last check is so recent that the check that is due now can be skipped. `jumped_at` is
+/// the time of the last clock jump, which can make the same due time occur twice.
+fn is_just_checked(now: Time, active: &ActiveCheck, jumped_at: Time) -> bool {
+    let Some(last_start) = active.last_started() else {
         return false;
-    }
-    let since = now.since(active.last_start);
-    since < active.interval / 2 && (since < RECHECK || active.last_start <= jumped)
+    };
+    let age = now.since(last_start);
+    let has_clock_jumped_since = last_start <= jumped_at;
+    age < active.interval / 2 && (age < RECHECK || has_clock_jumped_since)
+}
+
+/// Whether one of the sorted `removals` undoes an addition to the schedule, which means that it has the same
+/// timing and a higher sequence number.
+fn is_undone(addition: &(Timing, usize), removals: &[(Timing, usize)]) -> bool {
+    // Such a removal is the first that sorts after the addition.
+    let (added, _sequence) = addition;
+    let next = removals.partition_point(|removal| removal <= addition);
+    removals
+        .get(next)
+        .is_some_and(|(removed, _)| removed == added)
 }
 
 /// Changes a target's ticket (check ID), so that the result of any earlier probe is dropped.
@@ -78,6 +91,7 @@ impl Scheduler {
             return;
         }
 
+        // Due checks start in groups, which costs less CPU time than starting each on its own.
         self.is_group_due = self.next_group(clock).is_some_and(|at| at <= now);
 
         // After a stall, the queued checks are skipped, unless the target's next check is too far away.
@@ -102,25 +116,20 @@ impl Scheduler {
         }
     }
 
-    /// Applies the removals and additions of the current input, and queues the first checks of new targets.
+    /// Applies the removals and additions that the current input has collected, and queues an early first
+    /// check for each target that has never been checked.
     fn update_schedule(&mut self, now: NodeTime, checks: &mut ActiveChecks) {
         let mut removals = std::mem::take(&mut self.removals);
         let mut additions = std::mem::take(&mut self.additions);
 
-        // Cancel additions that a later removal in the same input has undone. The removals are sorted by
-        // timing and then by sequence number, so such a removal is the first that sorts after the addition.
+        // All removals are applied before the additions, so cancel an addition that was removed again.
         removals.sort_unstable();
-        additions.retain(|addition| {
-            let (added, _) = addition;
-            let next = removals.partition_point(|removal| removal <= addition);
-            removals
-                .get(next)
-                .is_none_or(|(removed, _)| removed != added)
-        });
+        additions.retain(|addition| !is_undone(addition, &removals));
 
-        for &((slot, interval, _phase), _) in &additions {
+        for &((slot, interval, _phase), _sequence) in &additions {
             let active = &mut checks[slot.index()];
-            if interval > FIRST_CHECK_AFTER && !active.was_checked && !active.is_queued {
+            let needs_early_check = interval > FIRST_CHECK_AFTER && !active.was_checked;
+            if needs_early_check && !active.is_queued {
                 active.is_queued = true;
                 self.pace.queue_early(slot);
             }
@@ -132,7 +141,8 @@ impl Scheduler {
             .add(now, additions.iter().map(|(timing, _)| *timing));
     }
 
-    /// Starts a check that is due, or else a queued one, if the limits allow. Call it until `None`.
+    /// Starts a check that is due, or else a queued one, if the limits allow. Call it until it returns
+    /// `None`.
     pub(crate) fn next_check(
         &mut self,
         now: Time,
@@ -144,6 +154,7 @@ impl Scheduler {
             return None;
         }
 
+        // The checks that have become due on the schedule go first.
         while self.is_group_due
             && let Some(next) = self.schedule.next(clock.node(now), self.pace.grouping())
         {
@@ -159,28 +170,45 @@ impl Scheduler {
             }
         }
 
-        while let Some((slot, due)) = self.pace.release(now) {
+        self.next_queued_check(now, checks, verdicts)
+    }
+
+    /// Starts the next check from the queues that is still wanted, if the limits allow.
+    fn next_queued_check(
+        &mut self,
+        now: Time,
+        checks: &mut ActiveChecks,
+        verdicts: &Verdicts,
+    ) -> Option<Start> {
+        while let Some(Released { slot, due }) = self.pace.release(now) {
+            // Entries are never removed from the middle of a queue. Clearing `is_queued` cancels them
+            // instead.
             let active = &mut checks[slot.index()];
-            let was_waiting = std::mem::take(&mut active.is_queued);
+            let is_cancelled = !active.is_queued;
+            active.is_queued = false;
             if due.is_some() {
                 active.is_overdue = false;
             }
 
-            // Drop the queued check if its target has been deleted, moved or paused in the meantime.
-            let is_checked = active.is_live && active.role != Role::None;
-            let is_wanted = is_checked && active.counters.state != State::Paused;
-            if was_waiting && is_wanted && !active.in_flight {
+            // The target may also have been deleted, moved or paused in the meantime.
+            let is_checked_here = active.is_live && active.role != Role::None;
+            let is_wanted = is_checked_here && active.counters.state != State::Paused;
+            if is_wanted && !is_cancelled && !active.in_flight {
+                // A check outside the schedule has no due time, and so is never late.
                 return Some(self.start(now, active, verdicts, slot, due.unwrap_or(now)));
             }
+
             // Limit the number of dropped entries, so that a long queue of them does not delay the turn.
-            if !self.drop_budget.take() {
+            let may_drop_more = self.drop_budget.take();
+            if !may_drop_more {
                 break;
             }
         }
         None
     }
 
-    /// Whether a check that is due may start now. If not, it is queued or skipped.
+    /// Returns whether a check that was `due` on the schedule may start now. If not, this queues the check or
+    /// skips it.
     fn admit(&mut self, now: Time, active: &mut ActiveCheck, slot: Slot, due: Time) -> bool {
         if active.role == Role::None {
             // Drop the check, because the target is being removed from the schedule.
@@ -191,6 +219,7 @@ impl Scheduler {
             // Checks of a target never overlap. `owed_check` may start the due check once the probe ends.
             active.is_check_owed = true;
             self.totals.skipped += 1;
+            // A slow target is no sign of overload, unless its check has also started late.
             if active.was_late {
                 self.overload.skipped();
             }
@@ -199,7 +228,7 @@ impl Scheduler {
 
         if active.was_checked && is_just_checked(now, active, self.clock_jumped_at) {
             // The target's last check is very recent, so skip the due check. This happens when the last check
-            // started late or early, or when the clock has jumped.
+            // started late or early, or when the clock has jumped. Only a late start is a sign of overload.
             if active.was_late {
                 self.totals.skipped += 1;
                 self.overload.skipped();
@@ -237,11 +266,12 @@ impl Scheduler {
         // Queue the due check even if the target's first check is already queued. First checks have the
         // lowest priority, and may wait indefinitely.
         active.is_overdue = true;
-        let needed = active.last_start + active.interval;
-        self.pace.queue_due(slot, due, needed);
+        let needed_since = active.last_start + active.interval;
+        self.pace.queue_due(slot, due, needed_since);
     }
 
-    /// Starts a check regardless of the limits.
+    /// Records the start of a check that was `due`, regardless of the limits, and returns what the node must
+    /// run.
     pub(crate) fn start(
         &mut self,
         now: Time,
@@ -250,22 +280,30 @@ impl Scheduler {
         slot: Slot,
         due: Time,
     ) -> Start {
+        // A target that is checked from each zone has no probe of its own.
         if verdicts.overalls().contains(slot) {
             return Start::Overall(slot);
         }
+
+        // The previous result expires by its age. Check that before the new start time makes it look recent.
+        active.confirms_status = active.has_recent_result(now);
 
         renew_ticket(active);
         active.in_flight = true;
         active.is_check_owed = false;
         active.was_checked = true;
-        active.confirms_status = active.has_recent_result(now);
         active.last_start = now;
-        active.was_late = now.since(due) > TOO_LATE + self.pace.grouping();
+        active.was_late = self.is_too_late(now, due);
 
         self.pace.started(now);
         self.totals.started += 1;
         let ticket = active.ticket;
         Start::Probe(Check { slot, ticket, due })
+    }
+
+    /// Whether a check that was `due` is later than the grouping of checks explains.
+    fn is_too_late(&self, now: Time, due: Time) -> bool {
+        now.since(due) > TOO_LATE + self.pace.grouping()
     }
 
     /// Records the end of a check or of a probe for a peer's vote request, which frees capacity.
@@ -285,9 +323,11 @@ impl Scheduler {
         is_current
     }
 
-    /// Starts or queues the check that became due while the target's previous check was running. Without this
-    /// step, an unresponsive target would miss the scheduled check that follows an early check. If the
-    /// target's timeout equals its interval, the target would miss every second check.
+    /// Makes up for the check that became due while the target's previous check was running. Returns it if it
+    /// can start now, and otherwise queues or skips it.
+    ///
+    /// Without this step, an unresponsive target would miss the scheduled check that follows an early check.
+    /// If the target's timeout equals its interval, the target would miss every second check.
     pub(crate) fn owed_check(
         &mut self,
         cx: &mut Context<'_>,
@@ -301,24 +341,28 @@ impl Scheduler {
             return None;
         }
 
+        // The owed check was due one interval before the target's next due time.
         let row = cx.targets.rows().get(slot)?;
         let interval = active.interval;
         let phase = phase(row.name(), row.probe_tag(), interval);
         let next = next_due(cx.clock.node(now), interval, phase);
         let due = cx.clock.time(next) - interval;
 
-        if now.since(due) > TOO_LATE + self.pace.grouping() {
-            // The owed check is too late to start now, so queue it. Drop it instead if the previous check was
-            // recent, or started late: the node is then overloaded, and an extra check would add load.
-            if !active.was_late && due.since(active.last_start) >= RECHECK {
-                self.totals.skipped -= 1;
-                self.check_soon(cx.active, slot);
-            }
+        // A check that is too late to start now is queued. It stays skipped if the previous check began
+        // shortly before it was due, or began late: the node is then overloaded, and an extra check would add
+        // load.
+        let is_too_late = self.is_too_late(now, due);
+        let was_just_checked = due.since(active.last_start) < RECHECK;
+        if is_too_late && (was_just_checked || active.was_late) {
             return None;
         }
 
         // `admit` counted the owed check as skipped while the previous check was running. Undo that count.
         self.totals.skipped -= 1;
+        if is_too_late {
+            self.check_soon(cx.active, slot);
+            return None;
+        }
         let is_admitted = self.admit(now, active, slot, due);
         is_admitted.then(|| self.start(now, active, verdicts, slot, due))
     }
@@ -357,7 +401,7 @@ impl Scheduler {
 
     /// Reports whether the node is overloaded; see [`Overload::review`](super::Overload::review). Call it
     /// once a second.
-    pub(crate) fn review_overload(&mut self, now: Time) -> Option<Option<String>> {
+    pub(crate) fn review_overload(&mut self, now: Time) -> Load {
         let limit = self.pace.limit_reached();
         self.overload.review(now, self.totals.started, limit)
     }

@@ -32,7 +32,37 @@ struct Request {
     is_urgent: bool,
 }
 
+/// What a [`Request`] needs now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Wait,
+    Check,
+    Finish,
+}
+
 impl Request {
+    /// Whether the dependency in `slot` is due for an extra check, or needs no more of them.
+    fn next_step(&self, cx: &Context<'_>, slot: Slot) -> Step {
+        if !cx.owns(slot) || cx.row(slot).is_paused() {
+            return Step::Finish;
+        }
+        let active = &cx.active[slot.index()];
+        if active.in_flight {
+            return Step::Wait;
+        }
+
+        let is_due =
+            |pause| self.needs_extra_checks(active) && cx.now.since(active.last_start) >= pause;
+        match self.pause(active, cx.row(slot)) {
+            Some(pause) if is_due(pause) => Step::Check,
+            Some(_) => Step::Wait,
+            // The dependency is up. The end of its streak must reach the same nodes as the failures did, so
+            // keep the request until the streak has been sent.
+            None if active.is_streak_dirty => Step::Wait,
+            None => Step::Finish,
+        }
+    }
+
     fn needs_extra_checks(&self, dependency: &ActiveCheck) -> bool {
         dependency.interval > self.pace.min(RECHECK)
     }
@@ -78,7 +108,8 @@ impl Dependencies {
 }
 
 impl Scheduler {
-    /// Passes the streak of an owned target to the owners of its dependencies.
+    /// Passes the streak of an owned target that has no outage yet to the owners of its dependencies, so that
+    /// they check those sooner if the target is failing.
     pub(super) fn inform_dependencies(
         &mut self,
         cx: &mut Context<'_>,
@@ -112,55 +143,43 @@ impl Scheduler {
         }
     }
 
-    /// Has an owned dependency checked at the pace of `dependent`, or of an earlier request that is faster.
+    /// Requests extra checks of an owned `dependency` at the pace of the target that depends on it. An
+    /// earlier request is merged into the new one. [`Self::review_dependencies`] then queues the checks.
     fn request_checks(&mut self, cx: &mut Context<'_>, dependency: Slot, dependent: Slot) {
-        let row = cx.row(dependent);
-        if row.probe_tag() == Push::TAG {
+        // A job that misses a heartbeat sets no pace.
+        let dependent_row = cx.row(dependent);
+        if dependent_row.probe_tag() == Push::TAG {
             return;
         }
+
         let active = &cx.active[dependency.index()];
-        let mut pace = pace_for(row, cx.row(dependency)).min(active.interval);
-        let mut is_urgent = row.is_outage();
-
-        match self.dependencies.requests.get(&dependency) {
-            Some(earlier) => {
-                pace = pace.min(earlier.pace);
-                is_urgent |= earlier.is_urgent;
-            }
-            // The nodes that send alerts have not received the failures so far.
-            None if active.counters.failures > 0 => self.streak_changed(cx, dependency),
-            None => {}
-        }
-
-        let request = Request {
+        let mut request = Request {
             since: cx.now,
-            pace,
-            is_urgent,
+            pace: pace_for(dependent_row, cx.row(dependency)).min(active.interval),
+            is_urgent: dependent_row.is_outage(),
         };
+
+        if let Some(earlier) = self.dependencies.requests.get(&dependency) {
+            request.pace = request.pace.min(earlier.pace);
+            request.is_urgent |= earlier.is_urgent;
+        } else if active.has_failures() {
+            // While there is a request, the dependency's streak also goes to the nodes that send alerts. They
+            // have not received the failures so far, so send the streak again.
+            self.streak_changed(cx, dependency);
+        }
         self.dependencies.requests.insert(dependency, request);
     }
 
-    /// Queues the extra checks that are due. Call it once a second.
+    /// Queues the extra checks of dependencies that are due, and drops the requests that are finished. Call
+    /// it once a second.
     pub(crate) fn review_dependencies(&mut self, cx: &mut Context<'_>) {
         let mut due = Vec::new();
-        self.dependencies.requests.retain(|slot, request| {
-            if !cx.owns(*slot) || cx.row(*slot).is_paused() {
-                return false;
+        self.dependencies.requests.retain(|&slot, request| {
+            let step = request.next_step(cx, slot);
+            if step == Step::Check {
+                due.push(slot);
             }
-            let active = &cx.active[slot.index()];
-            if active.in_flight {
-                return true;
-            }
-
-            let Some(pause) = request.pause(active, cx.row(*slot)) else {
-                // The end of a streak must reach the same nodes as its failures, so keep the request until
-                // the streak has been sent.
-                return active.is_streak_dirty;
-            };
-            if request.needs_extra_checks(active) && cx.now.since(active.last_start) >= pause {
-                due.push(*slot);
-            }
-            true
+            step != Step::Finish
         });
 
         for slot in due {

@@ -124,24 +124,26 @@ impl Schedule {
         }
     }
 
-    /// Changes one ring, creating it if needed, and updates `order`.
+    /// Applies `change` to the ring of one interval, which is created if needed. Keeps the count of targets
+    /// and the ring's place in `order` up to date.
     fn change_ring(&mut self, interval: u64, now: NodeTime, change: impl FnOnce(&mut Ring)) {
         let ring = self
             .rings
             .entry(interval)
             .or_insert_with(|| Ring::new(interval, now));
 
-        let before = ring.due();
+        let due_before = ring.due();
         self.targets -= ring.len;
         change(ring);
         self.targets += ring.len;
-        let after = ring.due();
+        let due_after = ring.due();
 
-        if before != after {
-            if let Some(due) = before {
+        // An empty ring has no due time, and no place in `order`.
+        if due_before != due_after {
+            if let Some(due) = due_before {
                 self.order.remove(&(due, interval));
             }
-            if let Some(due) = after {
+            if let Some(due) = due_after {
                 self.order.insert((due, interval));
             }
         }
@@ -155,28 +157,33 @@ impl Schedule {
             .collect();
     }
 
-    /// The next due time at or before `now`, if any; call again until `None`. A delay of `grouping` is
-    /// intended, so it does not count as a stall.
+    /// Takes the earliest check that is due at or before `now`, or skips checks that are too late. Call it
+    /// until it returns `None`. A delay of `grouping` is intended, so it does not make a check late.
     pub(super) fn next(&mut self, now: NodeTime, grouping: Duration) -> Option<Next> {
         let &(due, interval) = self.order.first().filter(|(due, _)| *due <= now)?;
+        let tolerance = self.tolerated_delay(interval, grouping);
         let ring = self
             .rings
             .get_mut(&interval)
             .expect("`order` holds only rings that are there");
-
-        // A late check is skipped only if its delay exceeds all of these tolerances.
-        let for_busy_node = (LATE_PER_TARGET * self.targets as u64).min(interval / 10);
-        let until_next_is_near = interval.saturating_sub(micros(SKIP_COSTS_MAX));
-        let for_any_check = micros(TOO_LATE + grouping);
-        let tolerance = for_busy_node.max(until_next_is_near).max(for_any_check);
         let next = ring.next(now, tolerance);
 
-        let after = ring.due().expect("a ring in `order` has entries");
-        if after != due {
+        // Move the ring to the place of its next due time.
+        let due_after = ring.due().expect("a ring in `order` has entries");
+        if due_after != due {
             self.order.pop_first();
-            self.order.insert((after, interval));
+            self.order.insert((due_after, interval));
         }
         next
+    }
+
+    /// How late a check with this interval may be before it is skipped. Both times are in microseconds.
+    fn tolerated_delay(&self, interval: u64, grouping: Duration) -> u64 {
+        let for_any_check = micros(TOO_LATE + grouping);
+        let for_busy_node = (LATE_PER_TARGET * self.targets as u64).min(interval / 10);
+        // A check is never skipped while the target's next one is still far away.
+        let until_next_is_near = interval.saturating_sub(micros(SKIP_COSTS_MAX));
+        for_any_check.max(for_busy_node).max(until_next_is_near)
     }
 
     /// The earliest due time.
@@ -214,11 +221,16 @@ impl Ring {
         }
     }
 
+    /// Inserts entries at their sorted places, and moves the cursor to the entry that is now due first.
     fn add(&mut self, now: NodeTime, mut entries: Vec<Entry>) {
-        // Advance `handled_until`, so that the earlier due times of the new entries do not count as missed.
-        let recent = now.0.saturating_sub(micros(TOO_LATE));
-        let unhandled = self.due().map_or(recent, |due| due.0.saturating_sub(1));
-        self.handled_until = self.handled_until.max(recent.min(unhandled));
+        // Mark the past as handled, so that the earlier due times of the new entries do not count as missed.
+        // Stop short of a due time that one of the old entries is still waiting for.
+        let just_now = now.0.saturating_sub(micros(TOO_LATE));
+        let past = match self.due() {
+            Some(pending) => just_now.min(pending.0.saturating_sub(1)),
+            None => just_now,
+        };
+        self.handled_until = self.handled_until.max(past);
 
         if self.blocks.is_empty() {
             self.blocks.push(Vec::new());
@@ -249,6 +261,8 @@ impl Ring {
         }
     }
 
+    /// Removes those of `entries` that are in the ring, and moves the cursor to the entry that is now due
+    /// first.
     fn remove(&mut self, entries: &[Entry]) {
         for entry in entries {
             let place = self.find(|other| other < entry);
@@ -314,6 +328,7 @@ impl Ring {
             return None;
         }
 
+        // A jump of the clock is no stall, so the time that it has skipped does not make a check late.
         let late_since = due.0.max(self.jumped_to);
         if now.0.saturating_sub(late_since) > tolerance {
             return Some(Next::Missed(self.skip_to(now.0 - tolerance)));
@@ -323,7 +338,7 @@ impl Ring {
         let slot = entries[self.cursor.index].slot;
         self.handled_until = due.0;
 
-        // Targets can share a due time, so the cursor is advanced by one entry instead of derived from `handled_until`.
+        // Advance the cursor by one entry. `find_cursor` would skip other targets with the same due time.
         self.cursor.index += 1;
         if self.cursor.index == entries.len() {
             self.cursor.block += 1;

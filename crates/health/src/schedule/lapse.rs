@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time, Wall};
+use base::{Duration, Slot, Wall};
 
 use super::due_times::{next_due, phase};
 use crate::context::Context;
@@ -38,14 +38,16 @@ pub(super) fn is_latest_streak(cx: &Context<'_>, row: &Row, age: Duration) -> bo
     micros(age) + until_next < micros(interval)
 }
 
-/// When the scheduled check before a target's latest one was due. The latest may have been an early check.
+/// When the scheduled check before a target's latest one was due, on the wall clock. The latest may have been
+/// an early check.
 pub(crate) fn previous_due(cx: &Context<'_>, slot: Slot) -> Wall {
     let row = cx.row(slot);
     let (interval, _timeout) = row.pace();
     let last_start = cx.active[slot.index()].last_start;
     let started = cx.clock.node(last_start);
 
-    // A scheduled check starts a moment after it was due.
+    // Find the due time that the latest check belongs to. A scheduled check starts a moment after it was due,
+    // and an early check belongs to the next due time.
     let just_before_start = before(started, TICK.min(interval / 2));
     let latest_due = due_after(just_before_start, row, interval);
 
@@ -57,7 +59,8 @@ pub(crate) fn previous_due(cx: &Context<'_>, slot: Slot) -> Wall {
 }
 
 impl Lapse {
-    /// The period in which the targets that this node takes over from `former` may have gone unchecked.
+    /// The period in which the targets that this node takes over from their `former` owner may have gone
+    /// unchecked. `suspects` are the members that the failure detector suspects of being dead.
     pub(super) fn of(
         cx: &Context<'_>,
         suspects: &BTreeSet<Arc<str>>,
@@ -65,69 +68,79 @@ impl Lapse {
     ) -> Self {
         let members = cx.members();
         let now = cx.clock.node(cx.now);
-        let began = cx.clock.node(members.began());
+        let started = cx.clock.node(members.began());
+        // This node does not know when it went down, and assumes that it was `PEER_TIMEOUT` before its start.
+        let before_restart = before(started, PEER_TIMEOUT);
 
         let Some(former) = former.filter(|name| **name != members.name) else {
             // No other node owned the targets, so they have not been checked since this node went down.
             return Self {
-                from: before(began, PEER_TIMEOUT),
+                from: before_restart,
                 until: now,
             };
         };
 
-        if members.living(former).is_some() && !suspects.contains(former) {
+        let is_former_running = members.living(former).is_some() && !suspects.contains(former);
+        if is_former_running {
             // A live former owner keeps checking during the handover. Checks can have been missed only around
             // this node's own restart, while peers still regarded this node as the owner.
             return Self {
-                from: before(began, PEER_TIMEOUT),
-                until: NodeTime(began.0 + micros(TICK)),
+                from: before_restart,
+                until: NodeTime(started.0 + micros(TICK)),
             };
         }
 
         // A dead or suspected owner may have stopped right after it sent its last packet.
-        let long_ago = before(now, SILENT_MAX);
+        let earliest = before(now, SILENT_MAX);
         let from = match members.last_packet_at(former) {
-            Some(received) => before(cx.clock.node(received), TRANSIT).max(long_ago),
-            None => long_ago,
+            Some(received) => before(cx.clock.node(received), TRANSIT).max(earliest),
+            None => earliest,
         };
         Self { from, until: now }
     }
 
-    /// If a newly acquired target missed its last check and this node must run it now, returns the time at
-    /// which the check was due. `reported` is the age of the last streak that the previous owner sent.
+    /// If a newly acquired target has missed its last check during this lapse, and this node must make up for
+    /// it, returns when the check was due. `streak_age` is the age of the previous owner's last streak, if
+    /// this node has received one.
     pub(super) fn missed(
         self,
         cx: &Context<'_>,
         slot: Slot,
-        reported: Option<Duration>,
+        streak_age: Option<Duration>,
     ) -> Option<NodeTime> {
         let row = cx.row(slot);
         let active = &cx.active[slot.index()];
-        let is_ignored = Defect::NoCatchUp.is_in(cx.defect);
-        if row.is_paused() || !active.was_checked || active.is_queued || is_ignored {
+        // A target that has never been checked gets an early first check.
+        let will_be_checked_soon = active.is_queued || !active.was_checked;
+        if row.is_paused() || will_be_checked_soon || Defect::NoCatchUp.is_in(cx.defect) {
             return None;
         }
 
         let now = cx.clock.node(cx.now);
         let (interval, timeout) = row.pace();
-        let next = due_after(now, row, interval);
-        let last = NodeTime(next.0.checked_sub(micros(interval))?);
-        // If the next check is about to start, an extra one would gain nothing.
-        let is_next_far = next.0 - now.0 > micros(TICK);
+        let next_due = due_after(now, row, interval);
+        let last_due = NodeTime(next_due.0.checked_sub(micros(interval))?);
 
+        // If the next check is about to start, an extra one would gain nothing.
+        let is_next_near = next_due.0 - now.0 <= micros(TICK);
         // This node may have run the last due check itself, as a standby or before a handover. Adding
         // `TRANSIT` (250 ms) tolerates small adjustments of the wall clock since that check.
-        let is_made =
-            active.last_start != Time::ZERO && active.last_start + TRANSIT >= cx.clock.time(last);
+        let was_made_here = active
+            .last_started()
+            .is_some_and(|started| started + TRANSIT >= cx.clock.time(last_due));
+        if is_next_near || was_made_here || last_due > self.until {
+            return None;
+        }
 
-        // A check that was due before the lapse began is also lost if the owner failed before reporting the
-        // result. Repeat such a check only if waiting for the next check would exceed `DELAY_MAX`.
-        let is_reported = reported.is_some_and(|age| is_latest_streak(cx, row, age));
-        let is_lost = interval > DELAY_MAX
-            && !is_reported
-            && last.0 + micros(timeout * 2 + REPORT_TAKES) > self.from.0;
+        if last_due > self.from {
+            return Some(last_due);
+        }
 
-        let is_missed = (last > self.from || is_lost) && last <= self.until && !is_made;
-        (is_missed && is_next_far).then_some(last)
+        // The check was due before the lapse began, but is lost too if the owner failed before reporting its
+        // result. Repeat it only if waiting for the next check would delay a verdict for too long.
+        let reported_by = NodeTime(last_due.0 + micros(timeout * 2 + REPORT_TAKES));
+        let was_reported = streak_age.is_some_and(|age| is_latest_streak(cx, row, age));
+        let may_be_lost = reported_by > self.from && !was_reported;
+        (may_be_lost && interval > DELAY_MAX).then_some(last_due)
     }
 }

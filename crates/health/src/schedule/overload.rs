@@ -13,6 +13,16 @@ const WINDOWS: u8 = 4;
 /// A capacity shortage below this percentage is not reported.
 const TOLERATED: u64 = 5;
 
+/// Whether a node keeps up with its checks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Load {
+    /// There is nothing to report, because no window has just ended or too few agree.
+    Undecided,
+    KeepsUp,
+    /// The node is overloaded. The text says by how much, and what to do.
+    Overloaded(String),
+}
+
 /// Counts the skipped checks of the current window.
 #[derive(Debug, Default)]
 pub(super) struct Overload {
@@ -32,20 +42,16 @@ impl Overload {
         self.skipped += 1;
     }
 
-    /// Returns `Some(Some(warning))` if the node is overloaded, `Some(None)` if it keeps up, and `None` until
-    /// enough windows agree. `limit` is the concurrency limit, if checks are waiting for it.
-    pub(super) fn review(
-        &mut self,
-        now: Time,
-        started: u64,
-        limit: Option<u32>,
-    ) -> Option<Option<String>> {
+    /// Ends the current window if its time is over, and returns whether the node keeps up. `started` is the
+    /// total number of checks started so far. `limit` is the concurrency limit, if checks are waiting for it.
+    pub(super) fn review(&mut self, now: Time, started: u64, limit: Option<u32>) -> Load {
         let (began, started_before) = *self.began.get_or_insert((now, started));
         self.limit = self.limit.or(limit);
         if now.since(began) < OVERLOAD_WINDOW {
-            return None;
+            return Load::Undecided;
         }
 
+        // Take the counts of this window, and begin the next.
         self.began = Some((now, started));
         let made = started - started_before;
         let skipped = std::mem::take(&mut self.skipped);
@@ -53,28 +59,30 @@ impl Overload {
         let missing_percent = (skipped * 100).div_ceil(made.max(1));
         let is_short = missing_percent >= TOLERATED;
 
+        // Report a result only once enough windows in a row agree.
         if is_short != self.was_short {
             self.was_short = is_short;
             self.windows_in_a_row = 0;
         }
         self.windows_in_a_row = self.windows_in_a_row.saturating_add(1);
         if self.windows_in_a_row < WINDOWS {
-            return None;
+            return Load::Undecided;
+        }
+        if !is_short {
+            return Load::KeepsUp;
         }
 
-        Some(is_short.then(|| {
-            let remedy = match limit {
-                Some(limit) => format!(
-                    "it allows {limit} concurrent checks, so raise the file descriptor limit, shorten timeouts or add a node"
-                ),
-                None => "give it more CPU time or add a node".to_owned(),
-            };
-            format!(
-                "it needs {missing_percent}% more capacity: {skipped} of {} checks in {} s were skipped; {remedy}",
-                made + skipped,
-                now.since(began).as_secs()
-            )
-        }))
+        let remedy = match limit {
+            Some(limit) => format!(
+                "it allows {limit} concurrent checks, so raise the file descriptor limit, shorten timeouts or add a node"
+            ),
+            None => "give it more CPU time or add a node".to_owned(),
+        };
+        Load::Overloaded(format!(
+            "it needs {missing_percent}% more capacity: {skipped} of {} checks in {} s were skipped; {remedy}",
+            made + skipped,
+            now.since(began).as_secs()
+        ))
     }
 }
 
@@ -84,9 +92,9 @@ mod tests {
 
     /// Runs one window for each element of `windows`, with that many skipped checks and 200 started checks.
     /// Returns the result of `review` for each window.
-    fn reports(windows: &[u64]) -> Vec<Option<Option<String>>> {
+    fn reports(windows: &[u64]) -> Vec<Load> {
         let mut overload = Overload::default();
-        assert_eq!(overload.review(Time::ZERO, 0, None), None);
+        assert_eq!(overload.review(Time::ZERO, 0, None), Load::Undecided);
         let each = (1..).zip(windows).map(|(n, skipped)| {
             (0..*skipped).for_each(|_| overload.skipped());
             overload.review(
@@ -101,16 +109,22 @@ mod tests {
     #[test]
     fn the_overload_warning_changes_only_after_four_consecutive_windows_agree() {
         let reports = reports(&[100, 100, 100, 100, 0, 0, 0, 0]);
-        let warning = reports[3].clone().flatten().expect("a warning");
+        let Load::Overloaded(warning) = &reports[3] else {
+            panic!("no warning in {reports:?}");
+        };
         assert!(warning.starts_with("it needs 50% more capacity: 100 of 300 checks in 10 s"));
         assert!(warning.contains("64 concurrent checks"));
-        assert_eq!([&reports[2], &reports[6]], [&None, &None]);
-        assert_eq!(reports[7], Some(None));
+        assert_eq!([&reports[2], &reports[6]], [&Load::Undecided; 2]);
+        assert_eq!(reports[7], Load::KeepsUp);
     }
 
     #[test]
     fn brief_or_slight_overload_is_not_reported() {
         let reports = reports(&[0, 500, 500, 500, 0, 8, 8, 8, 8]);
-        assert!(reports.into_iter().all(|it| it.flatten().is_none()));
+        assert!(
+            !reports
+                .iter()
+                .any(|load| matches!(load, Load::Overloaded(_)))
+        );
     }
 }

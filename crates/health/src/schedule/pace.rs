@@ -41,6 +41,14 @@ const EARLY_RATE_MIN: u64 = 20_000_000;
 /// This share is small enough for the queue of due checks to keep shrinking.
 const OFF_SCHEDULE_EVERY: u8 = 16;
 
+/// A check that has left one of the queues, and may start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Released {
+    pub(super) slot: Slot,
+    /// When the check was due; `None` for a check outside the schedule.
+    pub(super) due: Option<Time>,
+}
+
 /// The concurrency limit, the token bucket, and the queues of checks that wait for them.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
@@ -131,32 +139,36 @@ impl Pace {
             .expect("every check ends once");
     }
 
-    /// Dequeues a check that may start now. Returns its slot, and its due time if it is a scheduled check.
-    pub(super) fn release(&mut self, now: Time) -> Option<(Slot, Option<Time>)> {
+    /// Takes the next check from the queues, if the rate limit and the concurrency limit allow one to start.
+    pub(super) fn release(&mut self, now: Time) -> Option<Released> {
         self.refill(now);
         if self.tokens < CHECK_COST || self.in_flight >= self.in_flight_max {
             return None;
         }
 
-        // Due checks come first. At the concurrency limit, the other queues get a small share of the starts,
-        // because they would otherwise starve.
-        let is_others_turn = self.is_crowded && self.due_in_a_row >= OFF_SCHEDULE_EVERY - 1;
-        if (self.due.is_empty() || is_others_turn)
+        // Due checks come first. At the concurrency limit, the checks outside the schedule get a small share
+        // of the starts, because they would otherwise starve.
+        let are_others_starving = self.is_crowded && self.due_in_a_row >= OFF_SCHEDULE_EVERY - 1;
+        let released = if (self.due.is_empty() || are_others_starving)
             && let Some(slot) = self.missed.pop_front().or_else(|| self.early.pop_front())
         {
             self.due_in_a_row = 0;
-            if self.due.is_empty() {
-                self.is_crowded = false;
-            }
-            return Some((slot, None));
-        }
+            Some(Released { slot, due: None })
+        } else {
+            self.due_in_a_row = self.due_in_a_row.saturating_add(1);
+            self.due
+                .pop()
+                .map(|Reverse((_overdue_since, due, slot))| Released {
+                    slot,
+                    due: Some(due),
+                })
+        };
 
-        let next = self.due.pop();
-        self.due_in_a_row = self.due_in_a_row.saturating_add(1);
+        // With the backlog gone, new checks may start without queueing again.
         if self.due.is_empty() {
             self.is_crowded = false;
         }
-        next.map(|Reverse((_, due, slot))| (slot, Some(due)))
+        released
     }
 
     /// When the next queued check may start; `None` if there is none or only the concurrency limit
@@ -300,7 +312,7 @@ mod tests {
         let mut by_second = [0; 4];
         for step in 0..4_000 {
             let now = Time(1_000_000 + step * 1_000);
-            while let Some((slot, _)) = pace.release(now) {
+            while let Some(Released { slot, .. }) = pace.release(now) {
                 pace.started(now);
                 pace.ended();
                 order.push(slot.0);
@@ -333,7 +345,11 @@ mod tests {
         let late = could_have + STALL;
         assert_eq!(pace.drain_after_stall(Time(late.0 - 1)), []);
         assert_eq!(pace.drain_after_stall(late), [Slot(1), Slot(2)]);
-        assert_eq!(pace.release(late), Some((Slot(0), None)));
+        let early = Released {
+            slot: Slot(0),
+            due: None,
+        };
+        assert_eq!(pace.release(late), Some(early));
         assert_eq!(pace.waiting(), 0);
     }
 
@@ -367,7 +383,7 @@ mod tests {
             pace.queue_due(Slot(i), Time(1_000), Time(u64::from(40 - i)));
         }
         let order = std::iter::from_fn(|| pace.release(Time(1_000_000)));
-        let mut order: Vec<u32> = order.map(|(slot, _)| slot.0).collect();
+        let mut order: Vec<u32> = order.map(|released| released.slot.0).collect();
         assert_eq!(order.remove(15), 99);
         assert_eq!(order, Vec::from_iter((0..40).rev()));
     }

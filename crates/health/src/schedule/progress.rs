@@ -44,9 +44,11 @@ impl Progress {
             return;
         }
 
+        // Drop the timers that have expired.
         let now = cx.now;
         self.renewals.retain(|_, at| *at > now);
 
+        // Scan for each lagging interval that has no timer running, and start its timer.
         let mut due = BTreeMap::new();
         for (interval, _total) in cx.freshness.rounds.lagging(now) {
             if let Entry::Vacant(timer) = self.renewals.entry(interval) {
@@ -57,7 +59,8 @@ impl Progress {
         self.scan.begin(due);
     }
 
-    /// Scans up to `limit` more targets. Returns the watermarks once the scan is complete.
+    /// Scans up to `limit` more targets. Once the scan is complete, returns a watermark for each scanned
+    /// interval that still lags. Until then, the list is empty.
     pub(super) fn advance(&mut self, cx: &Context<'_>, limit: usize) -> Vec<OwnWatermark> {
         let visit =
             |oldest: &mut Oldest, slot, active: &ActiveCheck| keep_if_old(cx, oldest, slot, active);
@@ -83,13 +86,16 @@ fn watermark(
     total: usize,
     oldest: Oldest,
 ) -> Option<OwnWatermark> {
+    // The oldest result comes first, so the late ones form a prefix.
     let oldest = oldest.into_sorted_vec();
     let is_late = |(at, _): &(Dated, Slot)| at.age(cx.now) > Rounds::age_max(interval);
     let exception_count = oldest.partition_point(is_late).min(EXCEPTIONS_MAX);
     let (exceptions, covered) = oldest.split_at(exception_count);
-    let &(at, _) = covered.first()?;
+    // If every target is an exception, there is no watermark.
+    let &(at, _slot) = covered.first()?;
 
-    // Skip any target that was removed during the scan, and so has no row.
+    // A watermark lists its exceptions by the hashes of their names. Skip any that was removed during the
+    // scan.
     let except = exceptions
         .iter()
         .filter_map(|(_, slot)| cx.targets.rows().get(*slot))
@@ -104,32 +110,38 @@ fn watermark(
     })
 }
 
-/// Adds a target to `oldest` if its last result is among the oldest so far.
+/// Adds a target to `oldest` if its last result is among the oldest that the scan has seen so far. The top of
+/// the heap is the newest of those, and is dropped when the heap overflows.
 fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &ActiveCheck) {
-    // The evidence below can only make the result newer, so most targets are rejected without reading a row.
+    // The other evidence below can only make the result newer, so most targets are rejected by this node's
+    // own checks, without reading a row.
     let is_full = oldest.len() > EXCEPTIONS_MAX;
-    let own = own_evidence(active);
+    let checked_here = own_evidence(active);
     if is_full
         && let Some(&(newest_kept, _)) = oldest.peek()
-        && own >= Some(newest_kept)
+        && checked_here.is_some_and(|at| at >= newest_kept)
     {
         return;
     }
 
+    // No watermark covers a target that is paused, or that no node can probe.
     let row = cx.row(slot);
     let owned = cx.owned(slot);
     if row.is_paused() || owned.is_fallback {
         return;
     }
 
-    // A status changes only at a check or when the target is created, so count the time of the last status
-    // change as the time of a result.
+    // Take the latest of three times: the last check here, the last one by a previous owner, and the last
+    // change of status. A status changes only at a check or when the target is created.
+    let checked_before_takeover = owned.carried.get();
     let status_age = Duration::from_millis(cx.wall().0.abs_diff(row.since().0));
     let status_changed = Dated::ago(cx.now, status_age);
-    let checked = own.max(owned.carried.get());
-    let at = checked.map_or(status_changed, |checked| checked.max(status_changed));
+    let last_result = match checked_here.max(checked_before_takeover) {
+        Some(checked) => checked.max(status_changed),
+        None => status_changed,
+    };
 
-    oldest.push((at, slot));
+    oldest.push((last_result, slot));
     if is_full {
         oldest.pop();
     }

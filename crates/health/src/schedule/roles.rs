@@ -3,6 +3,10 @@
 //! A target's due times depend on its name, so a new owner continues the old owner's schedule. A
 //! node that loses a target keeps checking it for one interval plus a second, because the new owner
 //! may not know yet. The first standby of a suspected owner starts checking at once.
+//!
+//! A *standby* is a node that would take a target over. `Owned::three` lists a target's owner and its first
+//! two standbys, each as the index of its name. A node *yields* a target that it cannot check to the next
+//! node.
 
 use std::sync::Arc;
 
@@ -31,25 +35,31 @@ fn own_index(cx: &mut Context<'_>) -> u16 {
     cx.freshness.assignments.place(&cx.cluster.members().name)
 }
 
-/// Whether a target must be checked at once because its `former` owner has yielded it, so that the last check
-/// had no result.
+/// Whether this node must check a target at once, because the `former` owner has yielded it. The target's
+/// last check then had no result.
 fn is_urgent_after_yield(
     cx: &Context<'_>,
     verdicts: &Verdicts,
     slot: Slot,
     former: Option<&Arc<str>>,
 ) -> bool {
+    let Some(former) = former else {
+        return false;
+    };
     let yields = verdicts.yields();
     let row = cx.row(slot);
-    let has_yielded = |node: &Arc<str>| yields.has_yielded(node, row.name());
+
     // If other nodes have yielded the target, assume that a dead owner has yielded it too. On a lossy link,
     // the owner may have been declared dead before its yield arrived.
-    let is_assumed_to_have_yielded = |node: &Arc<str>| {
-        cx.members().living(node).is_none() && yields.nodes(row.name()).next().is_some()
-    };
-    let has_given_up =
-        former.is_some_and(|node| has_yielded(node) || is_assumed_to_have_yielded(node));
-    if !has_given_up || has_yielded(&cx.members().name) {
+    let is_former_dead = || cx.members().living(former).is_none();
+    let has_former_given_up = yields.has_yielded(former, row.name())
+        || (is_former_dead() && yields.is_yielded(row.name()));
+    if !has_former_given_up {
+        return false;
+    }
+
+    // This node has already tried the target in vain.
+    if yields.has_yielded(&cx.members().name, row.name()) {
         return false;
     }
 
@@ -69,26 +79,32 @@ impl Scheduler {
         change: &Change,
     ) -> Option<Lapse> {
         let slot = change.slot;
-        let former = change.before.first();
-        let is_abandoned = Defect::KeepsDeadOwners.is_in(cx.defect)
-            && former.is_some_and(|name| cx.members().living(name).is_none());
+        let former_owner = change.before.first();
+
         let [owner, first_standby, _] = cx.owned(slot).three;
         let me = own_index(cx);
-        let is_concerned = me == owner
+        let may_affect_role = me == owner
             || me == first_standby
-            || cx.active[slot.index()].role != Role::None
+            || cx.is_checked_here(slot)
             || verdicts.must_retry(cx, slot);
-        if is_abandoned || !is_concerned {
+        if !may_affect_role {
             return None;
         }
 
-        let mut lapse = Lapse::of(cx, &self.suspects, former);
-        if is_urgent_after_yield(cx, verdicts, slot, former) {
-            // Widen the lapse, so that the last due check counts as missed.
-            lapse.from = NodeTime(0);
-            lapse.until = cx.clock.node(cx.now);
+        // Tests can plant the bug that nobody takes over from a dead owner.
+        let is_dead = |name: &Arc<str>| cx.members().living(name).is_none();
+        if Defect::KeepsDeadOwners.is_in(cx.defect) && former_owner.is_some_and(is_dead) {
+            return None;
         }
-        Some(lapse)
+
+        if is_urgent_after_yield(cx, verdicts, slot, former_owner) {
+            // Let the lapse span all of the past, so that the last due check counts as missed.
+            return Some(Lapse {
+                from: NodeTime(0),
+                until: cx.clock.node(cx.now),
+            });
+        }
+        Some(Lapse::of(cx, &self.suspects, former_owner))
     }
 
     /// Updates this node's role for a target from the target's owners. If the node starts to check the
@@ -102,22 +118,26 @@ impl Scheduler {
     ) {
         let me = own_index(cx);
         let [owner, first_standby, _] = cx.owned(slot).three;
+        let should_own = owner == me;
+
+        // A node that does not own the target still checks it in two cases: it is the first standby of a
+        // suspected owner, or it has yielded the target and the present owner cannot be relied on either.
         let is_owner = |name: &Arc<str>| cx.freshness.assignments.place(name) == owner;
-        let stands_in = first_standby == me && self.suspects.iter().any(is_owner);
-        let is_active_standby = stands_in || verdicts.must_retry(cx, slot);
+        let stands_in_for_suspect = first_standby == me && self.suspects.iter().any(is_owner);
+        let should_stand_by = stands_in_for_suspect || verdicts.must_retry(cx, slot);
 
         if !cx.members().is_eligible(cx.zones_of(slot)) {
             // This node is outside the target's zones, so its results do not count, even during a handover.
             return self.stop_checking(cx, slot);
         }
 
-        let role = cx.active[slot.index()].role;
-        match role {
-            Role::Owner if owner == me => {}
+        match cx.active[slot.index()].role {
+            Role::Owner if should_own => {}
             Role::Owner => self.begin_handover(cx, slot),
-            _ if owner == me => self.become_owner(cx, slot, lapse),
-            Role::None if is_active_standby => self.set_role(cx, slot, Role::ActiveStandby, lapse),
-            Role::ActiveStandby if !is_active_standby => self.stop_checking(cx, slot),
+            _ if should_own => self.become_owner(cx, slot, lapse),
+            Role::None if should_stand_by => self.set_role(cx, slot, Role::ActiveStandby, lapse),
+            Role::ActiveStandby if !should_stand_by => self.stop_checking(cx, slot),
+            // A handover ends by its timer.
             Role::None | Role::ActiveStandby | Role::HandingOver => {}
         }
     }
@@ -157,8 +177,9 @@ impl Scheduler {
         }
     }
 
-    /// Schedules a target for which this node had no role, and makes up for a check missed during `lapse`.
-    /// `streak_age` is the age of the last streak that the previous owner sent.
+    /// Starts to check a target for which this node had no role: creates its counters, schedules it, and has
+    /// the agent prepare its probe. Also makes up for a check that was missed during `lapse`. `streak_age` is
+    /// the age of the last streak that the previous owner sent.
     fn start_checking(
         &mut self,
         cx: &mut Context<'_>,
@@ -169,12 +190,19 @@ impl Scheduler {
     ) {
         let row = cx.row(slot);
         let definition = row.scheduled();
-        let ignores_phase = Defect::TakeoverWithoutPhase.is_in(cx.defect);
-
-        // A target is *uncovered* if no other node can have checked it while this node was restarting.
+        // `stopped` has the start of this node's last check, if it has checked the target recently.
         let last_start = self.stopped.remove(slot);
-        let is_starting = last_start.is_none() && cx.now.since(cx.members().began()) < SILENT_MAX;
-        let was_unattended = cx.is_alone || (is_starting && !cx.cluster.was_covered(slot));
+
+        // A target was *unattended* if no other node can have checked it while this node was restarting.
+        let is_first_role_since_start =
+            last_start.is_none() && cx.now.since(cx.members().began()) < SILENT_MAX;
+        let was_unattended =
+            cx.is_alone || (is_first_role_since_start && !cx.cluster.was_covered(slot));
+
+        // The first check runs ahead of the schedule if the target's status is missing or may be outdated.
+        let has_status = row.transition() > 0;
+        let ignores_schedule = Defect::TakeoverWithoutPhase.is_in(cx.defect);
+        let needs_early_check = !has_status || was_unattended || ignores_schedule;
 
         let (counters, onset) = self.inherit_streak(cx, row, was_unattended);
         let active = ActiveCheck {
@@ -184,9 +212,7 @@ impl Scheduler {
             rule: definition.rule,
             is_live: true,
             role,
-            // If `was_checked` is false, the first check runs early. A target that has a status needs an
-            // early check only if no peer checked the target while this node was down.
-            was_checked: row.transition() > 0 && !was_unattended && !ignores_phase,
+            was_checked: !needs_early_check,
             ..ActiveCheck::default()
         };
         cx.active.activate(slot, active);
@@ -195,7 +221,7 @@ impl Scheduler {
         }
         renew_ticket(&mut cx.active[slot.index()]);
 
-        if ignores_phase {
+        if ignores_schedule {
             self.check_soon(cx.active, slot);
         }
         self.schedule(slot, &definition);
@@ -206,24 +232,25 @@ impl Scheduler {
             .push_back(Effect::Define(slot, definition, row.source));
     }
 
-    /// Ends this node's role for a target, if it has one.
+    /// Ends this node's role for a target, if it has one, and takes the target off the schedule.
     pub(crate) fn stop_checking(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        match cx.active[slot.index()].role {
+        let active = &cx.active[slot.index()];
+        let mut last_start = active.last_start;
+        match active.role {
             Role::None => return,
             Role::Owner => self.disown(cx, slot),
             Role::ActiveStandby => self.keep_streak(cx, slot),
-            Role::HandingOver => {
-                // A failure is dropped with the role, so the check must be repeated if the target returns.
-                let active = &mut cx.active[slot.index()];
-                if active.in_flight || active.counters.failures > 0 {
-                    active.last_start = Time::ZERO;
-                }
+            // A failure or a running check is dropped with the role. Forget that the check was made, so that
+            // it is repeated if the target returns.
+            Role::HandingOver if active.in_flight || active.has_failures() => {
+                last_start = Time::ZERO
             }
+            Role::HandingOver => {}
         }
 
         self.unschedule(slot, &cx.row(slot).scheduled());
-        self.stopped
-            .insert(slot, cx.active[slot.index()].last_start);
+        // Remember the last check, so that it is not made twice if the target returns soon.
+        self.stopped.insert(slot, last_start);
         cx.active.deactivate(slot);
         self.effects.push_back(Effect::Stopped(slot));
     }
@@ -285,38 +312,45 @@ impl Scheduler {
         !self.reviews.is_empty()
     }
 
-    /// The next target whose role must be updated. Returns `None` if this turn's slice is used up, or while
-    /// the owners are being recomputed.
+    /// Advances the oldest [`Review`] to the next target whose role must be updated, and returns that target
+    /// with the period in which it may have gone unchecked.
+    ///
+    /// Returns `None` once all reviews are finished, but also if this turn may handle no more targets, or
+    /// while the owners are being recomputed. A later call then continues.
     pub(crate) fn next_review(&mut self, cx: &mut Context<'_>) -> Option<(Slot, Lapse)> {
         while !cx.cluster.ownership.has_moves()
             && let Some(Review { suspect, next }) = self.reviews.front_mut()
         {
             let me = own_index(cx);
-            let suspect_place = suspect
+            let suspect_index = suspect
                 .as_ref()
                 .map(|name| cx.freshness.assignments.place(name));
 
             while next.index() < cx.targets.rows().capacity() {
+                // An empty slot costs nothing. Every other uses up a part of the turn's slice.
                 let slot = *next;
                 if !cx.is_live(slot) {
                     next.0 += 1;
                     continue;
                 }
                 if !cx.cluster.slice.take() {
-                    // The next call resumes at this slot.
                     return None;
                 }
                 next.0 += 1;
 
-                let is_affected = suspect_place.is_none_or(|suspect| {
-                    let [owner, first_standby, _] = cx.owned(slot).three;
-                    owner == suspect && first_standby == me
-                });
+                let is_affected = match suspect_index {
+                    Some(suspect) => {
+                        let [owner, first_standby, _] = cx.owned(slot).three;
+                        owner == suspect && first_standby == me
+                    }
+                    None => true,
+                };
                 if is_affected {
                     return Some((slot, Lapse::of(cx, &self.suspects, suspect.as_ref())));
                 }
             }
 
+            // This review has visited every slot.
             self.reviews.pop_front();
         }
         None

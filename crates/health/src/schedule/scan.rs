@@ -33,7 +33,10 @@ impl<T> Scan<T> {
         }
     }
 
-    /// Visits the next `limit` checks. Returns the collected values if the pass has ended, else an empty map.
+    /// Continues the pass over the next `limit` positions of `checks`. Calls `visit` for each owned target
+    /// whose interval is selected, with the value that is being collected for that interval.
+    ///
+    /// Returns the collected values if the pass has ended with this call, and otherwise an empty map.
     pub(super) fn advance(
         &mut self,
         checks: &ActiveChecks,

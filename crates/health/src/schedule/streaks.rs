@@ -3,9 +3,12 @@
 //! An owner sends its streaks to its standbys and to the next owner. Each of these nodes saves to disk the
 //! streaks that would take long to count again, because after a restart it may be the only node that returns.
 //! An inherited streak leads to a verdict only after at least one new check.
+//!
+//! A streak belongs to one status, which the number of its *transition* identifies. A streak is *at rest* if
+//! it is empty. Its *onset* says when the target began to fail.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time};
@@ -39,11 +42,32 @@ impl KeptStreak {
     fn age(&self, now: Time) -> Duration {
         now.since(self.since) + self.age_then
     }
+
+    /// Whether the streak still describes the target in `row`, so that this node may continue it.
+    /// `was_unattended` means that no other node has checked the target while this node was restarting.
+    fn is_usable(&self, cx: &Context<'_>, row: &Row, was_unattended: bool) -> bool {
+        let interval = interval_of(row);
+        let is_about_current_status = self.streak.transition == row.transition();
+        let is_current =
+            is_about_current_status && is_recent_enough(interval, cx.now.since(self.since));
+        if !is_current {
+            return false;
+        }
+        if !self.is_restored {
+            return true;
+        }
+
+        // A streak from disk is usable only if no other node can have checked the target since the streak was
+        // saved. That holds if no check has been due, or if no peer took the target over.
+        is_latest_streak(cx, row, self.age(cx.now))
+            || (was_unattended && is_recent_enough(interval, self.age_then))
+    }
 }
 
 /// The streaks that were received, are saved on disk, or wait to be flushed.
 #[derive(Debug, Default)]
 pub(super) struct Streaks {
+    /// The streaks of targets that this node does not own, by target name.
     kept: BTreeMap<Arc<str>, KeptStreak>,
     /// The last name in `kept` that `expire_streaks` has examined. Its next call continues after this name.
     expiry_cursor: Arc<str>,
@@ -70,6 +94,17 @@ impl Streaks {
     /// The age of the last streak that another owner has reported for a target.
     pub(super) fn age(&self, now: Time, name: &str) -> Option<Duration> {
         Some(self.kept.get(name)?.age(now))
+    }
+
+    /// Returns the range of the next names in `kept`, about `count` of them, and moves `expiry_cursor` past
+    /// it. At the end, the cursor becomes the empty name, so that the next range starts from the beginning.
+    fn next_names_to_expire(&mut self, count: usize) -> (Bound<Arc<str>>, Bound<Arc<str>>) {
+        let from = Excluded(std::mem::take(&mut self.expiry_cursor));
+        let Some((last, _)) = self.kept.range((from.clone(), Unbounded)).nth(count) else {
+            return (from, Unbounded);
+        };
+        self.expiry_cursor = Arc::clone(last);
+        (from, Included(Arc::clone(last)))
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
@@ -112,6 +147,7 @@ fn may_have_passed_later(cx: &Context<'_>, slot: Slot, onset: Option<Onset>) -> 
     };
     match (passed.time(), onset) {
         (Some(at), Some(onset)) => cx.clock.wall(at) >= onset.passed_at,
+        // The order of the two passes is unknown.
         _ => true,
     }
 }
@@ -161,7 +197,9 @@ fn is_failing(active: &ActiveCheck) -> bool {
 }
 
 impl Scheduler {
-    /// Restores a streak from the disk, and returns whether its record must be kept on disk.
+    /// Keeps a streak that was read from the disk at boot, until this node starts to check the target.
+    /// `transition` identifies the status that the streak belongs to. Returns whether the record must stay on
+    /// disk, which an empty streak need not.
     pub(crate) fn restore_streak(
         &mut self,
         cx: &Context<'_>,
@@ -178,8 +216,12 @@ impl Scheduler {
         }
 
         // On a standalone node the streak's age is irrelevant, because no other node has checked the target.
-        let saved_at = saved.at.filter(|_| !cx.is_alone);
-        let age = Duration::from_millis(saved_at.map_or(0, |at| cx.wall().0.abs_diff(at.0)));
+        let age = match saved.at {
+            Some(saved_at) if !cx.is_alone => {
+                Duration::from_millis(cx.wall().0.abs_diff(saved_at.0))
+            }
+            _ => Duration::ZERO,
+        };
         let kept = KeptStreak {
             streak,
             since: cx.now,
@@ -190,9 +232,10 @@ impl Scheduler {
         self.streaks.saved.insert(Arc::clone(name))
     }
 
-    /// Handles a streak from another node, which is or was the target's owner.
+    /// Handles a streak from another node, which is or was the target's owner. If this node owns the target,
+    /// the streak is merged into its counters. Otherwise it is kept in case this node takes the target over.
     pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
-        let slot = cx.known(&streak.target).map(|entry| entry.slot);
+        let slot = cx.slot_of(&streak.target);
         if let Some(slot) = slot
             && cx.is_live(slot)
             && cx.owns(slot)
@@ -211,29 +254,32 @@ impl Scheduler {
 
     /// Merges a received streak into the counters of a target that this node already owns. The previous
     /// owner may have run one more check.
-    fn merge_streak(&mut self, cx: &mut Context<'_>, slot: Slot, streak: &Streak) {
+    fn merge_streak(&mut self, cx: &mut Context<'_>, slot: Slot, received: &Streak) {
         // A streak is valid only for the status during which it was counted.
-        if streak.transition != cx.row(slot).transition() {
+        if received.transition != cx.row(slot).transition() {
             return;
         }
 
-        // Adopt the received streak if it has more failures and this node knows of no later pass, or if it
-        // has no failures and no check has failed here.
-        let has_passed = may_have_passed_later(cx, slot, streak.onset);
+        // The received streak replaces this node's in two cases. First, it has more failures, and no pass
+        // here may have ended them since.
+        let may_be_outdated = may_have_passed_later(cx, slot, received.onset);
         let active = &mut cx.active[slot.index()];
-        let is_longer = !has_passed && streak.failures > active.counters.failures;
-        let is_ended = !active.has_failed && streak.failures == 0 && active.counters.failures > 0;
+        let adds_failures = received.failures > active.counters.failures && !may_be_outdated;
+        // Second, it shows that the target has passed, and this node's failures are merely inherited.
+        let has_only_inherited_failures = active.has_failures() && !active.has_failed;
+        let ends_failures = received.failures == 0 && has_only_inherited_failures;
 
-        if is_longer || is_ended {
-            active.counters = counters_of(streak, active.counters.state, active.rule);
-            if let Some(onset) = streak.onset {
+        if adds_failures || ends_failures {
+            active.counters = counters_of(received, active.counters.state, active.rule);
+            if let Some(onset) = received.onset {
                 cx.active.onsets.insert(slot, onset);
             }
             self.streak_changed(cx, slot);
-        } else if let Some(reported) = streak.onset
+        } else if let Some(reported) = received.onset
             && let Some(own) = cx.active.onsets.get_mut(&slot)
         {
-            // Both nodes have checked the target, as during a partition.
+            // Both nodes have seen the target fail, as during a partition. Keep this node's counters, but use
+            // the last pass and the first failure that either has seen.
             own.passed_at = own.passed_at.max(reported.passed_at);
             own.failed_at = own.failed_at.min(reported.failed_at);
         }
@@ -241,26 +287,27 @@ impl Scheduler {
 
     /// Saves a received streak to disk if it would take long to count again, and else deletes any saved one.
     fn save_received_streak(&mut self, cx: &Context<'_>, streak: &Streak) {
-        let Some(entry) = cx.known(&streak.target) else {
+        let Some(slot) = cx.slot_of(&streak.target) else {
             return self.delete_streak(&streak.target);
         };
-        let row = cx.row(entry.slot);
+        let row = cx.row(slot);
 
         // `expire_streaks` deletes only the streaks in `kept` from disk, so do not save any other streak.
-        let is_worth_saving = self.streaks.kept.contains_key(row.name())
-            && row.transition() == streak.transition
-            && !row.is_outage()
-            && is_costly_to_lose(interval_of(row), streak.failures);
+        let is_kept = self.streaks.kept.contains_key(row.name());
+        let may_lead_to_outage = row.transition() == streak.transition && !row.is_outage();
+        let is_worth_saving =
+            is_kept && may_lead_to_outage && is_costly_to_lose(interval_of(row), streak.failures);
         if !is_worth_saving {
             return self.delete_streak(&streak.target);
         }
 
-        // While the sender's check is running, the streak lacks the result of that check. The disk record
-        // cannot store the `is_checking` flag that says so. Save the streak only after the check has ended.
-        if !streak.is_checking {
-            let counters = counters_of(streak, row.state(), row.scheduled().rule);
-            self.write_streak(cx, row, &row.status(), counters, streak.onset);
+        // While the sender's check is running, the streak lacks the result of that check, and the record on
+        // disk has no way to say so. Wait for the streak that follows the check.
+        if streak.is_checking {
+            return;
         }
+        let counters = counters_of(streak, row.state(), row.scheduled().rule);
+        self.write_streak(cx, row, &row.status(), counters, streak.onset);
     }
 
     #[cfg(test)]
@@ -268,30 +315,17 @@ impl Scheduler {
         self.streaks.kept.contains_key(name)
     }
 
-    /// The initial counters and the onset of a target that this node starts to check. `was_unattended` means that no
-    /// other node has checked the target while this node was restarting.
+    /// The initial counters and the onset of a target that this node starts to check. They come from the
+    /// streak that it has kept for the target, if that is still usable. `was_unattended` means that no other
+    /// node has checked the target while this node was restarting.
     pub(super) fn inherit_streak(
         &self,
         cx: &Context<'_>,
         row: &Row,
         was_unattended: bool,
     ) -> (Counters, Option<Onset>) {
-        let interval = interval_of(row);
-        // A streak from disk is usable only if no other node can have checked the target since the streak was
-        // saved. That holds if no check has been due, or if no peer took the target over.
-        let has_lasted = |kept: &KeptStreak| {
-            is_latest_streak(cx, row, kept.age(cx.now))
-                || (was_unattended && is_recent_enough(interval, kept.age_then))
-        };
-        let is_usable = |kept: &KeptStreak| {
-            // Ignore a streak that was counted before the target's last change of state.
-            kept.streak.transition == row.transition()
-                && is_recent_enough(interval, cx.now.since(kept.since))
-                && (!kept.is_restored || has_lasted(kept))
-        };
-
         match self.streaks.kept.get(row.name()) {
-            Some(kept) if is_usable(kept) => {
+            Some(kept) if kept.is_usable(cx, row, was_unattended) => {
                 let counters = counters_of(&kept.streak, row.state(), row.scheduled().rule);
                 (counters, kept.streak.onset)
             }
@@ -299,33 +333,34 @@ impl Scheduler {
         }
     }
 
-    /// Continues a newly owned target's inherited streak. If there is none, deletes any saved streak.
+    /// Takes responsibility for the streak of a target that this node has just begun to own. Sends and saves
+    /// the streak as its own, or deletes any saved one if there is none.
     pub(super) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let row = cx.row(slot);
-        let active = &cx.active[slot.index()];
-        let is_at_rest = active.counters.is_at_rest();
         let inherited_failures = match self.streaks.kept.remove(row.name()) {
             Some(kept) if kept.streak.transition == row.transition() => kept.streak.failures,
             _ => 0,
         };
 
-        // A standby or the previous owner may have counted enough failures for `down` without writing that
-        // status. If the interval is long, check again soon to reach the verdict.
-        let is_decided = inherited_failures.max(active.counters.failures) >= active.rule.fall;
-        if is_decided && !is_at_rest && !row.is_outage() && active.interval > DELAY_MAX {
-            let at = active.last_start + RECHECK;
-            if active.last_start != Time::ZERO && at > cx.now {
-                self.effects.push_back(Effect::Retry(slot, at));
-            } else {
-                self.catch_up(cx.active, slot);
-            }
+        let active = &cx.active[slot.index()];
+        if active.counters.is_at_rest() {
+            return self.delete_streak(row.name());
         }
 
-        if is_at_rest {
-            self.delete_streak(row.name());
-        } else {
-            self.streak_changed(cx, slot);
+        // A standby or the previous owner may have counted enough failures for `down` without writing that
+        // status. The verdict needs one more check, which must not wait for a long interval.
+        let has_enough_failures =
+            inherited_failures.max(active.counters.failures) >= active.rule.fall;
+        let is_verdict_pending = has_enough_failures && !row.is_outage();
+        if is_verdict_pending && active.interval > DELAY_MAX {
+            // Keep a distance of `RECHECK` from this node's last check.
+            let earliest = active.last_started().map(|started| started + RECHECK);
+            match earliest {
+                Some(at) if at > cx.now => self.effects.push_back(Effect::Retry(slot, at)),
+                _ => self.catch_up(cx.active, slot),
+            }
         }
+        self.streak_changed(cx, slot);
     }
 
     /// Keeps the failures that this node counted as an active standby, in case it checks the target again.
@@ -341,12 +376,17 @@ impl Scheduler {
         }
     }
 
-    /// Holds a streak that was `age_then` old at `since`, for a later takeover.
+    /// Keeps a streak for a later takeover, in place of the target's previous one. The streak was `age_then`
+    /// old at `since`. An empty streak only removes the previous one.
     fn remember_streak(&mut self, streak: Streak, since: Time, age_then: Duration) {
         let kept = &mut self.streaks.kept;
         if streak.is_at_rest() {
             kept.remove(&streak.target);
-        } else if kept.len() < KEPT_MAX || kept.contains_key(&streak.target) {
+            return;
+        }
+
+        let has_room = kept.len() < KEPT_MAX || kept.contains_key(&streak.target);
+        if has_room {
             let entry = KeptStreak {
                 streak,
                 since,
@@ -357,33 +397,23 @@ impl Scheduler {
         }
     }
 
-    /// Deletes the expired streaks in the next part of `kept`, also from disk. Runs once a second.
+    /// Deletes the kept streaks that are too old to be used, also from disk. Call it once a second. Each call
+    /// examines a limited number of streaks, and continues where the previous call has stopped.
     pub(crate) fn expire_streaks(&mut self, cx: &mut Context<'_>) {
+        // The node takes no roles before the cluster is ready, and may still need the streaks from its disk.
         if !cx.members().is_ready() {
             return;
         }
 
-        // Continue after the name at which the previous call stopped. If this call reaches the end, `expiry_cursor`
-        // stays empty, so that the next call starts from the beginning.
-        let Streaks {
-            kept,
-            expiry_cursor,
-            ..
-        } = &mut self.streaks;
-        let from = Excluded(std::mem::take(expiry_cursor));
-        let until = match kept.range((from.clone(), Unbounded)).nth(self.scan_max) {
-            Some((last, _)) => {
-                *expiry_cursor = Arc::clone(last);
-                Included(Arc::clone(last))
-            }
-            None => Unbounded,
-        };
-
-        let expired = kept.extract_if((from, until), |name, streak| {
-            let interval = cx.known(name).map(|entry| interval_of(cx.row(entry.slot)));
-            !is_recent_enough(interval.unwrap_or_default(), cx.now.since(streak.since))
+        let names = self.streaks.next_names_to_expire(self.scan_max);
+        let expired = self.streaks.kept.extract_if(names, |name, streak| {
+            // An undefined target has no interval, so its streak is kept for the shortest time.
+            let interval = cx
+                .slot_of(name)
+                .map_or(Duration::ZERO, |slot| interval_of(cx.row(slot)));
+            !is_recent_enough(interval, cx.now.since(streak.since))
         });
-        for (name, _) in Vec::from_iter(expired) {
+        for (name, _streak) in Vec::from_iter(expired) {
             self.delete_streak(&name);
         }
     }
@@ -414,17 +444,17 @@ impl Scheduler {
         }
 
         // For the targets of other owners, rely on the streaks that those have sent recently.
-        let is_up = |name: &str| {
+        let can_go_down = |name: &str| {
             let row = cx
-                .known(name)
-                .and_then(|entry| cx.targets.rows().get(entry.slot));
+                .slot_of(name)
+                .and_then(|slot| cx.targets.rows().get(slot));
             row.is_some_and(|row| !row.is_outage() && row.state() != State::Paused)
         };
         self.streaks
             .kept
             .values()
             .filter(|kept| !kept.is_restored && cx.now.since(kept.since) < CURRENT_FOR)
-            .any(|kept| kept.streak.failures > 0 && is_up(&kept.streak.target))
+            .any(|kept| kept.streak.failures > 0 && can_go_down(&kept.streak.target))
     }
 
     /// Schedules a target's streak to be sent or saved within [`TICK`].
@@ -472,12 +502,13 @@ impl Scheduler {
         }
     }
 
-    /// Resends as many streaks as this turn allows, for [`Self::repeat_streaks`].
+    /// Resends one slice of streaks to one of the members for which [`Self::repeat_streaks`] was called.
     pub(super) fn continue_repeats(&mut self, cx: &mut Context<'_>) {
         let Some((member, from)) = self.streaks.repeats.pop_first() else {
             return;
         };
 
+        // The set may contain targets that have stopped failing, so each is checked again.
         let mut failing = self.streaks.failing.range(from..);
         for slot in failing.by_ref().take(self.slice) {
             let row = cx.row(*slot);
@@ -510,17 +541,19 @@ impl Scheduler {
         }
     }
 
-    /// Saves and sends the changed streak of one target.
+    /// Saves the changed streak of one target to disk, and sends it to the nodes that need it.
     fn flush_streak(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts, slot: Slot) {
         // The target may have been removed or handed over since it was queued for the flush.
         let active = &mut cx.active[slot.index()];
-        let was_dirty = std::mem::take(&mut active.is_streak_dirty);
+        let has_changed = std::mem::take(&mut active.is_streak_dirty);
         let is_owner = active.role == Role::Owner;
+
         // After a handover, the former owner sends the streak from its last check. It does not send a streak
         // that an inconclusive check has reset, so that the new owner keeps the earlier failures.
-        let is_owed =
-            active.owes_streak && (active.confirms_status || !active.counters.is_at_rest());
-        if !was_dirty || !(is_owner || is_owed) {
+        let is_informative = active.confirms_status || !active.counters.is_at_rest();
+        let is_owed_to_new_owner = active.owes_streak && is_informative;
+        let must_send = has_changed && (is_owner || is_owed_to_new_owner);
+        if !must_send {
             return;
         }
         // While a check is running, the streak with its result is still owed.
@@ -535,12 +568,16 @@ impl Scheduler {
 
         let streak = current_streak(cx, row);
         self.inform_dependencies(cx, verdicts, slot, &streak);
-        if !cx.is_alone {
-            // If the target is restricted to zones, its standbys may fail together with its owner.
-            let is_local = cx.zones_of(slot).is_some() && row.zone().is_none();
-            let to_senders = is_local || self.dependencies.contains(slot);
-            cx.cluster.send_streak(slot, &streak, to_senders);
+        if cx.is_alone {
+            return;
         }
+
+        // The standbys always get the streak. The nodes that send alerts get it too if the standbys may fail
+        // together with the owner, or if a dependent's alert may wait for this target.
+        let is_zone_check = row.zone().is_some();
+        let is_restricted_to_zones = cx.zones_of(slot).is_some() && !is_zone_check;
+        let to_senders = is_restricted_to_zones || self.dependencies.contains(slot);
+        cx.cluster.send_streak(slot, &streak, to_senders);
     }
 
     /// Whether a streak is worth a disk commit, which writes about 25 kB.
@@ -562,11 +599,13 @@ impl Scheduler {
     /// Makes the disk agree with an owned target's streak: writes the streak, or deletes an outdated one.
     fn save_streak(&mut self, cx: &Context<'_>, verdicts: &Verdicts, row: &Row) {
         let active = &cx.active[row.slot.index()];
-        if active.counters == Counters::new(active.counters.state) {
+        let is_empty = active.counters == Counters::new(active.counters.state);
+        if is_empty {
             self.streaks.unsaved.remove(&row.slot);
             return self.delete_streak(row.name());
         }
 
+        // A streak that is not worth a disk commit now is saved at shutdown.
         if !self.is_worth_saving(cx, active) {
             self.streaks.unsaved.insert(row.slot);
             // Delete any older streak from disk, because it could cause a false verdict after a crash.
@@ -574,15 +613,11 @@ impl Scheduler {
         }
 
         let status = verdicts.newest_of(row, cx.cluster);
-        self.write_streak(
-            cx,
-            row,
-            &status,
-            active.counters,
-            current_onset(cx, row.slot),
-        );
+        let onset = current_onset(cx, row.slot);
+        self.write_streak(cx, row, &status, active.counters, onset);
     }
 
+    /// Requests a disk write of a target's streak, together with the `status` that the streak belongs to.
     fn write_streak(
         &mut self,
         cx: &Context<'_>,
