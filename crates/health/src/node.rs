@@ -4,6 +4,9 @@
 //! every input, and `effects.rs` routes what the components return. A standalone node is a cluster of one.
 //! Targets live in arrays indexed by slot, so the work per check does not grow with their number. This module
 //! knows nothing of sockets, disks, YAML or HTTP.
+//!
+//! The *agent* is the program around the node, which runs its probes and does its I/O. A target's *row* holds
+//! its definition and status. Readers see the rows in an immutable *view*, once their changes are on disk.
 
 mod boot;
 #[cfg(test)]
@@ -135,6 +138,8 @@ impl Node {
     /// Handles an input; never fails and never blocks. If `now` goes backwards, the latest time seen is used.
     pub fn handle(&mut self, now: Time, input: Input) {
         self.shared.now = self.shared.now.max(now);
+
+        // Limit the bulk work of this input to one slice of targets, so that it delays no check.
         let is_tick = matches!(input, Input::Tick);
         let slice_size = self.slice_size(is_tick);
         self.shared.cluster.slice.renew(slice_size);
@@ -145,6 +150,7 @@ impl Node {
             self.route(input);
         }
 
+        // The node is idle until it has received the records from its disk.
         if self.lifecycle.is_restored() {
             self.turn(is_tick);
         }
@@ -163,7 +169,7 @@ impl Node {
         }
     }
 
-    /// Passes an input to the component that handles it.
+    /// Passes an input to the component that handles it. [`Input`] describes each variant.
     fn route(&mut self, input: Input) {
         let cx = &mut self.shared.context();
         let now = cx.now;
@@ -189,11 +195,14 @@ impl Node {
                 self.reply(request, reply);
             }
             Input::Probed(mut probed) => {
-                // The phases of an outcome saturate at 71 minutes, and a job may run for longer.
+                // For a job, take the latency from its own record. The durations in an outcome saturate at 71
+                // minutes, and a job may run for longer.
                 probed.latency = self.heartbeats.run_time(cx, probed.slot).or(probed.latency);
                 self.probed(probed);
             }
             Input::Persisted(batch) => {
+                // The batch's changes may now be shown to readers, and the store learns that its records are
+                // safe.
                 self.shared.staging.persisted(batch);
                 if let Some(flush) = self.commits.persisted(batch) {
                     self.shared.cluster.persisted(now, flush);
@@ -237,6 +246,7 @@ impl Node {
             Input::Alerting(plan) => self.configure_alerting(plan),
             Input::Alerted(id, answer) => {
                 self.journal.answered(cx, id, &answer);
+                // A failed notification may be the first sign of a lost uplink, so take a quick look at it.
                 if let alerts::Answer::Refused(_) = answer {
                     self.uplink(uplink::Input::Glance);
                 }
@@ -272,15 +282,21 @@ impl Node {
         }
     }
 
-    /// Handles the result of a probe.
+    /// Handles the result of a probe, which is either a regular check or an extra probe for a vote or a test.
     fn probed(&mut self, probed: Probed) {
         let slot = probed.slot;
         let cx = &mut self.shared.context();
         self.scheduler.probe_ended();
 
-        // A probe that a peer has requested produces a vote, and does not count as a check.
-        let is_check = !self.verdicts.take_confirmation(cx, &probed);
-        if is_check && self.scheduler.accept_result(cx.active, &probed) {
+        // An extra probe does not count as a check.
+        let was_extra_probe = self.verdicts.take_confirmation(cx, &probed);
+        if was_extra_probe {
+            return self.apply_effects();
+        }
+
+        // The result is dropped if its target has been removed or redefined since the check started.
+        let is_current = self.scheduler.accept_result(cx.active, &probed);
+        if is_current {
             self.incidents.update_warnings(cx, &probed);
             if let Some(report) = &probed.container {
                 self.verdicts.store_container_watch(cx, slot, report);
@@ -295,8 +311,7 @@ impl Node {
 
         // Checks of a target never overlap, so one that became due during this check has had to wait.
         let cx = &mut self.shared.context();
-        if is_check
-            && cx.active[slot.index()].is_check_owed
+        if cx.active[slot.index()].is_check_owed
             && let Some(start) = self.scheduler.owed_check(cx, &self.verdicts, slot)
         {
             self.start(start);
@@ -319,7 +334,7 @@ impl Node {
         if let Some(entry) = cx.known(name)
             && !entry.in_file
         {
-            let row = cx.masked(entry.slot).unwrap_or_else(|| cx.row(entry.slot));
+            let row = cx.unmasked_row(entry.slot);
             self.journal.target_deleted(cx, name, &row.status(), cx.now);
         }
 
@@ -328,6 +343,7 @@ impl Node {
 
     /// Responds to a query for a target's statistics, now that the agent has supplied the recent results.
     fn complete_stats(&mut self, query: StatsQuery, results: RecentResults) {
+        // There are no statistics if the target has been deleted since the query.
         let slot = query.slot;
         let explanation = self.explain(slot);
         let cx = &mut self.shared.context();
@@ -362,18 +378,11 @@ impl Node {
         self.apply_effects();
     }
 
-    /// Stores silences, and responds once the last of them is durable.
+    /// Stores new or changed silences, and responds to the request once the last of them is durable.
     fn silence(&mut self, request: Request, silences: &[alerts::Silence]) {
         let mut reply = Reply::Now(Answer::Accepted);
         for silence in silences {
-            // Some silences are acknowledgements of an alert, which the journal records.
-            if silence.until > silence.updated
-                && let Some(scope) = alerts::Scope::of(silence)
-                && let Some(topic) = scope.alert.topic()
-            {
-                self.journal
-                    .acknowledged(&mut self.shared.context(), topic, scope.began, silence);
-            }
+            self.record_if_acknowledgement(silence);
 
             let key = Key::Silence(Arc::clone(&silence.id));
             let write = self.write_entry(key, Some(silence.encode()));
@@ -382,17 +391,35 @@ impl Node {
         self.reply(request, reply);
     }
 
-    /// Removes a member that is not alive, and deletes its entries in the store.
+    /// Adds a silence to the journal of incidents if it acknowledges an alert. An acknowledgement is stored
+    /// as a silence whose scope is one alert.
+    fn record_if_acknowledgement(&mut self, silence: &alerts::Silence) {
+        // An update that ends a silence sets its end to the time of the update, or earlier.
+        let is_in_effect = silence.until > silence.updated;
+        if is_in_effect
+            && let Some(scope) = alerts::Scope::of(silence)
+            && let Some(topic) = scope.alert.topic()
+        {
+            let cx = &mut self.shared.context();
+            self.journal.acknowledged(cx, topic, scope.began, silence);
+        }
+    }
+
+    /// Handles an operator's request to remove the dead member `name` for good, with its entries in the
+    /// store.
     fn forget(&mut self, request: Request, name: &str) {
         if self.shared.members().living(name).is_some() {
             return self.reply(request, Reply::Now(Answer::Alive));
         }
 
+        // The name may stand for several node IDs, including some that only peers remember. A member that has
+        // been dead for long may have no ID left, but only an open incident about its absence.
         let mut ids = BTreeSet::from_iter(self.shared.cluster.forget(self.shared.now, name));
         ids.extend(self.incidents(|incidents, cx| incidents.forget_unseen(cx, name)));
-        let was_absent = self.incidents(|incidents, cx| incidents.end_absence(cx, name));
-        let is_known = was_absent || !ids.is_empty();
+        let had_incident = self.incidents(|incidents, cx| incidents.end_absence(cx, name));
+        let was_found = had_incident || !ids.is_empty();
 
+        // Have all nodes retire the origins under which the member has written to the store.
         for id in ids {
             origins::request_retirement(&mut self.shared.cluster, self.shared.now, id);
         }
@@ -401,7 +428,7 @@ impl Node {
             self.incidents(|incidents, cx| incidents.delete_faults_of(cx, name));
         }
 
-        let answer = if is_known {
+        let answer = if was_found {
             Answer::Accepted
         } else {
             Answer::NotFound
@@ -432,10 +459,12 @@ impl Node {
     fn publish_view_if_due(&mut self) {
         let staging = &mut self.shared.staging;
         let rows = self.shared.targets.rows();
-        if !self.snapshot.start_view(self.shared.now, staging, rows) {
+        let is_due = self.snapshot.start_view(self.shared.now, staging, rows);
+        if !is_due {
             return;
         }
 
+        // The view goes first, so that whoever gets an event or a response finds the change in the view.
         let shown = staging.show(rows);
         self.outputs.extend(shown.view.map(Output::View));
         for event in shown.events {
@@ -454,20 +483,24 @@ impl Node {
         }
     }
 
-    /// Closes the current batch of changes, and passes its writes to the disk.
+    /// Closes the open batch of changes, and passes its writes to the disk. Readers see the batch's changes
+    /// once the disk has confirmed it.
     fn seal(&mut self) {
         let cx = &mut self.shared.context();
         let cluster_view = self
             .snapshot
             .update(cx, &self.config_sync, self.events.version());
 
-        let open = &mut self.shared.staging.open;
-        if !open.writes.is_empty() {
-            open.writes.extend(self.events.take_counter());
+        // The counter of events is committed together with the events, so that no number is reused after a
+        // crash.
+        let batch = &mut self.shared.staging.open;
+        if !batch.writes.is_empty() {
+            batch.writes.extend(self.events.take_counter());
         }
-        open.notices = self.notices.take_changed();
-        open.cluster_view = cluster_view;
+        batch.notices = self.notices.take_changed();
+        batch.cluster_view = cluster_view;
 
+        // A batch without writes does not go to the disk.
         let version = self.shared.cluster.store.version().unwrap_or_default();
         if let Some((batch, writes)) = self.shared.staging.seal(version) {
             self.commits.sealed(batch);

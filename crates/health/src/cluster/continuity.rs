@@ -81,32 +81,45 @@ pub(crate) struct Continuity {
 }
 
 impl Continuity {
-    /// Starts a turn of the event loop.
+    /// Starts a turn of the event loop, and records whether this node may have missed something since the
+    /// previous one. Returns the interruption, or `None` if there was none.
+    ///
+    /// A running node has a turn at least once a second, so a pause of more than [`STALL`] means that the
+    /// process has stalled.
     pub(crate) fn turn(&mut self, now: Time, cluster: &Cluster) -> Option<Interruption> {
-        let idle = now.since(self.last_turn);
+        let since_last_turn = now.since(self.last_turn);
         self.last_turn = now;
         self.started = cluster.members.began();
 
-        // During a reset of its store, the node ignores its peers' writes, so it misses them as in a stall.
-        let has_stalled = idle > STALL;
-        let is_interrupted = has_stalled || cluster.store.is_resetting();
-        let is_starting = !cluster.members.is_ready();
-        if is_interrupted || is_starting {
-            self.behind = now;
-            // A start is a disturbance only if there are peers. Those that have started too may be about to
-            // write what they know.
-            let is_disturbed = is_interrupted || !cluster.members.is_alone();
-            self.disturbed = is_disturbed.then_some(now);
-        }
-
+        let has_stalled = since_last_turn > STALL;
+        let has_slept = since_last_turn > SLEEP;
         if has_stalled {
             self.stalled = Some(now);
         }
-        if idle > SLEEP {
+        if has_slept {
             self.slept = now;
-            return Some(Interruption::Sleep);
         }
-        is_interrupted.then_some(Interruption::Stall)
+
+        // During a reset of its store, the node ignores its peers' writes, so it misses them as in a stall.
+        let is_interrupted = has_stalled || cluster.store.is_resetting();
+        let is_starting = !cluster.members.is_ready();
+        if is_interrupted || is_starting {
+            // The node may lack its peers' latest writes.
+            self.behind = now;
+
+            // It also needs time to read their messages, unless it is merely starting and has no peers.
+            let may_have_peers = !cluster.members.is_alone();
+            let may_have_unread_messages = is_interrupted || may_have_peers;
+            self.disturbed = may_have_unread_messages.then_some(now);
+        }
+
+        if has_slept {
+            Some(Interruption::Sleep)
+        } else if is_interrupted {
+            Some(Interruption::Stall)
+        } else {
+            None
+        }
     }
 
     /// Records when a network path last began to work again; `None` while the uplink is lost.

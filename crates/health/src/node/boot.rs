@@ -14,19 +14,21 @@ use crate::targets::StatusEntry;
 use crate::targets::encoding::SavedStreak;
 
 impl Node {
-    /// Begins the boot from the stored records. The records hold the targets that were created through the
-    /// API. In a cluster, they also hold the targets of the config file.
+    /// Begins the boot by passing the records from the disk to the components. The records hold the targets
+    /// that were created through the API. In a cluster, they also hold the targets of the config file.
     pub(super) fn restore(&mut self, records: Vec<Record>) {
         let mut saved = Saved::decode(records, &self.config_sync);
+        // A disk without a list of members is new, or comes from a release without clusters.
         let is_first_boot = saved.members.is_none();
         self.lifecycle.restore();
         self.shared.is_booting = true;
         self.lifecycle.count_unreadable(saved.unreadable);
 
+        // Rebuild the members and the replicated store. No checks run yet, so the work is not sliced.
         let (mut cluster, copied_disk_event) = saved.take_cluster(self.config.cluster.clone());
         cluster.slice.renew(usize::MAX);
         cluster.plant(self.shared.defect);
-        let oldest = if is_first_boot {
+        let checking_since = if is_first_boot {
             saved.oldest_status(&cluster)
         } else {
             None
@@ -37,6 +39,7 @@ impl Node {
             self.log(event);
         }
 
+        // Restore the log of events, and the streaks that were saved with the statuses.
         let stored_events =
             self.events(|events, cx| events.restore(cx, saved.log, &saved.statuses, is_first_boot));
         for (name, (status, streak)) in saved.statuses {
@@ -44,9 +47,11 @@ impl Node {
         }
         self.events(|events, cx| events.replay(cx, stored_events));
 
+        // Define the targets: first those of the API, and then those of the cluster's config revision.
         self.restore_store(saved.definitions);
-        self.config_sync(|sync, cx| sync.restore_checksums(cx, oldest));
+        self.config_sync(|sync, cx| sync.restore_checksums(cx, checking_since));
         self.apply_revision();
+
         self.restore_alerts(saved.alerts);
     }
 
@@ -54,7 +59,9 @@ impl Node {
         self.shared.staging.open.writes.push(Write::Remove(key));
     }
 
-    /// Restores a target's counters, and migrates the status that an older release kept with them.
+    /// Handles the disk record that holds a target's streak, and the `status` that the streak belongs to. An
+    /// older release kept no other copy of the status, so it is moved to the replicated store if that has
+    /// none.
     fn restore_status(&mut self, name: Arc<str>, status: Status, streak: SavedStreak) {
         let is_record_needed = self.scheduler(|scheduler, cx| {
             scheduler.restore_streak(cx, &name, status.transition, streak)
@@ -63,13 +70,13 @@ impl Node {
             self.remove_record(Key::Status(Arc::clone(&name)));
         }
 
-        // Migrate the status only if the target ever had one, and the store has none.
+        // Before its first transition, a target has no status that is worth migrating.
         if status.transition == 0 {
             return;
         }
         let cluster = &mut self.shared.cluster;
-        let (stored, _siblings) = cluster.held_status(&name);
-        if stored.is_some() {
+        let (in_store, _siblings) = cluster.held_status(&name);
+        if in_store.is_some() {
             return;
         }
 
@@ -80,13 +87,17 @@ impl Node {
             is_chosen: false,
         };
         cluster.write(self.shared.now, status_key(&name), Some(entry.encode()));
+        // The store shows the write only once it is on disk, so keep a copy for when the target is defined.
         self.orphans.keep_migrated(name, status);
     }
 
-    /// Loads the replicated store, and migrates the API definitions that an older release kept outside it.
-    fn restore_store(&mut self, older: Vec<Arc<Definition>>) {
+    /// Passes the entries of the replicated store to the components, and defines the targets of the API.
+    /// `older_definitions` are those that an older release kept in records of their own.
+    fn restore_store(&mut self, older_definitions: Vec<Arc<Definition>>) {
         let mut definitions = self.read_store();
-        for definition in older {
+
+        // Move each older definition into the store, unless that has one of the same name.
+        for definition in older_definitions {
             let name = &definition.name;
             self.remove_record(Key::Definition(Arc::clone(name)));
             if self.api_definition(name).is_none() {
@@ -135,22 +146,28 @@ impl Node {
         self.config_sync(|sync, cx| sync.stored_definition(cx, Source::Api, name))
     }
 
-    /// Moves the alert records of an older standalone node into the replicated store. Also detects a disk
-    /// that was restored from a backup, which [`Key::RESTORED`] marks, and adds the journal's records that the
-    /// restore has kept.
+    /// Moves the disk's alert records, each a key and a value, into the replicated store. They come from an
+    /// older standalone node, or from the restore of a backup, which also keeps the journal's records this
+    /// way.
     fn restore_alerts(&mut self, records: Vec<(Vec<u8>, Vec<u8>)>) {
-        let is_from_backup = records.iter().any(|(bytes, _)| bytes.is_empty());
-        for (bytes, value) in records {
-            if self.shared.cluster.store.get(&bytes).is_none() {
-                if let Some(key) = alerts::Key::of(&bytes) {
-                    self.write_entry(key, Some(value));
-                } else if let Some(Kind::Journal(id)) = kind_of(&bytes) {
+        // A restore marks the disk with a record whose key is empty (`Key::RESTORED`).
+        let is_from_backup = records.iter().any(|(key, _)| key.is_empty());
+
+        for (key, value) in records {
+            // An entry in the store takes precedence over the record.
+            let is_in_store = self.shared.cluster.store.get(&key).is_some();
+            if !is_in_store {
+                if let Some(alert_key) = alerts::Key::of(&key) {
+                    self.write_entry(alert_key, Some(value));
+                } else if let Some(Kind::Journal(id)) = kind_of(&key) {
                     self.journal.add(&mut self.shared.context(), id, value);
                 }
             }
-            self.remove_record(Key::Alert(bytes));
+            self.remove_record(Key::Alert(key));
         }
 
+        // A backup lacks the notifications and heartbeats since it was taken, which the components must allow
+        // for.
         if is_from_backup {
             self.alert(alerts::Input::Restored);
             self.heartbeats.started_from_backup();

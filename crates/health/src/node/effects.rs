@@ -1,4 +1,8 @@
 //! Calls the components, and routes their effects.
+//!
+//! Components do not call each other. Each queues *effects*, which this file turns into outputs of the node
+//! or into calls of other components. A call such as `self.verdicts(|verdicts, cx| ...)` runs the closure on
+//! that component, and then applies the effects that it has queued.
 
 use std::sync::Arc;
 
@@ -52,6 +56,7 @@ impl Node {
         }
     }
 
+    /// Does what `verdicts` has requested. [`verdicts::Effect`] describes each request.
     fn apply_verdict_effect(&mut self, effect: verdicts::Effect) {
         use verdicts::Effect;
         match effect {
@@ -70,6 +75,7 @@ impl Node {
             }
             Effect::Event(event) => self.log_limited(event),
             Effect::RareEvent(event) => self.log(event),
+            // No probe starts during a shutdown.
             Effect::Probe(_) if self.scheduler.is_stopping() => {}
             Effect::Probe(check) => {
                 self.scheduler.confirmation_started();
@@ -89,6 +95,7 @@ impl Node {
                 let cx = &self.shared.context();
                 self.incidents.holds.check_failed(cx, slot);
             }
+            // `touch` marks a target, so that its incident is evaluated again.
             Effect::GapChanged(slot) => self.incidents.touch(slot),
             Effect::AllGapsChanged => {
                 let rows = self.shared.targets.rows().iter();
@@ -105,10 +112,12 @@ impl Node {
         }
     }
 
+    /// Does what `incidents` has requested. [`incidents::Effect`] describes each request.
     fn apply_incident_effect(&mut self, effect: incidents::Effect) {
         use incidents::Effect;
         match effect {
             Effect::Send(mut message) => {
+                // The journal knows when each gap began, and records the notification once it is answered.
                 self.journal.date_gaps(&self.shared.context(), &mut message);
                 self.journal.sending(&message);
                 self.outputs.push_back(Output::Alert(message));
@@ -119,15 +128,19 @@ impl Node {
             Effect::Warned(target, warnings) => {
                 self.outputs
                     .push_back(Output::Warned(Arc::clone(&target), warnings));
+                // The warnings of a per-zone check are copied to its target.
                 if let Some(entry) = self.shared.targets.get(&target) {
                     self.verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, entry.slot));
                 }
+                // The warnings may belong to a target that has been deleted.
                 self.track_orphans(&target);
             }
         }
     }
 
-    /// Updates the alerts that are on hold, and does what the holds request.
+    /// Updates the *holds*, and does what they request. A hold makes an alert wait for a new failure, for
+    /// example after a maintenance window has ended. `is_review` is set once a second, to review all holds as
+    /// well.
     pub(super) fn update_holds(&mut self, is_review: bool) {
         use incidents::holds::Effect;
         let sources = (&self.verdicts, &self.heartbeats);
@@ -151,8 +164,11 @@ impl Node {
         }
     }
 
+    /// Does what `config_sync` has requested. [`config::Effect`] describes each request.
     fn apply_config_effects(&mut self) {
         use config::Effect;
+
+        // The cluster must know whether a revision of the config is still being applied.
         self.shared.cluster.revision = self.config_sync.files().state();
         self.apply_effects();
 
@@ -193,6 +209,7 @@ impl Node {
         self.end_boot();
     }
 
+    /// Does what the scheduler has requested. [`schedule::Effect`] describes each request.
     pub(super) fn apply_scheduler_effects(&mut self) {
         use schedule::Effect;
         while let Some(effect) = self.scheduler.poll() {
@@ -225,6 +242,7 @@ impl Node {
 
     /// Takes up the duties of an owner for a target that this node has just acquired.
     fn acquired(&mut self, slot: Slot) {
+        // The previous owner may not have written the status for a pause, or for its end.
         self.pause_or_resume(slot);
 
         // Only an owner can merge concurrent versions of a status, and the previous owner may have left some
@@ -232,6 +250,7 @@ impl Node {
         self.verdicts(|verdicts, cx| verdicts.collapse(cx, slot));
         self.verdicts.touch_overall(slot);
 
+        // The rest are bugs that tests can plant.
         let active = &self.shared.active[slot.index()];
         let defect = self.shared.defect;
         if Defect::TakeoverResetsState.is_in(defect) && active.was_checked {
@@ -241,6 +260,8 @@ impl Node {
         }
     }
 
+    /// Does what `heartbeats`, the component for `push` targets, has requested. [`heartbeats::Effect`]
+    /// describes each request.
     fn apply_push_effects(&mut self) {
         use heartbeats::Effect;
         while let Some(effect) = self.heartbeats.poll() {
@@ -275,7 +296,8 @@ impl Node {
         }
     }
 
-    /// Starts a check by emitting a probe. A `push` target has no probe, so its outcome is emitted at once.
+    /// Starts a check by asking the agent to run its probe. A `push` target has no probe: the node evaluates
+    /// the target's heartbeats itself, and passes the outcome to the agent.
     pub(super) fn probe(&mut self, check: Check) {
         let cx = &mut self.shared.context();
         let has_sinks = self.incidents.is_watching();

@@ -23,17 +23,22 @@ pub(crate) enum Kind {
     Chunk(u64, u16),
     /// An update of a status page notice: (notice id, update id).
     Update(Arc<str>, u64),
+    /// The checksums of this node's config file, as it last read the file.
     Reading(NodeId),
     Pause(Selector),
+    /// A yield, with which a node passes on a target that it cannot check: (node name, target name).
     Unable(Arc<str>, Arc<str>),
+    /// The origins, or writer IDs, under which this node has written to the store.
     Origins(NodeId),
+    /// The request to retire the origins of this forgotten node.
     Gone(NodeId),
     Alerts(alerts::Key),
     Item(ItemId),
     Journal(RecordId),
 }
 
-/// Parses a store key; `None` for a key from a newer release.
+/// Parses a store key, whose first byte gives its kind. Returns `None` for a key that this release does not
+/// know, such as one from a newer release.
 pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
     let (kind, rest) = key.split_first()?;
     let name = || std::str::from_utf8(rest).ok().map(Arc::from);
@@ -45,6 +50,7 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
         b'o' => Some(Kind::Origins(node_of(rest)?)),
         b'x' => Some(Kind::Gone(node_of(rest)?)),
         b'c' => Some(Kind::Reading(node_of(rest)?)),
+        // `I` marks a notice for named pages, which older releases must not show.
         b'i' | b'I' => {
             let (update, id) = rest.split_first_chunk()?;
             let id = std::str::from_utf8(id).ok()?;
@@ -55,6 +61,7 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
             let index = u16::from_be_bytes(index.try_into().ok()?);
             Some(Kind::Chunk(u64::from_be_bytes(*sum), index))
         }
+        // The manifest of the file's targets is stored under another name than that of their section.
         b'm' if rest == TARGETS_KEY.as_bytes() => Some(Kind::Manifest(TARGETS.into())),
         b'm' => Some(Kind::Manifest(name()?)),
         b'n' => Some(Kind::Alerts(alerts::Key::of(key)?)),

@@ -44,74 +44,85 @@ impl Leftovers {
     }
 }
 
-/// Removes and returns the keys that have been gone for `kept`. With `None`, only the time is counted.
+/// Updates since when each node in `all` has been gone, and removes and returns those that have been gone for
+/// `kept_for`. If that is `None`, the times are updated but nothing expires.
 fn take_expired<K: Ord>(
     all: &mut BTreeMap<K, Option<Time>>,
     now: Time,
-    kept: Option<Duration>,
+    kept_for: Option<Duration>,
     is_gone: impl Fn(&K) -> bool,
 ) -> Vec<K> {
-    let expired = all.extract_if(.., |key, since| {
-        if !is_gone(key) {
-            *since = None;
+    let expired = all.extract_if(.., |node, gone_since| {
+        if !is_gone(node) {
+            *gone_since = None;
             return false;
         }
-        let gone_since = *since.get_or_insert(now);
-        kept.is_some_and(|kept| now.since(gone_since) >= kept)
+        let gone_for = now.since(*gone_since.get_or_insert(now));
+        kept_for.is_some_and(|limit| gone_for >= limit)
     });
-    expired.map(|(key, _)| key).collect()
+    expired.map(|(node, _)| node).collect()
 }
 
 impl Node {
-    /// Deletes what remains of removed sinks and nodes. Called once a second.
+    /// Deletes the entries of sinks and nodes that have been gone for long enough. Call it once a second.
     pub(super) fn sweep_leftovers(&mut self) {
         let now = self.shared.now;
         let cluster = &self.shared.cluster;
 
-        // The other side of a partition, or a revision in transit, may have what is missing here. That only
-        // postpones the deletion. If it restarted the wait, frequent joins would prevent it for ever.
-        let is_informed = cluster.is_informed() && self.shared.continuity.is_current(now);
-        // The wait grows with the rank, so that usually only one node deletes the entries.
+        // Each node waits the longer, the later its name sorts, so that usually only one deletes the entries.
         let delay = LEFTOVERS_TURN * cluster.rank().min(15);
-        let kept = is_informed.then_some(LEFTOVERS_KEPT + delay);
-        let id_kept = is_informed.then_some(ID_KEPT + delay);
 
-        self.incidents.sweep_sinks(&mut self.shared.context(), kept);
+        // Nothing expires while this node's knowledge may be incomplete: the other side of a partition, or a
+        // revision in transit, may have what is missing here. The time still counts, because frequent joins
+        // would otherwise prevent the deletion for ever.
+        let may_delete = cluster.is_informed() && self.shared.continuity.is_current(now);
+        let names_kept_for = may_delete.then_some(LEFTOVERS_KEPT + delay);
+        let ids_kept_for = may_delete.then_some(ID_KEPT + delay);
+
+        self.incidents
+            .sweep_sinks(&mut self.shared.context(), names_kept_for);
         if now >= self.leftovers.review_at && !self.shared.is_alone {
             self.leftovers.review_at = now + REVIEW_EVERY;
-            self.sweep_names(kept);
-            self.sweep_ids(id_kept);
+            self.sweep_names(names_kept_for);
+            self.sweep_ids(ids_kept_for);
         }
     }
 
-    fn sweep_names(&mut self, kept: Option<Duration>) {
+    /// Deletes what is stored under the names that have not been a member's for `kept_for`, if that is set.
+    fn sweep_names(&mut self, kept_for: Option<Duration>) {
+        // Besides its entries in the store, every owner and standby has an index in memory.
         let names = &mut self.leftovers.names;
-        let members = self.shared.members();
         for name in self.shared.freshness.assignments.placed() {
             names.entry(Arc::clone(name)).or_default();
         }
 
-        let is_gone = |name: &Arc<str>| *name != members.name && !members.knows(name);
-        for name in take_expired(names, self.shared.now, kept, is_gone) {
+        let members = self.shared.members();
+        let is_member = |name: &Arc<str>| *name == members.name || members.knows(name);
+        for name in take_expired(names, self.shared.now, kept_for, |name| !is_member(name)) {
             self.delete_entries_of(&name);
             self.incidents(|incidents, cx| incidents.delete_announcements_of(cx, &name));
             self.shared.freshness.assignments.release(&name);
         }
     }
 
-    fn sweep_ids(&mut self, kept: Option<Duration>) {
+    /// Deletes what is stored under the node IDs that have not been a member's for `kept_for`, if that is
+    /// set.
+    fn sweep_ids(&mut self, kept_for: Option<Duration>) {
         let now = self.shared.now;
         let cluster = &mut self.shared.cluster;
-        // The ID may belong to a node that only its peers remember. Forgetting it would end its incident.
-        let kept = kept.filter(|_| !self.incidents.has_node_incidents());
+        // An ID may belong to a node that only its peers remember. Forgetting it would end its incident, so
+        // nothing expires while any node has one.
+        let kept_for = kept_for.filter(|_| !self.incidents.has_node_incidents());
 
         let is_gone = |id: &NodeId| !cluster.members().knows_id(*id);
-        for id in take_expired(&mut self.leftovers.ids, now, kept, is_gone) {
+        for id in take_expired(&mut self.leftovers.ids, now, kept_for, is_gone) {
+            // Drop the node's origins in the store, the checksums of its config file, and its former IDs.
             origins::request_retirement(cluster, now, id);
             if cluster.store.get(&reading_key(id)).is_some() {
                 cluster.write(now, reading_key(id), None);
             }
-            cluster.gives_up(id, Vec::new());
+            let former_ids = Vec::new();
+            cluster.gives_up(id, former_ids);
         }
     }
 }

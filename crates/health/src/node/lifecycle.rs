@@ -71,26 +71,29 @@ impl Lifecycle {
         self.housekeeping_at = cx.now + LEAVING_EVERY;
     }
 
-    /// Leaves the cluster once the handover is complete, is impossible or has timed out.
+    /// If this node is leaving the cluster, completes that once the handover of its targets is done, is
+    /// impossible or has timed out. Unless the time is up, it also waits until `are_alerts_settled`.
     pub(crate) fn finish_leave(&mut self, cx: &mut Context<'_>, are_alerts_settled: bool) {
         let Some(Leaving { since, until }) = self.leaving else {
             return;
         };
+        // The housekeeping calls this function, so let it run more often than usual.
         self.housekeeping_at = cx.now + LEAVING_EVERY;
 
-        let is_alone = cx.members().membership.living() <= 1;
         // If all nodes stop together, no node can take over the targets. Wait `SUCCESSOR_TIMEOUT` in case a
         // node is just starting, and then stop waiting for a handover.
-        let is_last = cx.now >= since + SUCCESSOR_TIMEOUT && !cx.cluster.is_anybody_usable();
-        let is_responsible = |role| matches!(role, Role::Owner | Role::HandingOver);
-        let is_handed_over = is_last
-            || !cx
-                .active
-                .iter()
-                .any(|(_, active)| is_responsible(active.role));
-        let is_done = is_handed_over && are_alerts_settled;
+        let lacks_successor =
+            cx.now >= since + SUCCESSOR_TIMEOUT && !cx.cluster.is_anybody_usable();
+        let has_targets = || {
+            let mut roles = cx.active.iter().map(|(_, active)| active.role);
+            roles.any(|role| matches!(role, Role::Owner | Role::HandingOver))
+        };
+        let is_handover_over = lacks_successor || !has_targets();
+        let is_done = is_handover_over && are_alerts_settled;
 
-        if is_alone || cx.now >= until || is_done {
+        let is_only_live_member = cx.members().membership.living() <= 1;
+        let has_timed_out = cx.now >= until;
+        if is_done || is_only_live_member || has_timed_out {
             self.leaving = None;
             cx.cluster.leave(cx.now);
         }

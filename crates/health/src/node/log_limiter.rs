@@ -14,15 +14,42 @@ const EVENTS_MAX: u32 = 20;
 /// The maximum number of targets that a log message about ownership changes lists by name.
 const NAMED_MAX: usize = 5;
 
-/// The key that groups ownership changes: (this node gained the targets, the other node's name, the reason).
-type Move = (bool, Arc<str>, &'static str);
+/// A kind of ownership change. The changes of one kind share a log message.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Move {
+    /// Whether this node has gained the targets, rather than lost them.
+    is_taken: bool,
+    /// The name of the node that has lost or gained them in turn.
+    other: Arc<str>,
+    why: &'static str,
+}
+
+/// The targets that have made one kind of [`Move`].
+#[derive(Debug, Default)]
+struct MovedTargets {
+    count: usize,
+    /// The names of the first few.
+    names: Vec<Arc<str>>,
+}
+
+/// Explains, for the log, why `target` has moved away from its `former` owner.
+fn why_moved(cx: &Context<'_>, verdicts: &Verdicts, former: &str, target: &str) -> &'static str {
+    let mut live_members = cx.cluster.ownership.members();
+    match live_members.find(|member| *member.name == *former) {
+        None => "the owner left or failed",
+        Some(owner) if owner.standing == Standing::Draining => "the owner is draining",
+        Some(_) if verdicts.yields().has_yielded(former, target) => {
+            "the owner cannot probe the target or was outvoted"
+        }
+        Some(_) => "the new owner has a higher priority for the target",
+    }
+}
 
 /// The log events and ownership changes of the current second.
 #[derive(Debug, Default)]
 pub(crate) struct LogLimiter {
     events: u32,
-    /// For each kind of ownership change, the number of targets that moved and some of their names.
-    moved: BTreeMap<Move, (usize, Vec<Arc<str>>)>,
+    moved: BTreeMap<Move, MovedTargets>,
 }
 
 impl LogLimiter {
@@ -32,61 +59,52 @@ impl LogLimiter {
         self.events <= EVENTS_MAX
     }
 
-    /// Records a change of owner for the summary.
+    /// Counts a target that has moved to or from this node, for the summary that [`Self::flush`] returns.
     pub(crate) fn owners_changed(
         &mut self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
         change: &Change,
     ) {
-        let (Some(before), Some(after)) = (change.before.first(), change.after.first()) else {
+        // The first node in each list is the owner, and the others are its standbys.
+        let (Some(former), Some(new)) = (change.before.first(), change.after.first()) else {
             return;
         };
         let me = &cx.members().name;
-        let concerns_me = before == me || after == me;
-        if before == after || !concerns_me || !cx.members().is_ready() {
+        let is_own_move = former != new && (former == me || new == me);
+        if !is_own_move || !cx.members().is_ready() {
             return;
         }
 
         let row = cx.row(change.slot);
-        let former_owner = cx
-            .cluster
-            .ownership
-            .members()
-            .find(|member| member.name == *before);
-        let why = match former_owner {
-            None => "the owner left or failed",
-            Some(owner) if owner.standing == Standing::Draining => "the owner is draining",
-            _ if verdicts.yields().has_yielded(before, row.name()) => {
-                "the owner cannot probe the target or was outvoted"
-            }
-            Some(_) => "the new owner has a higher priority for the target",
+        let is_taken = new == me;
+        let kind = Move {
+            is_taken,
+            other: Arc::clone(if is_taken { former } else { new }),
+            why: why_moved(cx, verdicts, former, row.name()),
         };
 
-        let is_taken = after == me;
-        let other = Arc::clone(if is_taken { before } else { after });
-        let (count, named) = self.moved.entry((is_taken, other, why)).or_default();
-        *count += 1;
-        if named.len() < NAMED_MAX {
-            named.push(row.shared_name());
+        let targets = self.moved.entry(kind).or_default();
+        targets.count += 1;
+        if targets.names.len() < NAMED_MAX {
+            targets.names.push(row.shared_name());
         }
     }
 
-    /// Resets the counts, and returns the summaries of moved targets and of suppressed events.
+    /// Resets the counts, and returns the log events that sum up the past second: one for each kind of moved
+    /// targets, and one for the events that the rate limit has suppressed.
     pub(crate) fn flush(&mut self) -> impl Iterator<Item = LogEvent> + use<> {
         let Self { events, moved } = std::mem::take(self);
-        let moved = moved
-            .into_iter()
-            .map(|((is_taken, other, why), (count, first))| LogEvent::Moved {
-                is_taken,
-                other,
-                why,
-                count,
-                first,
-            });
+        let moves = moved.into_iter().map(|(kind, targets)| LogEvent::Moved {
+            is_taken: kind.is_taken,
+            other: kind.other,
+            why: kind.why,
+            count: targets.count,
+            first: targets.names,
+        });
 
-        let suppressed = events.saturating_sub(EVENTS_MAX);
-        let untold = (suppressed > 0).then_some(LogEvent::Untold { count: suppressed });
-        moved.chain(untold)
+        let count = events.saturating_sub(EVENTS_MAX);
+        let suppressed = (count > 0).then_some(LogEvent::Untold { count });
+        moves.chain(suppressed)
     }
 }

@@ -41,6 +41,11 @@ impl Orphans {
         self.missing
     }
 
+    /// Whether this node has yet to load a config file with targets, which may define any name.
+    const fn awaits_file(&self, cx: &Context<'_>) -> bool {
+        cx.is_booting || self.missing > 0
+    }
+
     pub(crate) fn keep_migrated(&mut self, name: Arc<str>, status: Status) {
         self.migrated.insert(name, status);
     }
@@ -95,8 +100,7 @@ impl Orphans {
         cx: &mut Context<'_>,
         has_targets: bool,
     ) -> Vec<(Arc<str>, Status)> {
-        let awaits_file = cx.is_booting || self.missing > 0;
-        if !awaits_file {
+        if !self.awaits_file(cx) {
             return Vec::new();
         }
 
@@ -130,7 +134,8 @@ impl Orphans {
         let mut deleted = Vec::new();
         for (name, since) in self.statuses.extract_if(.., is_expired) {
             // A definition from a newer release has no row on this node, but its target exists.
-            if cx.known(&name).is_none() && !has_stored_definition(cx, &name) {
+            let is_defined = cx.known(&name).is_some() || has_stored_definition(cx, &name);
+            if !is_defined {
                 let status = stored_status(cx, &name);
                 cx.cluster.write(now, status_key(&name), None);
                 deleted.extend(status.map(|status| (name, status, since)));
@@ -155,10 +160,10 @@ impl Orphans {
         track(&mut self.entries, now, name, has_any);
     }
 
-    /// The names whose [`unneeded`] entries this node must now delete.
+    /// Removes and returns the target names whose [`unneeded`] entries this node must now delete. Only one
+    /// node of a cluster does that.
     pub(crate) fn take_expired(&mut self, cx: &Context<'_>) -> Vec<Arc<str>> {
-        let awaits_file = cx.is_booting || self.missing > 0;
-        if self.entries.is_empty() || awaits_file || !cx.cluster.may_sweep() {
+        if self.entries.is_empty() || self.awaits_file(cx) || !cx.cluster.may_sweep() {
             return Vec::new();
         }
 
@@ -186,25 +191,33 @@ fn track(names: &mut BTreeMap<Arc<str>, Time>, now: Time, name: &Arc<str>, is_or
     }
 }
 
-/// The keys of the heartbeat, warning and container entries of `name` that its definition, if any, does not need.
+/// The keys of the store's entries for the target `name` that no definition needs: its heartbeats, its
+/// warnings and the memory of its container.
 pub(crate) fn unneeded(
     cx: &Context<'_>,
     heartbeats: &Heartbeats,
     incidents: &Incidents,
     name: &Arc<str>,
 ) -> Vec<Key> {
-    let slot = || cx.known(name).map(|entry| entry.slot);
+    let slot = cx.slot_of(name);
     let mut keys = Vec::new();
-    if heartbeats.has_record(name) && !slot().is_some_and(|slot| heartbeats.is_push(slot)) {
+
+    // Only a `push` target needs heartbeats.
+    let is_push = || slot.is_some_and(|slot| heartbeats.is_push(slot));
+    if heartbeats.has_record(name) && !is_push() {
         keys.push(Key::Heartbeat(Arc::clone(name)));
     }
-    if incidents.warnings().contains_key(name) && slot().is_none() {
+
+    // The other entries stay for as long as the name has any definition.
+    if slot.is_some() {
+        return keys;
+    }
+    if incidents.warnings().contains_key(name) {
         keys.push(Key::Warnings(Arc::clone(name)));
     }
-    if slot().is_none() {
-        let watch = Key::Container(Arc::clone(name));
-        let is_stored = cx.cluster.store.get(&watch.to_bytes()).is_some();
-        keys.extend(is_stored.then_some(watch));
+    let container = Key::Container(Arc::clone(name));
+    if cx.cluster.store.get(&container.to_bytes()).is_some() {
+        keys.push(container);
     }
     keys
 }

@@ -1,6 +1,7 @@
 //! Turns a node's outputs into [`Note`]s for the uptime history.
 //!
-//! The agent and the simulator share it, so both count the same time as up and as down.
+//! The agent and the simulator share it, so both count the same time as up and as down. Only a target's owner
+//! records its uptime. Time is *excused* if it counts as neither, as during a maintenance window.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,28 +43,51 @@ const fn counted(state: State, is_outage: bool) -> State {
     if is_outage { State::Down } else { state }
 }
 
+/// The time from which a node that takes a target over at `now` answers for its checks. If a node has yielded
+/// the target, its last check is assumed to have had no result, so the time is one interval earlier.
+fn resumed_at(node: &Node, row: &Row, now: Wall) -> Wall {
+    if !node.is_yielded(row) {
+        return now;
+    }
+    let (interval, _timeout) = row.pace();
+    Wall(now.0 - i64::try_from(interval.as_millis()).unwrap_or(0))
+}
+
+/// A target's row as readers see it. Slots are reused, so this returns `None` if the view still shows a
+/// deleted target in the slot.
+fn row_in_view(node: &Node, slot: Slot) -> Option<&Row> {
+    let shown = node.view().row(slot)?;
+    let latest = node.latest_row(slot)?;
+    (shown.name() == latest.name()).then_some(shown)
+}
+
 impl Recorder {
-    /// Handles [`crate::Output::Define`].
+    /// Handles [`crate::Output::Define`]: tells the history how to count the results of the target in `slot`.
+    /// `is_clustered` is whether the node may have peers, and so may gain and lose the target.
     pub fn define(&mut self, slot: Slot, definition: &Definition, is_clustered: bool) {
-        let alerting = definition.alerting.as_deref();
-        let until_next = definition.interval + definition.timeout + LATE;
+        // Responses up to this time are satisfactory for the Apdex score. The overall state of a target that
+        // is checked from each zone has no response times.
         let latency_threshold = if definition.is_overall() {
             Duration::ZERO
         } else {
+            let alerting = definition.alerting.as_deref();
             alerting
                 .and_then(|alerting| alerting.latency)
                 .unwrap_or(APDEX_THRESHOLD)
         };
+
+        let until_next_result = definition.interval + definition.timeout + LATE;
         let terms = Terms {
             name: name_of(&definition.name),
             // A check result counts for uptime until the target would be reported as stale.
-            good_for: definition.interval + until_next,
+            good_for: definition.interval + until_next_result,
             content: latency_threshold,
         };
         self.notes.push(Note::Terms(slot, terms));
 
+        // After a takeover, the previous owner's state counts until this node can have a result of its own.
         if is_clustered {
-            self.owned.entry(slot).or_default().trusted_for = until_next;
+            self.owned.entry(slot).or_default().trusted_for = until_next_result;
         }
         self.moved.insert(slot);
     }
@@ -85,7 +109,8 @@ impl Recorder {
         self.is_urgent = true;
     }
 
-    /// Records a check's time, result and latency. Only the owner's results count towards uptime.
+    /// Records a check's time, result and latency, with the target's state. Only the owner's results count
+    /// towards uptime. `is_maintained` returns whether a target is in a maintenance window.
     pub fn check(
         &mut self,
         node: &Node,
@@ -99,34 +124,34 @@ impl Recorder {
 
         // After a takeover, a result can arrive before the view shows the new owner. Note the takeover first.
         let may_have_moved = self.moved.remove(&slot);
-        if may_have_moved || self.owned.get(&slot).is_some_and(|noted| !noted.is_owner) {
+        let is_noted_as_foreign = || self.owned.get(&slot).is_some_and(|noted| !noted.is_owner);
+        if may_have_moved || is_noted_as_foreign() {
             self.follow_owner(node, slot, at, &is_maintained);
         }
 
-        // Slots are reused, so drop the result if the view still shows a deleted target in this slot.
-        let is_same = |row: &&Row| {
-            node.latest_row(slot)
-                .is_some_and(|latest| latest.name() == row.name())
-        };
-        let Some(row) = node.view().row(slot).filter(is_same) else {
+        let Some(row) = row_in_view(node, slot) else {
             return;
         };
 
-        let mut state = counted(row.state(), row.is_outage());
+        // An outage that has outlasted a maintenance window is excused until a check confirms it. If this
+        // result ends it instead, the time until the next check counts as up.
         let has_failed = matches!(result, CheckResult::Failed(_));
-        let mut is_excused = node.is_excused(slot, has_failed);
-        if is_excused && node.has_risen(slot) {
-            // This result ends the outage, so the time until the next check counts as up.
-            state = State::Up;
-            is_excused = false;
-        }
-        let is_excused = is_excused || is_maintained(row) || row.awaits_first_heartbeat();
+        let is_after_maintenance = node.is_excused(slot, has_failed);
+        let has_recovered = is_after_maintenance && node.has_risen(slot);
+        let state = if has_recovered {
+            State::Up
+        } else {
+            counted(row.state(), row.is_outage())
+        };
 
+        let awaits_confirmation = is_after_maintenance && !has_recovered;
+        let is_excused = awaits_confirmation || is_maintained(row) || row.awaits_first_heartbeat();
+        let is_conclusive = matches!(result, CheckResult::Passed | CheckResult::Failed(_));
         let seen = Seen {
             at,
             state,
             passed: (result == CheckResult::Passed).then_some(took),
-            counts: !matches!(result, CheckResult::Inconclusive(_)) && !is_excused,
+            counts: is_conclusive && !is_excused,
             is_excused,
         };
         self.notes.push(Note::Seen(slot, seen));
@@ -135,6 +160,7 @@ impl Recorder {
     /// Starts or stops recording uptime for the targets that this node has gained or lost. This cannot wait
     /// for their next check, which may be hours away.
     pub fn follow_owners(&mut self, node: &Node, now: Wall, is_maintained: impl Fn(&Row) -> bool) {
+        // The view has a new list of members whenever targets have moved, so only then compare all owners.
         if let Some(cluster_view) = node.view().cluster_view()
             && !Arc::ptr_eq(&cluster_view.members, &self.members)
         {
@@ -152,7 +178,7 @@ impl Recorder {
         }
     }
 
-    /// Notes that this node has gained or lost a target, unless the notes already show that.
+    /// Tells the history that this node has gained or lost a target, unless the notes already show that.
     fn follow_owner(
         &mut self,
         node: &Node,
@@ -165,14 +191,16 @@ impl Recorder {
         };
         let is_owner = node.owns(slot);
         let has_failed = false;
-        let is_maintained = |row: &Row| node.is_excused(slot, has_failed) || is_maintained(row);
+        let is_excused = || node.is_excused(slot, has_failed) || is_maintained(row);
 
+        // Only a node in a cluster tracks the ownership. A new owner trusts the previous owner's state for a
+        // while.
         if let Some(noted) = self.owned.get_mut(&slot) {
             if noted.is_owner == is_owner {
                 return;
             }
             noted.is_owner = is_owner;
-            let note = if is_owner && !is_maintained(row) {
+            let note = if is_owner && !is_excused() {
                 let state = counted(row.state(), row.is_outage());
                 Note::Trusted(slot, at, state, noted.trusted_for)
             } else {
@@ -181,28 +209,25 @@ impl Recorder {
             self.notes.push(note);
         }
 
+        // The rest continues the record of a target that some node has been checking.
         let has_status = row.transition() > 0;
-        if is_owner && has_status && row.state() != State::Paused && !row.is_paused() {
-            // If a node has yielded the target, assume that the target's last check had no result. Backdate
-            // the `Resumed` note by one interval to account for that check.
-            let (interval, _timeout) = row.pace();
-            let missed = if node.is_yielded(row) {
-                interval
-            } else {
-                Duration::ZERO
-            };
-            self.notes.push(Note::Resumed {
-                slot,
-                at: Wall(at.0 - i64::try_from(missed.as_millis()).unwrap_or(0)),
-                since: row.since(),
-                is_excused: is_maintained(row) || row.awaits_first_heartbeat(),
-            });
+        let is_paused = row.state() == State::Paused || row.is_paused();
+        let was_being_checked = has_status && !is_paused;
+        if !is_owner || !was_being_checked {
+            return;
+        }
 
-            // If one node after another yields the target, no node owns it for long enough to notice that the
-            // target is not being checked. Record the gap now instead.
-            if node.is_passed_around(row) && !is_maintained(row) {
-                self.notes.push(Note::Unchecked(slot));
-            }
+        self.notes.push(Note::Resumed {
+            slot,
+            at: resumed_at(node, row, at),
+            since: row.since(),
+            is_excused: is_excused() || row.awaits_first_heartbeat(),
+        });
+
+        // If one node after another yields the target, no node owns it for long enough to notice that the
+        // target is not being checked. Record the gap now instead.
+        if node.is_passed_around(row) && !is_excused() {
+            self.notes.push(Note::Unchecked(slot));
         }
     }
 

@@ -51,7 +51,9 @@ impl Saved {
                 self.store.push(record);
             }
             Key::Alert(key) => self.alerts.push((key, value)),
+            // Only the agent uses this record.
             Key::Reset => {}
+            // The counter that numbers the events.
             Key::Origin => {
                 let (version, is_ring_whole) = encoding::decode_version(&value).ok()?;
                 self.log.counter = Some(version);
@@ -72,11 +74,14 @@ impl Saved {
         Some(())
     }
 
-    /// Builds the cluster state. Also returns a log event if the disk is a copy of another node's.
+    /// Builds the cluster state from the saved members and the store's records, which it takes out of `self`.
+    /// Also returns an event to log if the disk is a copy of another node's.
     pub(crate) fn take_cluster(
         &mut self,
         mut config: ClusterConfig,
     ) -> (Cluster, Option<LogEvent>) {
+        // `Known` holds this node's ID and its peers. Its `home` is the name and address that the node last
+        // had.
         let mut known = self
             .members
             .take()
@@ -91,14 +96,15 @@ impl Saved {
             known = known.alone();
         }
 
-        let (known, copied) = known.at_home(&config.name, config.address, config.fresh_id);
+        // Compare the saved name and address with the present ones, which reveals a copied disk.
+        let (known, copied_from) = known.at_home(&config.name, config.address, config.fresh_id);
         let cluster = Cluster::new(&config, known, std::mem::take(&mut self.store))
             .expect("the config and every record were checked");
-        let copied = copied.map(|home| LogEvent::CopiedDisk {
+        let copied_disk_event = copied_from.map(|home| LogEvent::CopiedDisk {
             name: home.name,
             address: home.address,
         });
-        (cluster, copied)
+        (cluster, copied_disk_event)
     }
 
     /// The oldest `since` of any status, which estimates when this node began to check targets.

@@ -74,9 +74,12 @@ impl Snapshot {
         self.needs_rebuild.then_some(self.rebuild_at)
     }
 
-    /// The set of store writes that the next view includes. Writes that are not on disk yet are excluded.
+    /// The version vector of the store's writes that the next view includes. Writes that are not on disk yet
+    /// are excluded. The vector is cached until the store sees a new write.
     fn seen(&mut self, store: &store::Store, defect: Option<Defect>) -> Arc<store::Vector> {
+        let is_cache_current = self.cached_seen_growths == store.growths();
         let vector = match defect {
+            // These are bugs that tests can plant.
             Some(Defect::SeenBeforeShown) => store.vector(),
             Some(Defect::TokenSkipsGaps) => {
                 let mut vector = store.claimed();
@@ -85,9 +88,8 @@ impl Snapshot {
                 }
                 vector
             }
-            _ if self.cached_seen_growths == store.growths() => {
-                return Arc::clone(&self.cached_seen);
-            }
+
+            _ if is_cache_current => return Arc::clone(&self.cached_seen),
             _ => store.claimed(),
         };
 
@@ -96,38 +98,41 @@ impl Snapshot {
         Arc::clone(&self.cached_seen)
     }
 
-    /// Adds the watermarks accepted since the last call.
+    /// Brings the cached members and watermarks up to date for the next [`ClusterView`].
     fn take_watermarks(&mut self, cx: &mut Context<'_>, config: &ConfigSync) {
         let cluster = &*cx.cluster;
         let freshness = &mut *cx.freshness;
 
-        // After a change of members, start again from all accepted watermarks.
+        // After a change of members, rebuild their list and start again from all accepted watermarks.
         let mut updates = Vec::new();
         if std::mem::take(&mut self.are_members_old) {
             self.members = cluster
                 .member_views(|id| config.is_file_in_effect(id))
                 .into();
             self.watermarks.clear();
-            let held = freshness.watermarks.held();
-            updates.extend(held.map(|(key, held)| (*key, held.clone())));
+            let all = freshness.watermarks.held();
+            updates.extend(all.map(|(key, watermark)| (*key, watermark.clone())));
         }
-        let fresh = freshness.watermarks.fresh();
-        updates.extend(fresh.map(|(key, held)| (key, held.clone())));
+        let new_since_last_call = freshness.watermarks.fresh();
+        updates.extend(new_since_last_call.map(|(key, watermark)| (key, watermark.clone())));
 
-        for ((owner, interval, basis), held) in updates {
+        for ((owner, interval, basis), update) in updates {
+            // A view identifies an owner by the index of its name, and not by its node ID.
             let name = cluster.members().name_of(owner);
-            let place = freshness.assignments.place(&name);
+            let key = (freshness.assignments.place(&name), interval, basis);
             let watermark = AcceptedWatermark {
-                at: held.at,
-                epoch: held.epoch,
-                except: held.except,
+                at: update.at,
+                epoch: update.epoch,
+                except: update.except,
             };
 
             // If two node IDs share a name, keep the newer watermark. Always accept an update from the same
             // ID: one node's watermarks arrive in order, even if jitter makes a later watermark look older.
-            let key = (place, interval, basis);
-            let known = self.watermarks.get(&key);
-            if known.is_none_or(|(id, known)| *id == owner || known.at <= watermark.at) {
+            let replaces_cached = match self.watermarks.get(&key) {
+                Some((cached_owner, cached)) => *cached_owner == owner || cached.at <= watermark.at,
+                None => true,
+            };
+            if replaces_cached {
                 self.watermarks.insert(key, (owner, watermark));
             }
         }
@@ -159,6 +164,7 @@ impl Snapshot {
             self.needs_rebuild = true;
         }
 
+        // Rebuilds are rate-limited, unless an API response waits for the open batch of changes.
         let is_due = self.needs_rebuild && (now >= self.rebuild_at || cx.staging.open.is_awaited());
         if !is_due {
             return None;
