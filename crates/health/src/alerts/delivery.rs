@@ -7,9 +7,9 @@ use base::wire::{Reader, Writer};
 use base::{Time, Wall};
 
 use super::due::Due;
-use super::record::{DeliveryRecord, Ring};
+use super::record::{DeliveryRecord, NO_GROUP, Ring};
 use super::retry::Retries;
-use super::sender::{Failure, Failures};
+use super::sender::{FAILING, Failure, Failures, THROTTLED};
 use super::warnings::Collection;
 use super::{Act, Kind, Message, Sink};
 
@@ -27,18 +27,19 @@ pub(super) struct Delivery {
     /// The error to show while no live node can send to the sink.
     pub(super) unserved: Option<Failure>,
     /// The nodes that can send to the sink, in the order in which they take over.
-    pub(super) order: Vec<Arc<str>>,
+    pub(super) senders: Vec<Arc<str>>,
     /// What the sink has or may have received, by the id of the target or node.
     pub(super) records: BTreeMap<Arc<str>, Vec<DeliveryRecord>>,
     /// A delivery record that arrives before its incident looks as if the incident had ended. For each target
     /// or node with such a record, this holds the time until which no recovery is sent.
-    pub(super) awaited: BTreeMap<Arc<str>, Time>,
+    pub(super) awaited_incidents: BTreeMap<Arc<str>, Time>,
+    /// The stored failures of all nodes to reach the sink.
     pub(super) failures: Failures,
     /// When the sink last accepted a message from this process.
     pub(super) delivered_at: Option<Wall>,
     pub(super) retries: Retries,
-    /// The sink has requested a pause until this time.
-    pub(super) postponed: Option<(Time, Failure)>,
+    /// The pause that the sink has requested, for example with HTTP 429.
+    pub(super) requested_pause: Option<RequestedPause>,
 
     /// The search for due alerts that is in progress. `queue` is empty meanwhile.
     pub(super) evaluation: Option<Due>,
@@ -49,7 +50,7 @@ pub(super) struct Delivery {
     pub(super) outdated: BTreeSet<Arc<str>>,
     /// Incidents that were first sent in one message form a *group*. This maps each group id to the most
     /// severe kind of incident in the group that was delivered and has not ended, or to `None`.
-    pub(super) groups: BTreeMap<u64, Option<Kind>>,
+    pub(super) open_kinds: BTreeMap<u64, Option<Kind>>,
     /// The targets and nodes whose alerts keep each group open, beginning with those of its first message.
     pub(super) members: Members,
     /// How many recoveries of each group are due, but have not been attempted. The last of them closes the group.
@@ -61,33 +62,42 @@ pub(super) struct Delivery {
     /// end some of a group's incidents, so that neither side closes the group. Once the group has no delivery
     /// records left, this recovery is sent again to close the group.
     pub(super) left_open: BTreeMap<u64, Alert>,
+    /// The messages in flight, oldest first.
     pub(super) attempts: Vec<Attempt>,
     /// Attempts that timed out but whose response may still arrive.
-    pub(super) late: VecDeque<Attempt>,
+    pub(super) timed_out: VecDeque<Attempt>,
 
     /// By target or node, the title of the silence that last suppressed its alert.
-    pub(super) held: BTreeMap<Arc<str>, Arc<str>>,
+    pub(super) silenced_by: BTreeMap<Arc<str>, Arc<str>>,
     /// Targets and nodes whose outage alert is suppressed because something they depend on is down.
-    pub(super) explained: BTreeSet<Arc<str>>,
+    pub(super) suppressed_dependents: BTreeSet<Arc<str>>,
     /// When this node first saw that a target can be checked again, while that recovery waits for its group.
     pub(super) gaps_ended: BTreeMap<Arc<str>, Wall>,
     /// Since when new outage alerts have waited for others to be batched with them.
-    pub(super) begins_since: Option<Time>,
+    pub(super) outages_waiting_since: Option<Time>,
     /// Since when the sink's servers have failed this node's uplink tests.
     pub(super) avoided_since: Option<Time>,
     /// No node has reached the sink for a long time, so many alerts may have piled up.
     pub(super) has_backlog: bool,
     /// When this node resumes its regular calls to the sink after the sink was unreachable. This applies only
     /// to a dead man's switch, which is an external monitor that expects such calls.
-    pub(super) settled_at: Time,
+    pub(super) backlog_until: Time,
     /// Since when the recoveries of outages have waited to be batched.
-    pub(super) ends_since: Option<Time>,
-    /// The same for each kind of warning.
-    pub(super) warnings_since: BTreeMap<Collection, Time>,
+    pub(super) recoveries_waiting_since: Option<Time>,
+    /// Since when the warnings of each kind have waited to be batched.
+    pub(super) warnings_waiting_since: BTreeMap<Collection, Time>,
     /// When the next periodic resend of all open incidents begins (`Sink::repeat`). `repeated` holds the
     /// incidents that have been delivered since the previous resend began.
     pub(super) repeat_at: Time,
     pub(super) repeated: BTreeSet<(Arc<str>, Kind)>,
+}
+
+/// A time in which a sink does not want any request.
+#[derive(Debug)]
+pub(super) struct RequestedPause {
+    pub(super) until: Time,
+    /// The error to show meanwhile.
+    pub(super) failure: Failure,
 }
 
 /// The ids of targets and nodes, by group.
@@ -105,8 +115,10 @@ pub(super) fn add_member(members: &mut Members, id: &Arc<str>, record: &Delivery
 /// One notification about one incident.
 #[derive(Clone, Debug)]
 pub(super) struct Alert {
+    /// The id of the target or node.
     pub(super) id: Arc<str>,
     pub(super) act: Act,
+    /// The delivery record that describes the incident in this alert.
     pub(super) record: DeliveryRecord,
     /// The incident had no delivery record before this attempt, so the sink cannot know of it yet.
     pub(super) is_first: bool,
@@ -120,7 +132,11 @@ impl Alert {
         let (kind, began, group) = self.record.key();
         // A failed attempt to send a `Begins` alert deletes the delivery record, and with it the group id.
         // Leave the group id out of the key, so that the retry has the same key as the first attempt.
-        let group = if self.act == Act::Begins { 0 } else { group };
+        let group = if self.act == Act::Begins {
+            NO_GROUP
+        } else {
+            group
+        };
         (Arc::clone(&self.id), self.act, (kind, began, group))
     }
 
@@ -160,7 +176,8 @@ pub(super) enum Priority {
     Routine,
 }
 
-/// Alerts that are sent as one message. All have the same [`Act`] and the same kind of incident.
+/// Alerts that are sent as one message, of which there is at least one.
+/// All have the same [`Act`] and the same kind of incident.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) alerts: Vec<Alert>,
@@ -171,6 +188,23 @@ pub(super) struct Batch {
     pub(super) closes_group: bool,
 }
 
+impl Batch {
+    /// What the message does, such as reporting problems or recoveries.
+    pub(super) fn act(&self) -> Act {
+        self.alerts[0].act
+    }
+
+    /// The kind of the incidents in the message.
+    pub(super) fn kind(&self) -> Kind {
+        self.alerts[0].record.kind
+    }
+
+    /// Whether the message has failed before.
+    pub(super) const fn is_retry(&self) -> bool {
+        self.failures.is_some()
+    }
+}
+
 /// A message in flight.
 #[derive(Debug)]
 pub(super) struct Attempt {
@@ -179,20 +213,50 @@ pub(super) struct Attempt {
     pub(super) unsent: Option<Box<Message>>,
     pub(super) batch: Batch,
     /// The store writes that must be durable before the message is sent.
-    pub(super) waits: BTreeSet<u64>,
+    pub(super) unconfirmed_writes: BTreeSet<u64>,
     pub(super) started: Time,
-    /// The deadline for the writes in `waits`, or for the response once the message is sent.
-    pub(super) until: Time,
+    /// The deadline for the writes in `unconfirmed_writes`, or for the response once the message is sent.
+    pub(super) deadline: Time,
 }
 
 impl Delivery {
+    /// Whether the config has the sink, even if only other nodes can send to it.
+    pub(super) const fn is_configured(&self) -> bool {
+        self.sink.is_some() || self.is_elsewhere
+    }
+
+    /// The node that currently sends to the sink.
+    pub(super) fn sender(&self) -> Option<&Arc<str>> {
+        self.failures.sender(&self.senders)
+    }
+
+    /// The error to show if the sink as a whole does not receive messages.
+    pub(super) fn failure_of_sink(&self) -> Option<&Failure> {
+        let pause = self.requested_pause.as_ref().map(|pause| &pause.failure);
+        pause
+            .filter(|failure| !failure.is_partial)
+            .or(self.failures.get(THROTTLED))
+            .or(self.failures.shared_by_all(&self.senders))
+            .or(self.failures.get(FAILING))
+            .or(self.unserved.as_ref())
+    }
+
+    /// The record of the latest outage of `id` that the sink may have been notified of.
+    pub(super) fn latest_outage(&self, id: &str) -> Option<&DeliveryRecord> {
+        self.records(id)
+            .iter()
+            .filter(|record| record.kind == Kind::Outage)
+            .max_by_key(|record| record.began)
+    }
+
+    /// The delivery records of the target or node `id`.
     pub(super) fn records(&self, id: &str) -> &[DeliveryRecord] {
         self.records.get(id).map_or(&[], Vec::as_slice)
     }
 
     /// Whether a group has an alert that was delivered and has not ended.
     pub(super) fn is_open(&self, group: u64) -> bool {
-        self.groups.get(&group).is_some_and(Option::is_some)
+        self.open_kinds.get(&group).is_some_and(Option::is_some)
     }
 
     /// Whether a group needs a further recovery, after those that have been attempted.
@@ -204,7 +268,7 @@ impl Delivery {
                 .is_some_and(|count| *count > 0)
     }
 
-    /// Counts the recoveries among the alerts that an evaluation has found to be due.
+    /// Sets [`Self::unsent_recoveries`] from the alerts that an evaluation has found to be `due`.
     pub(super) fn count_recoveries(&mut self, due: &[Alert]) {
         let in_flight: BTreeSet<AlertKey> = self
             .in_flight()
@@ -223,9 +287,10 @@ impl Delivery {
         self.unsent_recoveries = counts;
     }
 
-    /// Notes the first attempt to send the recoveries in `batch`.
-    pub(super) fn start_recoveries(&mut self, batch: &Batch) {
-        if batch.failures.is_some() {
+    /// Subtracts the recoveries in `batch` from [`Self::unsent_recoveries`], at their first
+    /// attempt.
+    pub(super) fn count_started_recoveries(&mut self, batch: &Batch) {
+        if batch.is_retry() {
             return;
         }
 
@@ -246,6 +311,7 @@ impl Delivery {
         self.records(id).iter().find(|record| record.group == group)
     }
 
+    /// When the sink began to fail, unless this node has delivered a message since.
     pub(super) fn failing_since(&self) -> Option<Wall> {
         self.failures.since(self.delivered_at)
     }
@@ -259,29 +325,34 @@ impl Delivery {
     /// Whether no node is known to have attempted to send an alert.
     pub(super) fn is_unattempted(&self, alert: &Alert) -> bool {
         let record = &alert.record;
-        let is_unconfirmed = alert.act == Act::Begins && !alert.is_first && !record.is_delivered;
-        !is_unconfirmed
-            && record.reached.is_empty()
-            && alert.doubt().is_none()
-            && self.retries.get(alert).is_none()
+        // A record is stored before each first attempt, so an undelivered one means that a node has tried.
+        let has_undelivered_record =
+            alert.act == Act::Begins && !alert.is_first && !record.is_delivered;
+        let is_attempted = has_undelivered_record
+            || record.is_partly_delivered()
+            || alert.doubt().is_some()
+            || self.retries.get(alert).is_some();
+        !is_attempted
     }
 
-    pub(super) fn record(&self, alert: &Alert) -> Option<&DeliveryRecord> {
+    /// The stored record that `alert` updates, if there is one.
+    pub(super) fn record_of(&self, alert: &Alert) -> Option<&DeliveryRecord> {
         let mut records = self.records(&alert.id).iter();
         records.find(|record| record.key() == alert.record.key())
     }
 
     /// Inserts a record, or replaces the record with the same key.
-    pub(super) fn put(&mut self, id: &Arc<str>, record: DeliveryRecord) {
+    pub(super) fn put_record(&mut self, id: &Arc<str>, record: DeliveryRecord) {
         let all = self.records.entry(Arc::clone(id)).or_default();
-        all.retain(|one| one.key() != record.key());
+        all.retain(|other| other.key() != record.key());
         all.reserve_exact(1);
         all.push(record);
     }
 
-    pub(super) fn take(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
+    /// Removes the record with the same key as `record`.
+    pub(super) fn remove_record(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
         if let Some(all) = self.records.get_mut(id) {
-            all.retain(|one| one.key() != record.key());
+            all.retain(|other| other.key() != record.key());
             if all.is_empty() {
                 self.records.remove(id);
             }

@@ -3,6 +3,9 @@
 //! Start reading at [`Evaluation::compare`]. The choice of sender and the batching are outside this
 //! module.
 
+mod dependents;
+mod recoveries;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,13 +13,13 @@ use base::{Duration, Time, Wall};
 use model::{Reason, State};
 
 use super::cursor::{Cursor, following};
-use super::delivery::{Alert, Delivery, add_member};
+use super::delivery::{Alert, Delivery};
 use super::groups::Groups;
-use super::record::{DeliveryRecord, Ring};
-use super::silences::{Coverage, Silences};
+use super::record::DeliveryRecord;
+use super::silences::{Query, Silences, Suppression};
 use super::{
-    Act, CERTAIN, FLAPS, FLAPS_FOR, Flapping, Graph, Incident, Kind, PENDING, STEPS, Sink, Subject,
-    after, is_node,
+    Act, AlertReason, CERTAIN, FLAPS, Flapping, Incident, Kind, PENDING, STEPS, Sink, Subject,
+    after,
 };
 use crate::defect::Defect;
 use crate::timing::{CLOCK_AHEAD, CLOCK_TOLERANCE, DEPENDENCY_WAIT, RESTORED_AFTER};
@@ -25,9 +28,11 @@ use crate::timing::{CLOCK_AHEAD, CLOCK_TOLERANCE, DEPENDENCY_WAIT, RESTORED_AFTE
 pub(super) struct Evaluation<'a> {
     pub(super) sink: &'a Sink,
     pub(super) subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
+    /// The flapping targets that have not been stable long enough.
     pub(super) stable_at: &'a BTreeMap<Arc<str>, Time>,
     pub(super) silences: &'a mut Silences,
     pub(super) wall: Wall,
+    /// A pending config revision may define targets that this node does not know yet.
     pub(super) awaits_targets: bool,
     pub(super) defect: Option<Defect>,
     pub(super) due: &'a mut Due,
@@ -43,7 +48,7 @@ pub(super) struct Due {
     /// Some incidents have not been matched against the silences yet.
     pub(super) is_incomplete: bool,
     /// A silence has changed since the evaluation began.
-    pub(super) are_silences_old: bool,
+    pub(super) have_silences_changed: bool,
     /// An alert that the sink has not received is on hold until a check result confirms the incident.
     pub(super) has_pending: bool,
     /// Some alert waits for a check; see [`Subject::awaits_check`].
@@ -52,47 +57,33 @@ pub(super) struct Due {
     pub(super) awaits_rechecks: bool,
     /// The records of the current slice that have received the time of their recheck, and must be stored.
     pub(super) rechecks: Vec<(Arc<str>, DeliveryRecord)>,
-    /// The last ids that the search has visited: `subject` in `Evaluation::subjects`, and `record` in
+    /// The last ids that the search has visited: `last_subject` in `Evaluation::subjects`, and `last_record` in
     /// `Delivery::records`. The next slice of the search continues after these ids.
-    subject: Option<Arc<str>>,
-    record: Option<Arc<str>>,
-    /// The current slice's additions to `Delivery::held`.
-    held: Vec<(Arc<str>, Arc<str>)>,
+    last_subject: Option<Arc<str>>,
+    last_record: Option<Arc<str>>,
+    /// The current slice's additions to `Delivery::silenced_by`.
+    silenced_by: Vec<(Arc<str>, Arc<str>)>,
     /// The outages whose alerts become due within [`DEPENDENCY_WAIT`], when the sink's `after` ends.
     imminent: BTreeSet<Arc<str>>,
+    /// Some tracked target depends on another.
     has_dependents: bool,
+    /// All open incidents have been visited, so the search has moved on to the delivery records.
     has_all_problems: bool,
     /// The sink is outside its hours.
-    is_closed: bool,
+    is_outside_hours: bool,
     /// When the hours ended, if deliveries were failing then.
-    closed_failing_at: Option<Wall>,
+    hours_ended_failing_at: Option<Wall>,
 }
 
 impl Due {
     pub(super) fn new(sink: &Sink, delivery: &Delivery, wall: Wall) -> Self {
         let closed = sink.hours.as_ref().filter(|hours| !hours.includes(wall));
         Self {
-            is_closed: closed.is_some(),
-            closed_failing_at: closed
+            is_outside_hours: closed.is_some(),
+            hours_ended_failing_at: closed
                 .and_then(|hours| hours.last_end(delivery.failures.since(None)?, wall)),
             ..Self::default()
         }
-    }
-}
-
-/// A target or node that has an outage.
-struct Outage<'a> {
-    id: &'a Arc<str>,
-    subject: &'a Subject,
-    incident: &'a Incident,
-}
-
-impl Outage<'_> {
-    fn is_delivered(&self, delivery: &Delivery) -> bool {
-        delivery
-            .records(self.id)
-            .iter()
-            .any(|record| record.is_delivered && record.is(self.subject, self.incident))
     }
 }
 
@@ -110,37 +101,40 @@ impl Evaluation<'_> {
             self.due.groups = Groups::new(&self.due.alerts, self.defect);
         }
 
-        self.recoveries_and_repeats(delivery, slice)
+        self.find_recoveries_and_repeats(delivery, slice)
     }
 
     /// Finds the due alerts about the open incidents of the next `slice` targets and nodes. Returns whether
     /// all have now been visited.
     fn find_problems(&mut self, delivery: &mut Delivery, slice: usize) -> bool {
-        let mut subjects = following(self.subjects, self.due.subject.as_deref());
+        let mut subjects = following(self.subjects, self.due.last_subject.as_deref());
         let mut records = Cursor::new(&delivery.records);
         let mut last = None;
         for (id, subject) in subjects.by_ref().take(slice) {
             let records = records.get(id).map_or(&[][..], Vec::as_slice);
             for incident in &subject.incidents {
-                if let Some(record) = self.problem(delivery, id, records, subject, incident) {
+                if let Some(record) = self.record_to_send(delivery, id, records, subject, incident)
+                {
                     self.push(id, Act::Begins, record);
                 }
             }
 
+            // Collect what the later steps need to know about all subjects.
             self.due.has_dependents |= !subject.depends_on.is_empty();
             self.due.awaits_checks |= subject.awaits_check;
             self.due.awaits_rechecks |= self.awaits_recheck(subject, records);
             last = Some(id);
         }
 
-        self.due.subject = last.cloned();
-        delivery.held.extend(self.due.held.drain(..));
+        self.due.last_subject = last.cloned();
+        delivery.silenced_by.extend(self.due.silenced_by.drain(..));
         subjects.next().is_none()
     }
 
+    /// Adds an alert to those that are due.
     fn push(&mut self, id: &Arc<str>, act: Act, record: DeliveryRecord) {
         let id = Arc::clone(id);
-        let is_first = record.group == 0;
+        let is_first = !record.has_group();
         self.due.alerts.push(Alert {
             id,
             act,
@@ -154,9 +148,9 @@ impl Evaluation<'_> {
         let soon = after(self.wall, CLOCK_TOLERANCE);
         records.iter().any(|record| {
             let is_due = record.recheck_at().is_some_and(|at| at <= soon);
-            let is_open = subject.awaits_check || !record.has_outlasted_sharing(subject);
+            let lacks_result = subject.awaits_check || !record.has_outlasted_sharing(subject);
             is_due
-                && is_open
+                && lacks_result
                 && !record.is_replaced(records)
                 && subject.incident(Kind::Outage).is_some()
         })
@@ -176,11 +170,14 @@ impl Evaluation<'_> {
         span.is_zero() || since > after(self.wall, CLOCK_AHEAD) || self.is_due(after(since, span))
     }
 
+    /// Whether the sink subscribes to this kind of incident, and its filter selects the subject.
     fn is_for_sink(&self, subject: &Subject, incident: &Incident) -> bool {
-        is_subscribed(self.sink, subject, incident) && self.matches(subject, incident.kind)
+        is_subscribed(self.sink, subject, incident) && self.is_routed(subject, incident.kind)
     }
 
-    fn matches(&self, subject: &Subject, kind: Kind) -> bool {
+    /// Whether the subject names the sink, or the sink's filter selects the subject's incidents of
+    /// this kind.
+    fn is_routed(&self, subject: &Subject, kind: Kind) -> bool {
         let patterns = self.silences.patterns;
         self.sink.is_routed(&subject.notify, |matcher| {
             matcher.holds(subject, kind, patterns)
@@ -192,35 +189,32 @@ impl Evaluation<'_> {
         self.subjects.get(id).is_some_and(|cause| {
             // An outage is pending for a moment after a restart, which must not release its dependents.
             let outage = cause.incident(Kind::Outage);
-            self.matches(cause, Kind::Outage)
+            self.is_routed(cause, Kind::Outage)
                 && outage.is_none_or(|outage| {
                     outage.level == PENDING || is_subscribed(self.sink, cause, outage)
                 })
         })
     }
 
-    /// Whether an acknowledgement or a silence covers an incident at the time `at`. `None` means now.
-    fn coverage(
-        &mut self,
-        id: &Arc<str>,
-        subject: &Subject,
-        kind: Kind,
-        at: Option<Wall>,
-    ) -> Coverage {
+    /// Whether an acknowledgement or a silence suppresses the subject's incident of this kind now.
+    fn suppression(&mut self, id: &Arc<str>, subject: &Subject, kind: Kind) -> Suppression {
         let receives = |cause: &str| self.receives_outage(cause);
-        if at.is_none()
-            && let Some(title) = self.silences.acknowledgement(id, subject, kind, receives)
-        {
-            return Coverage::Silenced(Arc::clone(title));
+        if let Some(title) = self.silences.acknowledgement(id, subject, kind, receives) {
+            return Suppression::Silenced(Arc::clone(title));
         }
-
-        let coverage = self.silences.coverage(id, subject, (kind, at));
-        self.due.is_incomplete |= coverage == Coverage::Unknown;
-        coverage
+        self.match_silences(id, subject, Query::now(kind))
     }
 
-    /// The delivery record for an alert about `incident`, if one is due and not silenced.
-    fn problem(
+    /// Looks up a query in the silences, and marks the result as incomplete if there is no answer yet.
+    fn match_silences(&mut self, id: &Arc<str>, subject: &Subject, query: Query) -> Suppression {
+        let suppression = self.silences.suppression(id, subject, query);
+        self.due.is_incomplete |= suppression == Suppression::Unknown;
+        suppression
+    }
+
+    /// Decides whether the sink needs an alert about `incident` now, and returns the delivery
+    /// record for that alert. `records` are the sink's current records of the subject.
+    fn record_to_send(
         &mut self,
         delivery: &Delivery,
         id: &Arc<str>,
@@ -228,10 +222,11 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
+        // An incident that still awaits a check result is not sent, but the sink may yet need its alert.
         if incident.level == PENDING {
             let is_sent = records
                 .iter()
-                .any(|record| record.is_delivered && record.is(subject, incident));
+                .any(|record| record.is_delivered && record.is_about(subject, incident));
             self.due.has_pending |= !is_sent && !subject.is_node;
             return None;
         }
@@ -244,13 +239,14 @@ impl Evaluation<'_> {
             return None;
         }
 
-        match self.coverage(id, subject, incident.kind, None) {
-            Coverage::Clear => Some(record),
-            Coverage::Silenced(title) if !record.is_delivered => {
-                self.due.held.push((Arc::clone(id), title));
+        match self.suppression(id, subject, incident.kind) {
+            Suppression::Clear => Some(record),
+            // Remember the silence, so that the alert can name it if it is sent after the silence ends.
+            Suppression::Silenced(title) if !record.is_delivered => {
+                self.due.silenced_by.push((Arc::clone(id), title));
                 None
             }
-            Coverage::Silenced(_) | Coverage::Unknown => None,
+            Suppression::Silenced(_) | Suppression::Unknown => None,
         }
     }
 
@@ -265,17 +261,17 @@ impl Evaluation<'_> {
     ) -> Option<DeliveryRecord> {
         // After a partition, one incident may have a record from each side. Prefer a delivered record, then
         // the most severe, then the latest.
-        let known = records
+        let sent = records
             .iter()
-            .filter(|record| record.covers(subject, incident) && !record.is_replaced(records))
+            .filter(|record| record.suffices_for(subject, incident) && !record.is_replaced(records))
             .max_by_key(|record| (record.is_delivered, record.level, record.at));
-        if let Some(known) = known {
-            return self.again(delivery, id, known, incident);
+        if let Some(sent) = sent {
+            return self.record_to_resend(delivery, id, sent, incident);
         }
 
         let record = self.new_record(records, subject, incident);
-        let is_due =
-            self.may_begin(delivery, id, &record) && self.is_first_due(id, subject, incident);
+        let is_due = self.do_hours_allow(delivery, id, &record)
+            && self.has_delay_passed(id, subject, incident);
         is_due.then_some(record)
     }
 
@@ -288,7 +284,7 @@ impl Evaluation<'_> {
         incident: &Incident,
     ) -> bool {
         match incident.kind {
-            Kind::Flapping => !self.flaps(delivery, id, subject),
+            Kind::Flapping => !self.gets_flapping_warning(delivery, id, subject),
             Kind::Certificate | Kind::Domain => {
                 // For these kinds, `began` is the time of the expiry.
                 let has_expired = incident.began <= self.wall;
@@ -299,19 +295,26 @@ impl Evaluation<'_> {
     }
 
     /// Whether the sink's hours allow a new or more severe alert. Outside them, only retries are sent.
-    fn may_begin(&self, delivery: &Delivery, id: &Arc<str>, record: &DeliveryRecord) -> bool {
-        !self.due.is_closed || self.is_retry(delivery, id, record)
+    fn do_hours_allow(&self, delivery: &Delivery, id: &Arc<str>, record: &DeliveryRecord) -> bool {
+        !self.due.is_outside_hours || self.has_failed_inside_hours(delivery, id, record)
     }
 
     /// Whether the alert could not be delivered inside the sink's hours. A refused alert leaves no delivery
     /// record, so a new sender infers this from the stored failures.
-    fn is_retry(&self, delivery: &Delivery, id: &Arc<str>, record: &DeliveryRecord) -> bool {
-        let was_due = |end| record.group == 0 && after(record.began, self.sink.after) < end;
-        self.due.closed_failing_at.is_some_and(was_due)
+    fn has_failed_inside_hours(
+        &self,
+        delivery: &Delivery,
+        id: &Arc<str>,
+        record: &DeliveryRecord,
+    ) -> bool {
+        let was_due_before =
+            |end| !record.has_group() && after(record.began, self.sink.after) < end;
+        self.due.hours_ended_failing_at.is_some_and(was_due_before)
             || delivery.retries.has_alert(id, record.kind, record.began)
     }
 
-    /// The record for an incident that none of the target's `records` covers.
+    /// The record for the first alert about an incident, or for one that needs a new key because
+    /// none of the subject's `records` suffices.
     fn new_record(
         &self,
         records: &[DeliveryRecord],
@@ -319,37 +322,47 @@ impl Evaluation<'_> {
         incident: &Incident,
     ) -> DeliveryRecord {
         let mut record = DeliveryRecord::new(incident, self.wall);
-        // Alertmanager has no keys, and sees one alert for a gap and its outage.
+        // Mark a gap, so that an outage after it gets a new key. A sink with `repeat` (Alertmanager) has no
+        // keys, and sees one alert for both.
         record.is_gap =
             incident.kind == Kind::Outage && subject.is_unchecked && self.sink.repeat.is_none();
 
-        // The keys are derived from the start. All senders find the same new one without reading a clock.
-        let outgrown = records.iter().filter(|record| record.is(subject, incident));
+        // A key is derived from the start, so an incident that has outgrown its records starts 1 ms after the
+        // latest of them. All senders thus find the same new key without reading a clock.
+        let outgrown = records
+            .iter()
+            .filter(|record| record.is_about(subject, incident));
         if let Some(began) = outgrown.map(|record| record.began).max() {
             record.began = after(began.max(incident.floor), Duration::from_millis(1));
         }
         record
     }
 
-    /// Whether the sink's `after` has passed.
-    fn is_first_due(&mut self, id: &Arc<str>, subject: &Subject, incident: &Incident) -> bool {
+    /// Whether an incident has lasted for the sink's `after`, which delays its first alert.
+    fn has_delay_passed(&mut self, id: &Arc<str>, subject: &Subject, incident: &Incident) -> bool {
         let delay = self.sink.after;
         match incident.kind {
             Kind::Certificate | Kind::Domain => {
                 delay.is_zero() || self.is_due(delayed_warning(incident.began, delay))
             }
-            Kind::Outage => self.is_outage_due(id, subject, incident),
+            Kind::Outage => self.has_outage_delay_passed(id, subject, incident),
             Kind::Flapping | Kind::Condition(_) | Kind::LongPause | Kind::Fault(_) => {
                 self.has_lasted(incident.began, delay)
             }
         }
     }
 
-    /// The same for an outage. The outages of a flapping target add up.
-    fn is_outage_due(&mut self, id: &Arc<str>, subject: &Subject, outage: &Incident) -> bool {
+    /// Whether an outage has lasted for the sink's `after`. The earlier outages of a flapping
+    /// target count towards it.
+    fn has_outage_delay_passed(
+        &mut self,
+        id: &Arc<str>,
+        subject: &Subject,
+        outage: &Incident,
+    ) -> bool {
         let mut delay = self.sink.after;
         if !subject.is_unchecked
-            && let Some(flapping) = self.flapping(id, subject)
+            && let Some(flapping) = self.unsilenced_flapping(id, subject)
         {
             delay = delay.saturating_sub(flapping.downtime);
         }
@@ -367,56 +380,60 @@ impl Evaluation<'_> {
     }
 
     /// The target's flapping, unless one of its last outages began during a silence or maintenance.
-    fn flapping(&mut self, id: &Arc<str>, subject: &Subject) -> Option<Flapping> {
+    fn unsilenced_flapping(&mut self, id: &Arc<str>, subject: &Subject) -> Option<Flapping> {
         let flapping = subject.flapping?;
         for began in subject.outages.starts().take(FLAPS) {
-            if let Coverage::Silenced(_) = self.coverage(id, subject, Kind::Outage, Some(began)) {
+            if let Suppression::Silenced(_) =
+                self.match_silences(id, subject, Query::past_outage(began))
+            {
                 return None;
             }
         }
         Some(flapping)
     }
 
-    /// Decides whether to resend an incident that has the delivery record `known`. If a retry or reminder is
-    /// due, or the incident has become more severe, returns the record for the new alert.
-    fn again(
+    /// Decides whether to resend an incident that has the delivery record `sent`. If a retry or
+    /// reminder is due, or the incident has become more severe, returns the record for the new
+    /// alert.
+    fn record_to_resend(
         &mut self,
         delivery: &Delivery,
         id: &Arc<str>,
-        known: &DeliveryRecord,
+        sent: &DeliveryRecord,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        let is_worse = incident.level > known.level;
-        let is_due = !known.is_delivered
-            || (is_worse && self.may_begin(delivery, id, known))
-            || self.is_reminder_due(known, incident);
+        let is_worse = incident.level > sent.level;
+        let is_due = !sent.is_delivered
+            || (is_worse && self.do_hours_allow(delivery, id, sent))
+            || self.is_reminder_due(sent, incident);
         if is_due {
             // An unconfirmed outage that becomes confirmed is sent as a new alert, not as a reminder.
             let is_confirmed = is_worse && incident.kind == Kind::Outage;
             return Some(DeliveryRecord {
                 level: incident.level,
-                times: if is_confirmed { 0 } else { known.times },
+                times: if is_confirmed { 0 } else { sent.times },
                 reached: Vec::new(),
                 is_ending: false,
                 is_restored: false,
-                ..*known
+                ..*sent
             });
         }
 
         // If the last message reached only some recipients, send the message again to the other recipients.
-        let has_missed_some = !known.reached.is_empty();
-        has_missed_some.then(|| DeliveryRecord {
-            times: known.times.saturating_sub(1),
-            ..known.clone()
+        // That is the same message, so its delivery must not be counted twice.
+        sent.is_partly_delivered().then(|| DeliveryRecord {
+            times: sent.times.saturating_sub(1),
+            ..sent.clone()
         })
     }
 
     /// Whether a delivered alert is sent again, because of the sink's `remind` or a restore from a backup.
-    fn is_reminder_due(&mut self, known: &DeliveryRecord, incident: &Incident) -> bool {
-        if self.due.is_closed {
+    fn is_reminder_due(&mut self, sent: &DeliveryRecord, incident: &Incident) -> bool {
+        if self.due.is_outside_hours {
             return false;
         }
-        if known.is_restored && self.has_lasted(known.at, RESTORED_AFTER) {
+        // The sink may have received a recovery after the backup was made.
+        if sent.is_restored && self.has_lasted(sent.at, RESTORED_AFTER) {
             return true;
         }
 
@@ -426,7 +443,7 @@ impl Evaluation<'_> {
             && self
                 .sink
                 .remind
-                .is_some_and(|span| self.has_lasted(known.at, span))
+                .is_some_and(|span| self.has_lasted(sent.at, span))
     }
 
     /// Whether the sink learns of an expiry through an outage, so that a warning would repeat it. The
@@ -438,12 +455,14 @@ impl Evaluation<'_> {
         subject: &Subject,
     ) -> bool {
         let Some(outage) = subject.incident(Kind::Outage) else {
-            // The verdict is pending. A domain whose renewal is merely unpaid will be up.
+            // Withhold the warning while the target has no verdict, because it may go down. If it is up,
+            // such as a domain whose renewal is merely unpaid, the warning is needed.
             return subject.state == State::Unknown;
         };
-        let is_caused_by_expiry = [Reason::CertExpired, Reason::DomainExpired]
-            .iter()
-            .any(|reason| *subject.reason == reason.description());
+        let is_caused_by_expiry = matches!(
+            subject.typed_reason,
+            AlertReason::Status(Reason::CertExpired | Reason::DomainExpired)
+        );
         if !is_caused_by_expiry {
             return false;
         }
@@ -451,16 +470,23 @@ impl Evaluation<'_> {
         let is_sent = delivery
             .records(id)
             .iter()
-            .any(|record| record.is(subject, outage));
+            .any(|record| record.is_about(subject, outage));
         if is_sent || outage.level == PENDING {
             return true;
         }
+
+        // The outage has not been sent, so it replaces the warning only if it will be.
         self.is_for_sink(subject, outage)
-            && self.coverage(id, subject, Kind::Outage, None) == Coverage::Clear
+            && self.suppression(id, subject, Kind::Outage) == Suppression::Clear
     }
 
     /// Whether the sink gets the warning that this target is flapping.
-    fn flaps(&mut self, delivery: &Delivery, id: &Arc<str>, subject: &Subject) -> bool {
+    fn gets_flapping_warning(
+        &mut self,
+        delivery: &Delivery,
+        id: &Arc<str>,
+        subject: &Subject,
+    ) -> bool {
         let Some(incident) = subject.incident(Kind::Flapping) else {
             return false;
         };
@@ -468,224 +494,21 @@ impl Evaluation<'_> {
         let is_sent = delivery
             .records(id)
             .iter()
-            .any(|record| record.is(subject, incident));
+            .any(|record| record.is_about(subject, incident));
         let counts_as_flapping = is_sent || self.flaps_outside_silences(id, subject);
         counts_as_flapping && self.is_for_sink(subject, incident)
     }
 
     /// Whether the warning is not silenced, and at least [`FLAPS`] outages began outside silences.
     fn flaps_outside_silences(&mut self, id: &Arc<str>, subject: &Subject) -> bool {
-        if self.coverage(id, subject, Kind::Flapping, None) != Coverage::Clear {
+        if self.suppression(id, subject, Kind::Flapping) != Suppression::Clear {
             return false;
         }
 
-        let unsilenced = subject
-            .downs
-            .iter()
-            .filter(|at| self.coverage(id, subject, Kind::Outage, Some(**at)) == Coverage::Clear);
+        let unsilenced = subject.downs.iter().filter(|at| {
+            self.match_silences(id, subject, Query::past_outage(**at)) == Suppression::Clear
+        });
         unsilenced.count() >= FLAPS
-    }
-
-    /// Drops a target's outage alert if the sink was or is being notified of a dependency's outage.
-    fn suppress_dependents(&mut self, delivery: &mut Delivery) {
-        delivery.explained.clear();
-        if !self.due.has_dependents {
-            return;
-        }
-
-        let outages: Vec<Outage<'_>> = self
-            .subjects
-            .iter()
-            .filter_map(|(id, subject)| {
-                let incident = subject.incident(Kind::Outage)?;
-                Some(Outage {
-                    id,
-                    subject,
-                    incident,
-                })
-            })
-            .collect();
-        // An alert that keeps failing may never arrive, so it suppresses nothing.
-        let sending: BTreeSet<&Arc<str>> = self
-            .due
-            .alerts
-            .iter()
-            .filter(|alert| alert.record.kind == Kind::Outage && !delivery.retries.is_stuck(alert))
-            .map(|alert| &alert.id)
-            .collect();
-        delivery.explained = self.explained_outages(&outages, |outage| {
-            // The result of a dependency's check decides whether its dependents need an alert.
-            outage.subject.awaits_check
-                || sending.contains(outage.id)
-                || self.due.imminent.contains(outage.id)
-                || outage.is_delivered(delivery)
-                || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
-        });
-
-        self.due.alerts.retain(|alert| {
-            alert.record.kind != Kind::Outage || !delivery.explained.contains(&alert.id)
-        });
-    }
-
-    /// The ids of the `outages` that depend on a notified outage, directly or through other outages.
-    fn explained_outages(
-        &self,
-        outages: &[Outage<'_>],
-        is_notified: impl Fn(&Outage<'_>) -> bool,
-    ) -> BTreeSet<Arc<str>> {
-        // The nodes of the graph are indices into `outages`, and a node's parents are its dependencies.
-        let dependencies = outages
-            .iter()
-            .map(|outage| (&**outage.id, &*outage.subject.depends_on));
-        let mut graph = Graph::new(dependencies);
-        // A dependency that no node can check may be healthy. Such a dependency therefore suppresses only the
-        // alerts of dependents that no node can check either.
-        let is_unchecked = |node: usize| outages[node].subject.is_unchecked;
-        graph.retain(|node, parent| is_unchecked(node) || !is_unchecked(parent));
-
-        // For each outage, whether the sink knows of that outage or of a dependency's outage.
-        let mut causes = vec![false; outages.len()];
-        let mut explained = BTreeSet::new();
-        for members in graph.components() {
-            // `members` is one target, or all targets of a dependency cycle. Read `causes` for all members
-            // before writing it for any, so that the targets in a cycle cannot suppress each other's alerts.
-            let mut parents = members.iter().flat_map(|node| graph.parents(*node));
-            let has_cause = parents.any(|parent| causes[*parent])
-                || (members.len() > 1 && Defect::CyclesSuppress.is_in(self.defect));
-            let is_known = has_cause || members.iter().any(|node| is_notified(&outages[*node]));
-
-            for node in members {
-                causes[node] = is_known;
-                if has_cause {
-                    explained.insert(Arc::clone(outages[node].id));
-                }
-            }
-        }
-        explained
-    }
-
-    /// Visits the delivery records of the next `slice` targets and nodes. A record whose incident has ended
-    /// needs a recovery, and any other may need a repeat. Returns whether all have now been visited.
-    fn recoveries_and_repeats(&mut self, delivery: &mut Delivery, slice: usize) -> bool {
-        let mut remaining = following(&delivery.records, self.due.record.as_deref());
-        let mut subjects = Cursor::new(self.subjects);
-        let mut last = None;
-        for (id, records) in remaining.by_ref().take(slice) {
-            let subject = subjects.get(id).map(Arc::as_ref);
-            last = Some(id);
-            for record in records {
-                if let Some(subject) = subject
-                    && record.kind == Kind::Outage
-                {
-                    self.add_to_group(id, record, subject, &delivery.rechecks);
-                }
-                // Every group that has a record gets an entry, even if all of its incidents have ended.
-                let open_kind = delivery.groups.entry(record.group).or_default();
-
-                let has_ended =
-                    !delivery.awaited.contains_key(id) && !self.lasts(id, subject, record);
-                if has_ended {
-                    self.push_recovery(id, record);
-                    continue;
-                }
-
-                // Incidents that were first sent together form a group. An ongoing incident keeps its group
-                // open only if its alert was delivered (`times > 0`). A successful retry reopens the group.
-                if record.times > 0 {
-                    *open_kind = Some(open_kind.map_or(record.kind, |kind| kind.min(record.kind)));
-                    add_member(&mut delivery.members, id, record);
-                }
-
-                let repeats = self.sink.repeat.is_some() && record.is_delivered;
-                if repeats && !delivery.repeated.contains(&(Arc::clone(id), record.kind)) {
-                    self.push(id, Act::Repeats, record.clone());
-                }
-            }
-        }
-
-        self.due.record = last.cloned();
-        remaining.next().is_none()
-    }
-
-    fn push_recovery(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
-        let mut record = record.clone();
-        // Unless `is_ending` is set, `reached` lists the recipients of the alert, which need the recovery too.
-        if !record.is_ending {
-            record.reached.clear();
-        }
-        self.push(id, Act::Ends, record);
-    }
-
-    /// Adds an outage to its group. If its sharing has ended, it gets the time of its recheck first.
-    fn add_to_group(
-        &mut self,
-        id: &Arc<str>,
-        record: &DeliveryRecord,
-        subject: &Subject,
-        rechecks: &BTreeMap<u64, Wall>,
-    ) {
-        let recheck_at = rechecks.get(&record.group);
-        let Some(at) = recheck_at.filter(|_| record.ring == Ring::Shared) else {
-            return self.due.groups.add(record, subject);
-        };
-
-        let record = DeliveryRecord {
-            ring: Ring::Recheck(*at),
-            ..record.clone()
-        };
-        self.due.groups.add(&record, subject);
-        self.due.rechecks.push((Arc::clone(id), record));
-    }
-
-    /// Whether the incident of a record is still open.
-    fn lasts(&mut self, id: &Arc<str>, subject: Option<&Subject>, record: &DeliveryRecord) -> bool {
-        let Some(subject) = subject else {
-            // This process may have just started and not know the node or target yet. Keep the incident open
-            // if `id` is a node, or if a pending config revision may define the target.
-            return is_node(id) || self.awaits_targets;
-        };
-        let has_incident = subject
-            .incidents
-            .iter()
-            .any(|incident| record.is(subject, incident));
-        if has_incident {
-            return true;
-        }
-
-        match record.kind {
-            // A flapping incident lasts while the target is down or has not been stable long enough.
-            Kind::Flapping => {
-                subject.incident(Kind::Outage).is_some() || self.stable_at.contains_key(id)
-            }
-            Kind::Outage => self.awaits_stability(id, subject, record),
-            Kind::Certificate
-            | Kind::Domain
-            | Kind::Condition(_)
-            | Kind::LongPause
-            | Kind::Fault(_) => false,
-        }
-    }
-
-    /// Whether the alert about an earlier outage stays open, because its target is flapping.
-    fn awaits_stability(
-        &mut self,
-        id: &Arc<str>,
-        subject: &Subject,
-        record: &DeliveryRecord,
-    ) -> bool {
-        let is_part_of_flapping = subject
-            .flapping
-            .is_some_and(|flapping| record.began >= flapping.floor);
-        if record.level < CERTAIN || !is_part_of_flapping {
-            return false;
-        }
-        // A lasting outage or a gap has its own alert, but a recovery of the earlier one would be false.
-        if subject.state != State::Up {
-            return true;
-        }
-
-        self.flapping(id, subject)
-            .is_some_and(|flapping| !self.has_lasted(flapping.changed_at, FLAPS_FOR))
     }
 }
 
@@ -698,6 +521,8 @@ fn delayed_warning(expiry: Wall, delay: Duration) -> Wall {
     after(first, delay).min(latest)
 }
 
+/// Whether the sink subscribes to this kind of incident. A lost node and an unconfirmed outage both
+/// have the state `unknown`.
 const fn is_subscribed(sink: &Sink, subject: &Subject, incident: &Incident) -> bool {
     let wants = sink.subscriptions;
     match incident.kind {

@@ -143,9 +143,9 @@ impl Node {
     /// well.
     pub(super) fn update_holds(&mut self, is_review: bool) {
         use incidents::holds::Effect;
-        let sources = (&self.verdicts, &self.heartbeats);
         let cx = &self.shared.context();
-        self.incidents.update_holds(cx, sources, is_review);
+        self.incidents
+            .update_holds(cx, &self.verdicts, &self.heartbeats, is_review);
 
         while let Some(effect) = self.incidents.holds.poll() {
             match effect {

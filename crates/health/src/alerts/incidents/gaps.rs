@@ -5,14 +5,15 @@
 //! disconnected node must not overwrite the status of a target that others can check. Each node stores one
 //! start time per cause of gaps, so that a restart does not postpone the incidents.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::wire::{Reader, Writer};
 use base::{Duration, Slot, Time, Wall};
-use model::{Definition, ProbeSpec, Reason};
+use model::{Definition, ProbeSpec};
 
-use crate::alerts::after;
+use crate::alerts::{AlertReason, after};
 use crate::timing::{DOMAIN_GAP_GRACE, GAP_GRACE, JOB_GAP_GRACE, NEWS_MAX, PEER_TIMEOUT, STARTUP};
 use crate::verdicts::{Cause, NO_PEER};
 
@@ -27,16 +28,17 @@ pub(crate) fn unseen_member(name: &str) -> Arc<str> {
     format!("unseen {name}").into()
 }
 
+/// The open gap of one target.
 #[derive(Debug)]
 struct Gap {
     since: Wall,
     /// From this time on, the gap becomes an incident as soon as another gap with the same reason does.
     joins_at: Time,
-    reason: Arc<str>,
+    reason: AlertReason,
     /// When the gap becomes an incident; `None` once it has.
-    due: Option<Time>,
+    incident_at: Option<Time>,
     /// When a live node returned to the target's zones. Set only if the gap began because they had none.
-    returned: Option<Time>,
+    zone_returned_at: Option<Time>,
 }
 
 /// A summary of the open gaps that share a reason. It is stored, so that they can resume after a restart.
@@ -84,8 +86,11 @@ struct Waits {
 }
 
 impl Waits {
+    /// The waits for a gap with this cause. In total, a gap waits as long as the target's `fall`
+    /// failed checks would take, plus a grace period.
     fn of(definition: &Definition, cause: &Cause) -> Self {
-        // A node that is cut off has a gap for every job, including those that are not late.
+        // A job with a gap has usually missed its heartbeat already. The exception is a node that is cut
+        // off, which has a gap for every job.
         let is_late_job = definition.probe.is_push() && cause.detail.as_deref() != Some(NO_PEER);
         let is_domain = ProbeSpec::is_domain_tag(definition.probe.tag());
 
@@ -129,36 +134,39 @@ impl Waits {
 #[derive(Debug, Default)]
 pub(crate) struct Gaps {
     open: BTreeMap<Slot, Gap>,
+    /// When each gap that is no incident yet becomes one.
     timers: BTreeSet<(Time, Slot)>,
-    groups: BTreeMap<Arc<str>, Group>,
-    /// The summaries of the gaps that were open before the restart, by reason.
+    groups: BTreeMap<AlertReason, Group>,
+    /// The summaries of the gaps that were open before the restart, by the description of their
+    /// reason, which is their key in the store.
     inherited: BTreeMap<Arc<str>, Inherited>,
+    /// The current value of this node's store entry.
     stored: Vec<u8>,
 }
 
 impl Gaps {
     /// Opens a gap for a target unless it has one. Returns the gap's start if the gap has become an incident.
-    /// `floor` is the last time at which the target is known to have had a result, so no gap starts earlier.
-    pub(crate) fn open(
+    /// `earliest_start` is the last time at which the target is known to have had a result, so no gap starts earlier.
+    pub(crate) fn open_or_update(
         &mut self,
         now: Time,
         wall: Wall,
         slot: Slot,
-        floor: Wall,
+        earliest_start: Wall,
         definition: &Definition,
         cause: &Cause,
     ) -> Option<Wall> {
         let waits = Waits::of(definition, cause);
         if !self.is_open(slot) {
             let reason = cause.class();
-            let since = self.join_group(&reason, wall, floor, definition, waits);
+            let since = self.join_group(&reason, wall, earliest_start, definition, waits);
             let due = now + waits.left(since, wall);
             let gap = Gap {
                 since,
                 joins_at: now + waits.to_join,
                 reason,
-                due: Some(due),
-                returned: None,
+                incident_at: Some(due),
+                zone_returned_at: None,
             };
             self.open.insert(slot, gap);
             self.timers.insert((due, slot));
@@ -167,27 +175,27 @@ impl Gaps {
 
         // The time for which the target has already been without a result counts towards the wait.
         let sooner = now + waits.full.saturating_sub(cause.delay).max(waits.least);
-        if let Some(due) = gap.due
+        if let Some(due) = gap.incident_at
             && sooner < due
         {
-            gap.due = Some(sooner);
+            gap.incident_at = Some(sooner);
             self.timers.remove(&(due, slot));
             self.timers.insert((sooner, slot));
         }
 
-        let has_returned =
-            !cause.is_no_live_node() && *gap.reason == Reason::NoLiveNode.description();
-        gap.returned = has_returned.then(|| gap.returned.unwrap_or(now));
-        gap.due.is_none().then_some(gap.since)
+        // If the gap began for lack of a live node and now has another cause, a node has returned.
+        let has_returned = !cause.is_no_live_node() && gap.reason == AlertReason::NO_LIVE_NODE;
+        gap.zone_returned_at = has_returned.then(|| gap.zone_returned_at.unwrap_or(now));
+        gap.incident_at.is_none().then_some(gap.since)
     }
 
     /// Adds a new gap to the group of its reason, and returns the gap's start. That is `wall`,
     /// unless the gap continues one from before the restart.
     fn join_group(
         &mut self,
-        reason: &Arc<str>,
+        reason: &AlertReason,
         wall: Wall,
-        floor: Wall,
+        earliest_start: Wall,
         definition: &Definition,
         waits: Waits,
     ) -> Wall {
@@ -195,12 +203,12 @@ impl Gaps {
         let max_age = waits.full.max(waits.least) + NEWS_MAX;
         let continued = self
             .inherited
-            .get(reason)
+            .get(&*reason.description())
             .map(|inherited| &inherited.group)
             .filter(|old| old.has_incident || after(old.since, max_age) > wall);
-        let since = continued.map_or(wall, |old| old.since.max(floor).min(wall));
+        let since = continued.map_or(wall, |old| old.since.max(earliest_start).min(wall));
 
-        let group = self.groups.entry(Arc::clone(reason)).or_default();
+        let group = self.groups.entry(reason.clone()).or_default();
         group.count += 1;
         group.since = group.since.max(since);
         group.found_within = group.found_within.max(definition.interval + waits.grace);
@@ -209,11 +217,12 @@ impl Gaps {
     }
 
     /// When a live node returned to the target's zones, if the gap began because they had none.
-    pub(crate) fn returned(&self, slot: Slot) -> Option<Time> {
-        self.open.get(&slot)?.returned
+    pub(crate) fn zone_returned_at(&self, slot: Slot) -> Option<Time> {
+        self.open.get(&slot)?.zone_returned_at
     }
 
-    /// Restores the gaps from the bytes that [`Self::take_change`] returned before the restart.
+    /// Restores the summaries of the gaps from the bytes that [`Self::take_change`] returned before
+    /// the restart. Reads as many complete ones as there are.
     pub(crate) fn restore(&mut self, now: Time, value: &[u8]) {
         self.stored = value.to_vec();
 
@@ -261,6 +270,7 @@ impl Gaps {
         Some(encoded)
     }
 
+    /// Encodes the summaries of the open and inherited gaps, and the other `facts`, sorted by key.
     fn encode(&self, facts: Vec<(Arc<str>, Wall)>) -> Vec<u8> {
         let facts: Vec<_> = facts
             .into_iter()
@@ -268,14 +278,16 @@ impl Gaps {
             .collect();
 
         // What this process knows replaces what it has inherited under the same key.
-        let mut groups: BTreeMap<&Arc<str>, &Group> = BTreeMap::new();
-        groups.extend(
-            self.inherited
-                .iter()
-                .map(|(key, inherited)| (key, &inherited.group)),
-        );
-        groups.extend(&self.groups);
-        groups.extend(facts.iter().map(|(key, group)| (key, group)));
+        let mut groups: BTreeMap<Cow<'_, str>, &Group> = BTreeMap::new();
+        for (key, inherited) in &self.inherited {
+            groups.insert(Cow::Borrowed(key), &inherited.group);
+        }
+        for (reason, group) in &self.groups {
+            groups.insert(reason.description(), group);
+        }
+        for (key, group) in &facts {
+            groups.insert(Cow::Borrowed(key), group);
+        }
 
         let mut writer = Writer::new();
         for (key, group) in groups {
@@ -292,16 +304,18 @@ impl Gaps {
     }
 
     /// The start of a target's gap, if the gap has become an incident.
-    pub(crate) fn incident(&self, slot: Slot) -> Option<Wall> {
+    pub(crate) fn incident_start(&self, slot: Slot) -> Option<Wall> {
         let gap = self.open.get(&slot)?;
-        gap.due.is_none().then_some(gap.since)
+        gap.incident_at.is_none().then_some(gap.since)
     }
 
+    /// Closes a target's gap, if it has one. The last gap of a reason also drops the stored start
+    /// time.
     pub(crate) fn close(&mut self, slot: Slot) {
         let Some(gap) = self.open.remove(&slot) else {
             return;
         };
-        if let Some(due) = gap.due {
+        if let Some(due) = gap.incident_at {
             self.timers.remove(&(due, slot));
         }
 
@@ -312,7 +326,7 @@ impl Gaps {
         group.count -= 1;
         if group.count == 0 {
             self.groups.remove(&gap.reason);
-            self.inherited.remove(&gap.reason);
+            self.inherited.remove(&*gap.reason.description());
         }
     }
 
@@ -320,16 +334,16 @@ impl Gaps {
     /// become incidents early, so that one notification covers them all.
     pub(crate) fn poll(&mut self, now: Time) -> Vec<Slot> {
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
-        let reasons: BTreeSet<_> = expired
-            .map(|(_, slot)| Arc::clone(&self.open[slot].reason))
+        let due_reasons: BTreeSet<_> = expired
+            .map(|(_, slot)| self.open[slot].reason.clone())
             .collect();
-        if reasons.is_empty() {
+        if due_reasons.is_empty() {
             return Vec::new();
         }
 
         let is_due = |(due, slot): &(Time, Slot)| {
             let gap = &self.open[slot];
-            let joins_another = gap.joins_at <= now && reasons.contains(&gap.reason);
+            let joins_another = gap.joins_at <= now && due_reasons.contains(&gap.reason);
             *due <= now || joins_another
         };
         let due: Vec<Slot> = self
@@ -338,13 +352,15 @@ impl Gaps {
             .map(|(_, slot)| slot)
             .collect();
 
-        for reason in reasons {
+        for reason in due_reasons {
             self.groups
                 .entry(reason)
                 .and_modify(|group| group.has_incident = true);
         }
         for slot in &due {
-            self.open.entry(*slot).and_modify(|gap| gap.due = None);
+            self.open
+                .entry(*slot)
+                .and_modify(|gap| gap.incident_at = None);
         }
         due
     }

@@ -1,15 +1,16 @@
-//! Holds a target's alert until it fails again, after a cover or a shared ring has ended or a dependency has
-//! recovered.
+//! Holds a target's alert until it fails again, after an *end*: a suppression (a maintenance window, a silence
+//! or an acknowledgement) or a shared ring has ended, or a dependency has recovered. A failure from before the
+//! end says nothing about the time after it.
 //!
-//! Every node finds the same ends, in `holds/covers.rs` or in the delivery records, and puts the affected
+//! Every node finds the same ends, in `holds/suppressions.rs` or in the delivery records, and puts the affected
 //! targets on hold here. The owner checks at once, or waits for a job's next run, and tells the other nodes
 //! through [`Status::resumed`] (`holds/release.rs`). Holds are kept even without sinks, because the time on
 //! hold after a maintenance window is not downtime. Start reading at [`Holds::advance`].
 //!
 //! [`Status::resumed`]: model::Status::resumed
 
-mod covers;
 mod release;
+mod suppressions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -24,10 +25,10 @@ use crate::heartbeats::{Heartbeats, Runs};
 use crate::targets::{OpenRow, Row};
 use crate::timing::{BOOT_WAIT, NEWS_MAX};
 use crate::verdicts::Verdicts;
-use covers::{Covers, End, EndTime, is_window};
 use release::Hold;
+use suppressions::{End, EndTime, Suppressions, is_window};
 
-/// Matching a target against this many covers counts as much as examining it.
+/// Matching a target against this many suppressions counts as much as examining it.
 const MATCHES_PER_TARGET: usize = 16;
 
 /// An action that [`Holds`] requests from the rest of the node.
@@ -59,8 +60,8 @@ struct Watched {
     /// When the gap began.
     gap: Option<Wall>,
     /// The [`End::number`] up to which ends have been applied.
-    seen: u64,
-    /// A window has excused the job's run, but the job is still covered by another one.
+    applied_up_to: u64,
+    /// A window has excused the job's run, but the job is still suppressed by another one.
     is_excused: bool,
     /// The last recheck after a shared ring that has been applied.
     rechecked_at: Option<Wall>,
@@ -86,7 +87,7 @@ struct Recovery {
 /// The targets on hold, and the state that is needed to find them.
 #[derive(Debug, Default)]
 pub(crate) struct Holds {
-    covers: Covers,
+    suppressions: Suppressions,
     watched: BTreeMap<Slot, Watched>,
     /// The watched targets by the names of their dependencies.
     dependents: BTreeSet<(Arc<str>, Slot)>,
@@ -94,15 +95,15 @@ pub(crate) struct Holds {
     recoveries: BTreeMap<Arc<str>, Recovery>,
     /// The start of each gap, as [`Self::apply`] has seen it.
     gaps: BTreeMap<Slot, Wall>,
-    all: BTreeMap<Slot, Hold>,
+    holds: BTreeMap<Slot, Hold>,
     /// When to examine each target whose recheck lies ahead.
     rechecks: BTreeSet<(Time, Slot)>,
     /// The names of the targets whose delivery records have received the time of a recheck.
     announced: Vec<Arc<str>>,
     /// The targets to examine.
     queue: BTreeSet<Slot>,
-    /// How many covers have been matched in this turn.
-    matches: usize,
+    /// The work of this turn, counted in matches of a target against a suppression.
+    work_done: usize,
     effects: VecDeque<Effect>,
 }
 
@@ -130,12 +131,13 @@ impl Holds {
     pub(super) fn remove(&mut self, slot: Slot, name: &str, wall: Wall) {
         self.gaps.remove(&slot);
         self.queue.remove(&slot);
-        self.all.remove(&slot);
+        self.holds.remove(&slot);
         let before = self.unwatch(slot);
-        self.note_recovery(name, &before, EndTime::Local(wall));
+        self.record_recovery(name, &before, EndTime::Local(wall));
     }
 
-    /// Notes whether the target has a gap, and puts its alerts on hold if they have to wait.
+    /// Returns `subject` with its incidents marked as pending where a hold makes them wait. Also
+    /// records whether the target has a gap.
     pub(super) fn apply(
         &mut self,
         cx: &Context<'_>,
@@ -153,10 +155,11 @@ impl Holds {
             }
         }
 
-        let hold = self.all.get(&slot);
-        // The owner releases an alert before it has written `resumed`.
+        let hold = self.holds.get(&slot);
+        // `resumed` is the latest end that the outage has outlasted. Add the ends that this node knows, because
+        // the owner releases an alert before it has written `resumed` to the status.
         subject.resumed = subject.resumed.max(hold.map(|hold| hold.end));
-        // A hold may end without that write, as for a gap.
+        // A hold may also end without that write, as for a gap.
         let rechecked_at = self
             .watched
             .get(&slot)
@@ -165,6 +168,7 @@ impl Holds {
 
         match hold {
             Some(hold) if hold.is_active => Subject {
+                // Other alerts wait for a check, but not for a job's run, which may be hours away.
                 awaits_check: !hold.is_for_run(),
                 ..subject.pending()
             },
@@ -189,21 +193,22 @@ impl Holds {
     fn holds_partial_warning(&self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
         let checks = verdicts.overalls().zone_checks(slot);
         let is_down = |check: &Slot| unmasked_row(cx, *check).is_outage();
-        checks.iter().any(|check| self.is_held(*check)) || !checks.iter().any(is_down)
+        let is_any_held = checks.iter().any(|check| self.is_held(*check));
+        is_any_held || !checks.iter().any(is_down)
     }
 
     fn is_held(&self, slot: Slot) -> bool {
-        self.all.get(&slot).is_some_and(|hold| hold.is_active)
+        self.holds.get(&slot).is_some_and(|hold| hold.is_active)
     }
 
     /// Whether the target is on hold after a maintenance window, so that its time is not downtime.
     pub(crate) fn is_excused(&self, slot: Slot) -> bool {
-        self.all
+        self.holds
             .get(&slot)
             .is_some_and(|hold| hold.is_active && hold.is_excused)
     }
 
-    /// Finds the covers that have ended, and examines up to `slice` of the targets that may be affected.
+    /// Finds the suppressions that have ended, and examines up to `slice` of the targets that may be affected.
     pub(super) fn advance(
         &mut self,
         cx: &Context<'_>,
@@ -211,11 +216,12 @@ impl Holds {
         sources: &Sources<'_>,
         slice: usize,
     ) {
-        let has_cover_ended = self.covers.update(sources.alerts, cx.now, cx.wall());
-        if has_cover_ended {
+        let has_suppression_ended = self.suppressions.update(sources.alerts, cx.now, cx.wall());
+        if has_suppression_ended {
             self.queue.extend(self.watched.keys());
         }
 
+        // Examine the targets whose shared ring has ended, with their per-zone checks.
         for name in std::mem::take(&mut self.announced) {
             if let Some(target) = cx.known(&name) {
                 self.queue.insert(target.slot);
@@ -224,13 +230,14 @@ impl Holds {
             }
         }
 
-        // The work of a turn is counted in matches, so a target with many covers uses more of the
+        // The work of a turn is counted in matches, so a target with many suppressions uses more of the
         // slice.
-        self.matches = 0;
-        while self.matches / MATCHES_PER_TARGET < slice
+        self.work_done = 0;
+        while self.work_done / MATCHES_PER_TARGET < slice
             && let Some(slot) = self.queue.pop_first()
         {
-            self.matches += MATCHES_PER_TARGET;
+            self.work_done += MATCHES_PER_TARGET;
+            // Use the real row of a target that is shown as `unknown` because its zones have no live node.
             if let Some(row) = cx.masked(slot).or_else(|| cx.targets.rows().get(slot)) {
                 self.examine(cx, sources, &row.open(), probes);
             }
@@ -243,31 +250,34 @@ impl Holds {
         self.recoveries
             .retain(|_, recovery| wall < after(recovery.end.at, NEWS_MAX));
 
+        // Queue the targets whose recheck after a shared ring is due.
         let until_now = ..=(cx.now, Slot(u32::MAX));
         let due = self.rechecks.extract_if(until_now, |_| true);
         self.queue.extend(due.map(|(_, slot)| slot));
 
-        let mut to_step = Vec::new();
-        for (&slot, hold) in &self.all {
+        let mut to_advance = Vec::new();
+        for (&slot, hold) in &self.holds {
             // A dead job keeps its hold until it succeeds, which changes its row.
             let is_dead_job = hold.is_for_run() && !hold.is_active && cx.row(slot).is_outage();
             if !is_dead_job {
-                to_step.push(slot);
+                to_advance.push(slot);
             }
         }
-        for slot in to_step {
-            self.step(cx, sources, slot);
+        for slot in to_advance {
+            self.advance_hold(cx, sources, slot);
         }
     }
 
+    /// Starts to watch a target, to which all ends so far have been applied.
     fn watch(&mut self, slot: Slot, mut watched: Watched) {
         for name in &watched.dependencies {
             self.dependents.insert((Arc::clone(name), slot));
         }
-        watched.seen = self.covers.last_number();
+        watched.applied_up_to = self.suppressions.last_number();
         self.watched.insert(slot, watched);
     }
 
+    /// Stops watching a target, and returns what was known of it.
     fn unwatch(&mut self, slot: Slot) -> Watched {
         let watched = self.watched.remove(&slot).unwrap_or_default();
         for name in &watched.dependencies {
@@ -277,7 +287,7 @@ impl Holds {
     }
 
     /// Records that a target has recovered at `time`, if it had an outage or a gap `before`.
-    fn note_recovery(&mut self, name: &str, before: &Watched, time: EndTime) {
+    fn record_recovery(&mut self, name: &str, before: &Watched, time: EndTime) {
         if let Some(from) = before.incident_began() {
             let recovery = Recovery {
                 end: End::of_recovery(from, time),
@@ -289,7 +299,8 @@ impl Holds {
 
     /// Applies a recovery to the dependents of the target `name`.
     fn pass_on(&mut self, name: Arc<str>, mut recovery: Recovery) {
-        // This also stops a recovery from circling in a dependency cycle.
+        // Ignore a recovery that is no later than the last. This also stops one from circling in a
+        // dependency cycle.
         let latest = self.recoveries.get(&name);
         if latest.is_some_and(|latest| latest.end.at >= recovery.end.at) {
             return;
@@ -299,11 +310,13 @@ impl Holds {
         let dependents = self.dependents.range(range).map(|(_, slot)| *slot);
         self.queue.extend(dependents);
 
-        recovery.end.number = self.covers.next_number();
+        recovery.end.number = self.suppressions.next_number();
         self.recoveries.insert(name, recovery);
     }
 
-    /// Notes a target's recovery, or applies the new ends that affect it and advances its hold.
+    /// Brings one target's hold up to date. If the target has recovered, passes that on to its
+    /// dependents. If it fails or is a job, applies the new ends that affect it, and advances its
+    /// hold.
     fn examine(
         &mut self,
         cx: &Context<'_>,
@@ -326,7 +339,7 @@ impl Holds {
             } else {
                 EndTime::Local(wall)
             };
-            self.note_recovery(row.name(), &before, time);
+            self.record_recovery(row.name(), &before, time);
         }
 
         let can_be_held = has_incident || sources.jobs.is_push(slot);
@@ -334,7 +347,7 @@ impl Holds {
             return self.end_hold(slot);
         }
 
-        // A per-zone check has the covers and the dependencies of its target.
+        // A per-zone check has the suppressions and the dependencies of its target.
         let parent = parent_row(cx, row);
         let subject = parent.as_ref().unwrap_or(row).subject(wall, probes);
         let mut watched = Watched {
@@ -343,6 +356,8 @@ impl Holds {
             gap,
             ..before
         };
+        // A job waits for its next run, and any other target for its next check. So does a job that merely
+        // cannot be checked.
         let has_only_gap = gap.is_some() && outage.is_none();
         match sources.jobs.runs(cx, slot) {
             Some(runs) if !has_only_gap => {
@@ -353,7 +368,7 @@ impl Holds {
         self.watch(slot, watched);
 
         self.read_status(cx, sources, row);
-        self.step(cx, sources, slot);
+        self.advance_hold(cx, sources, slot);
     }
 
     /// Holds the target's alert until its next failed check, if a new end affects it.
@@ -369,6 +384,7 @@ impl Holds {
             return;
         };
 
+        // Collect the ends since the incident began. The latest of them decides what to wait for.
         let mut ends = self.new_ends(row, subject, watched, began);
         while let Some(at) = self.take_due_recheck(cx, sources, row.slot, subject, watched) {
             if at > began {
@@ -379,6 +395,7 @@ impl Holds {
             return;
         };
 
+        // The wait after a maintenance window does not count as downtime.
         let is_excused = ends.iter().any(|end| end.is_window) || self.is_excused(row.slot);
         let end = self.without_earlier_ends(*latest, began);
         self.begin_hold(row.slot, Hold::for_check(cx, row, &end, is_excused));
@@ -409,11 +426,11 @@ impl Holds {
         Some(at)
     }
 
-    /// Moves the start of `end` past the covers that ended between `began` and it. The owner's
+    /// Moves the start of `end` past the suppressions that ended between `began` and it. The owner's
     /// report about an earlier end must not be taken for one about this end.
     fn without_earlier_ends(&self, mut end: End, began: Wall) -> End {
         let previous = self
-            .covers
+            .suppressions
             .ended_after(began)
             .iter()
             .map(|(other, _)| other.at)
@@ -436,6 +453,7 @@ impl Holds {
         watched: &mut Watched,
         runs: Runs,
     ) {
+        // The run in question is the one that has failed, or else the one that is due next.
         let missed = if runs.has_failed { runs.last } else { runs.due };
         let began = watched.outage.unwrap_or(missed);
         if began > cx.wall() {
@@ -449,27 +467,28 @@ impl Holds {
             return;
         };
 
+        // A run that was missed during a window is not downtime, unless a sink has been notified of it.
         let began_in_window = ends.iter().any(|end| end.is_window && end.from <= began);
-        if began_in_window && sources.alerts.outage_began(row.name()).is_none() {
+        if began_in_window && sources.alerts.notified_outage_start(row.name()).is_none() {
             watched.is_excused = true;
         }
 
         // A job gets one wait until it succeeds, or recurring windows could hide it for ever. So the wait
-        // begins only when the last cover has ended.
-        if !self.is_still_covered(subject, watched) {
+        // begins only when the last suppression has ended.
+        if !self.is_still_suppressed(subject, watched) {
             self.hold_until_next_run(cx, sources, row, watched, latest);
         }
     }
 
-    /// Whether an active cover selects a job. Once a window has excused the job's run, only windows
+    /// Whether an active suppression selects a job. Once a window has excused the job's run, only windows
     /// count.
-    fn is_still_covered(&mut self, subject: &Subject, watched: &Watched) -> bool {
-        let active = self.covers.active();
-        let patterns = self.covers.quiet().patterns;
-        self.matches += active.len();
-        active.iter().any(|cover| {
-            let counts = is_window(cover) || !watched.is_excused;
-            counts && cover.covers(subject, Kind::Outage, cover.from, patterns)
+    fn is_still_suppressed(&mut self, subject: &Subject, watched: &Watched) -> bool {
+        let active = self.suppressions.active();
+        let patterns = self.suppressions.quiet().patterns;
+        self.work_done += active.len();
+        active.iter().any(|suppression| {
+            let counts = is_window(suppression) || !watched.is_excused;
+            counts && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
         })
     }
 
@@ -483,7 +502,7 @@ impl Holds {
         watched: &mut Watched,
         end: &End,
     ) {
-        let earlier_wait = self.all.get(&row.slot).filter(|hold| hold.is_for_run());
+        let earlier_wait = self.holds.get(&row.slot).filter(|hold| hold.is_for_run());
         let is_renewal = match (earlier_wait, row.definition.probe.push()) {
             (Some(hold), Some(push)) => hold.was_spoiled_by(end, push.grace),
             _ => false,
@@ -495,13 +514,15 @@ impl Holds {
             return;
         };
 
+        // From here on, the hold carries the excuse.
         let is_excused = std::mem::take(&mut watched.is_excused);
         let mut hold = Hold::for_run(cx, end.at, deadline, is_excused);
         hold.is_renewal = is_renewal;
         self.begin_hold(row.slot, hold);
     }
 
-    /// The ends later than `began` that affect a target and have not been applied to it yet.
+    /// The ends later than `began` that affect a target and have not been applied to it yet: the
+    /// recoveries of its dependencies, and the ends of the suppressions that select it.
     fn new_ends(
         &mut self,
         row: &Row,
@@ -509,7 +530,7 @@ impl Holds {
         watched: &Watched,
         began: Wall,
     ) -> Vec<End> {
-        let is_new = |end: &End| end.number > watched.seen && end.at > began;
+        let is_new = |end: &End| end.number > watched.applied_up_to && end.at > began;
         let mut ends = Vec::new();
 
         for name in &watched.dependencies {
@@ -528,11 +549,14 @@ impl Holds {
             }
         }
 
-        let ended = self.covers.ended_after(began);
-        let patterns = self.covers.quiet().patterns;
-        self.matches += ended.len();
-        for (end, cover) in ended {
-            if is_new(end) && cover.covers(subject, Kind::Outage, cover.from, patterns) {
+        let ended = self.suppressions.ended_after(began);
+        let patterns = self.suppressions.quiet().patterns;
+        self.work_done += ended.len();
+        for (end, suppression) in ended {
+            // Ask about the suppression's start, because it is no longer active now.
+            if is_new(end)
+                && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
+            {
                 ends.push(*end);
             }
         }
@@ -540,12 +564,12 @@ impl Holds {
     }
 
     fn begin_hold(&mut self, slot: Slot, hold: Hold) {
-        self.all.insert(slot, hold);
+        self.holds.insert(slot, hold);
         self.effects.push_back(Effect::Changed(slot));
     }
 
     fn end_hold(&mut self, slot: Slot) {
-        if self.all.remove(&slot).is_some_and(|hold| hold.is_active) {
+        if self.holds.remove(&slot).is_some_and(|hold| hold.is_active) {
             self.effects.push_back(Effect::Changed(slot));
         }
     }
@@ -561,7 +585,7 @@ fn parent_row(cx: &Context<'_>, row: &OpenRow) -> Option<OpenRow> {
 
 /// Whether what has ended explains the run that a job `missed` or failed at this time.
 fn explains_missed_run(end: &End, missed: Wall, runs: &Runs, watched: &Watched) -> bool {
-    // A run that was due before a cover, and whose grace ends after it, has not been missed during
+    // A run that was due before a suppression, and whose grace ends after it, has not been missed during
     // it.
     let was_down_before_end = watched.outage.is_some_and(|began| began < end.at);
     let was_affected = end.from <= missed || was_down_before_end || watched.is_excused;

@@ -43,19 +43,22 @@ impl Incidents {
         self.delete_returned_from_dropped(cx);
         self.pass_over_unsteady(cx, verdicts.uplink());
 
-        let absent = self.absent(cx, verdicts, attendance);
+        let absent = self.find_absent(cx, verdicts, attendance);
+        // A returned node may have been on the other side of a partition, with other results and records.
         if self.absences.has_returned(&absent) {
             self.handle(cx, alerts::Input::Reconnected);
             self.recheck_outages(cx);
         }
 
+        // Pass on the absences that are new or have changed.
         let inherited = |id: &str| self.gaps.inherited(id);
         let changed = self.absences.update(cx.now, cx.wall(), absent, inherited);
         for (id, subject) in changed {
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
         }
 
-        for id in self.core.nodes_with_incidents() {
+        // End the incidents of the nodes and zones that are back or were removed.
+        for id in self.alerts.nodes_with_incidents() {
             if let Some(subject) = self.subject_after_absence(cx, verdicts, attendance, &id) {
                 self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
             }
@@ -94,8 +97,8 @@ impl Incidents {
             None => member.is_some(),
         };
         if !is_back {
-            // The node with the incident is not a known member. But if this node has just started,
-            // it may not know all members yet.
+            // A node that is neither absent nor back has been removed from the cluster. But if this node has
+            // just started, it may not know all members yet.
             let may_be_member = has_just_started || is_remembered(cx, &name);
             return (!may_be_member).then(|| Subject::forgotten(id, cx.wall()));
         }
@@ -117,7 +120,8 @@ impl Incidents {
     /// the member would stay responsible for that sink, even if only this node can reach the sink.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink) {
         let unsteady = cx.continuity.unsteady().map(|peer| &peer.name);
-        self.core.has_lossy_peer = unsteady
+        // A peer that is or recently was absent, but from which packets still arrive, has a lossy link.
+        self.alerts.has_lossy_peer = unsteady
             .clone()
             .filter_map(|name| cx.members().last_packet_at(name))
             .any(|at| cx.now.since(at) < RESTART);
@@ -127,13 +131,13 @@ impl Incidents {
         } else {
             Vec::new()
         };
-        self.are_members_old |= passed_over != self.passed_over;
+        self.have_members_changed |= passed_over != self.passed_over;
         self.passed_over = passed_over;
     }
 
     /// The nodes and zones that are absent now. If several reasons apply to a node, the one added
     /// last wins.
-    fn absent(
+    fn find_absent(
         &self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
@@ -141,6 +145,8 @@ impl Incidents {
     ) -> BTreeMap<Arc<str>, Why> {
         let cluster = &*cx.cluster;
         let lost_zones = &attendance.lost_zones;
+
+        // A suspect has no description, so its absence is tracked but raises no alert.
         let suspects = attendance.suspects.iter().cloned();
         let mut absent: BTreeMap<_, _> = suspects.map(|name| (name, Why::default())).collect();
         let mut add = |name: &Arc<str>, text: &str, zone: Option<&Arc<str>>| {
@@ -162,15 +168,13 @@ impl Incidents {
             add(name, why, None);
         }
 
+        // Add the dead members, including those that `membership` has forgotten, and the lost zones.
         for name in &self.dropped {
             add(name, SILENT, None);
         }
         for (name, zone) in cluster.members().missing() {
-            add(
-                name,
-                SILENT,
-                zone.filter(|zone| lost_zones.contains_key(*zone)),
-            );
+            let lost_zone = zone.filter(|zone| lost_zones.contains_key(*zone));
+            add(name, SILENT, lost_zone);
         }
         for (zone, why) in lost_zones {
             add(&alerts::zone_as_node(zone), why, None);
@@ -187,12 +191,12 @@ impl Incidents {
 
     /// Whether a node has an incident, or a sink may have been notified of one.
     pub(crate) fn is_node_out(&self, name: &str) -> bool {
-        self.core.is_out(&alerts::node_id(name))
+        self.alerts.has_outage_or_record(&alerts::node_id(name))
     }
 
     /// Whether any node or zone has an incident, or a sink may have been notified of one.
     pub(crate) fn has_node_incidents(&self) -> bool {
-        !self.core.nodes_with_incidents().is_empty()
+        !self.alerts.nodes_with_incidents().is_empty()
     }
 
     /// Deletes what [`Self::publish_sinks`] has written on a node that is no longer a member.
@@ -206,8 +210,8 @@ impl Incidents {
 
     /// Deletes the records of the sinks that no node has had for `kept`. With `None`, only the time is counted.
     pub(crate) fn sweep_sinks(&mut self, cx: &mut Context<'_>, kept: Option<Duration>) {
-        let is_announced = |sink: &str| self.able.values().any(|able| able.knows(sink));
-        for key in self.core.expire_sinks(cx.now, kept, is_announced) {
+        let is_announced = |sink: &str| self.able.values().any(|able| able.has_sink(sink));
+        for key in self.alerts.expire_sinks(cx.now, kept, is_announced) {
             self.write_entry(cx, key, None);
         }
     }
@@ -215,7 +219,8 @@ impl Incidents {
     /// Records in the store a dead member that `membership` has forgotten, so that its incident stays open.
     pub(crate) fn keep_absence(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
         let id = alerts::node_id(name);
-        let is_open = self.core.outage_began(&id).is_some() || self.core.may_await_hours(&id);
+        let is_open =
+            self.alerts.notified_outage_start(&id).is_some() || self.alerts.may_await_hours(&id);
         if is_open && self.absences.contains(name) && !cx.members().knows(name) {
             self.write_entry(cx, Key::Dropped(Arc::clone(name)), Some(Vec::new()));
         }
@@ -251,16 +256,17 @@ impl Incidents {
         }
 
         let incarnation = cluster.members().membership.me().incarnation.0;
-        let able = Able::new(incarnation, self.core.sinks());
+        let able = Able::new(incarnation, self.alerts.sinks());
         let is_outdated = match self.able.get(&me) {
             Some(published) => !published.is_current(&able),
             // A node without sinks publishes nothing, unless it has an entry to correct.
-            None => self.is_watching,
+            None => self.has_sinks,
         };
         if is_outdated {
             self.write_entry(cx, Key::Able(Arc::clone(&me)), Some(able.encode()));
         }
 
+        // A node is isolated if no target responds to it, while its peers keep reaching them.
         let is_isolated = uplink.is_contradicted();
         if is_isolated != self.isolated.contains(&me) {
             self.write_entry(cx, Key::Isolation(me), is_isolated.then(Vec::new));

@@ -1,6 +1,7 @@
 //! Turns each target's row into a `Subject`, which describes the target to the alerts state machine.
 //!
-//! A gap in the results is an incident like an outage. This file collects the facts, and `condition.rs` decides.
+//! A *gap*, a time in which no node can check a target, is an incident like an outage. This file collects the
+//! facts, and `condition.rs` decides. To *touch* a target is to mark it for examination in the next turn.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::verdicts::{Cause, Verdicts};
 impl Incidents {
     /// Stores the start times of gaps and absences, and re-examines pending incidents. Called once a second.
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
-        self.core.await_targets(cx.cluster.revision.is_pending);
+        self.alerts.await_targets(cx.cluster.revision.is_pending);
         self.touched.extend(self.gaps.poll(cx.now));
 
         self.update_zone_losses(cx.now);
@@ -46,6 +47,7 @@ impl Incidents {
 
     /// Writes this node's entry with the start times of gaps and absences, if it has changed.
     fn store_start_times(&mut self, cx: &mut Context<'_>) {
+        // Besides its gaps, the entry holds these values under keys of their own.
         let mut facts = Vec::new();
 
         // Store the time at which each absent peer went missing, but only if the live nodes are not a
@@ -57,6 +59,9 @@ impl Incidents {
         for (key, (since, _)) in &self.zone_losses {
             facts.push((Arc::clone(key), *since));
         }
+
+        // Tell the peers of the absent members that this node knows only from its disk, so that a node that
+        // has joined since does not take them for forgotten.
         for (NodeId(id), name) in cx.members().unseen_members() {
             if self.is_node_out(name) {
                 // This fact holds the member's id in place of a time.
@@ -82,7 +87,8 @@ impl Incidents {
         }
 
         for (&slot, watch) in &self.watches {
-            if cx.targets.rows().get(slot).is_none() {
+            let is_removed = cx.targets.rows().get(slot).is_none();
+            if is_removed {
                 continue;
             }
 
@@ -120,14 +126,15 @@ impl Incidents {
     /// regular check.
     pub(super) fn recheck_outages(&mut self, cx: &Context<'_>) {
         for (slot, active) in cx.active.iter() {
-            // Any role counts, because a target that is being handed to the returned node may come
+            // Consider the down targets that this node checks. Any role counts, because a target that is being handed to the returned node may come
             // back, if that node yields it.
             if active.role == Role::None || active.counters.state != State::Down {
                 continue;
             }
 
+            // The alerts about a per-zone check are those of its target.
             let (target, _) = split_zone(cx.row(slot).name());
-            let all_sinks_know = self.core.has_outage_by_sink(target).all(|knows| knows);
+            let all_sinks_know = self.alerts.has_outage_by_sink(target).all(|knows| knows);
             if !all_sinks_know {
                 self.rechecks.entry(slot).or_insert(cx.now);
             }
@@ -137,9 +144,9 @@ impl Incidents {
     /// Puts all outages on hold after a long stall, because they may have ended meanwhile.
     pub(super) fn make_outages_pending(&mut self, cx: &Context<'_>) {
         self.absences = Absences::default();
-        self.are_members_old = true;
+        self.have_members_changed = true;
 
-        for entry in self.core.outages().filter_map(|name| cx.known(name)) {
+        for entry in self.alerts.outages().filter_map(|name| cx.known(name)) {
             self.watches.entry(entry.slot).or_default().until = Some(cx.now + CONFIRM_MAX);
             self.touched.push(entry.slot);
         }
@@ -161,18 +168,19 @@ impl Incidents {
 
         for slot in self.take_touched(cx) {
             // Without a sink, only gaps matter, because the journal records them.
-            if !self.is_watching && !self.may_have_gap(cx, verdicts, slot) {
+            if !self.has_sinks && !self.may_have_gap(cx, verdicts, slot) {
                 continue;
             }
 
-            let subject = self.subject_of(cx, verdicts, pauses, slot);
-            self.note_gap(slot, subject.as_ref());
+            let subject = self.examine_target(cx, verdicts, pauses, slot);
+            self.update_finding(slot, subject.as_ref());
             let Some(subject) = subject else {
                 continue;
             };
 
+            // After a suppression has ended, the alert may have to wait for a new failure.
             let subject = self.holds.apply(cx, verdicts, slot, subject);
-            if self.is_watching {
+            if self.has_sinks {
                 let name = Arc::clone(&subject.name);
                 self.handle(cx, alerts::Input::Subject(name, Some(Arc::new(subject))));
             }
@@ -208,6 +216,7 @@ impl Incidents {
         let report = verdicts.awaited_report(cx, slot, &self.warnings);
         let owner = cx.cluster.ownership.owners(slot).next();
         let (Some((waited, limit)), Some(owner)) = (report, owner) else {
+            // No report is awaited, which is the usual case.
             return cause;
         };
 
@@ -219,25 +228,27 @@ impl Incidents {
         let keeps_gap_open = is_failure_current && self.gaps.is_open(slot);
         let is_overdue = waited >= limit && (is_owner_flapping || keeps_gap_open);
 
-        let cause = if is_overdue {
-            Cause::silent_owner()
-        } else {
-            let wait = limit.saturating_sub(waited).max(OLD_NEWS / 2);
-            self.reports_due.insert(slot, cx.now + wait);
-            if !is_failure_current {
-                return cause;
-            }
-            cause?
-        };
-        Some(Cause {
+        let with_wait = |cause: Cause| Cause {
             delay: waited.max(cause.delay),
             ..cause
-        })
+        };
+        if is_overdue {
+            return Some(with_wait(Cause::silent_owner()));
+        }
+
+        // Examine the target again when the report is overdue.
+        let wait = limit.saturating_sub(waited).max(OLD_NEWS / 2);
+        self.reports_due.insert(slot, cx.now + wait);
+        if is_failure_current {
+            cause.map(with_wait)
+        } else {
+            cause
+        }
     }
 
     /// Updates a target's gap and watch, and describes the target with its incident, if it has one.
     /// Returns `None` if there is nothing to tell the alerts state machine.
-    fn subject_of(
+    fn examine_target(
         &mut self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
@@ -249,22 +260,24 @@ impl Incidents {
             .filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
         // Read this before `update_gap` can close the gap, because an outage continues the gap's
         // incident.
-        let gap_began = self.gaps.incident(slot);
+        let gap_began = self.gaps.incident_start(slot);
         let watch = self.watches.remove(&slot).unwrap_or_default();
 
         let row = unmasked_row(cx, slot);
+        // A target that has no verdict yet, no alert and no gap cannot have an incident.
         let has_never_changed = row.transition() == 0;
-        if has_never_changed && !self.core.knows(row.name()) && cause.is_none() {
+        if has_never_changed && !self.alerts.is_tracked(row.name()) && cause.is_none() {
             self.gaps.close(slot);
             return None;
         }
 
         let row = row.open();
-        let mut facts = self.facts(cx, verdicts, slot, &row, cause.as_ref(), watch);
+        let mut facts = self.collect_facts(cx, verdicts, slot, &row, cause.as_ref(), watch);
         facts.gap = self.update_gap(cx, slot, &row, cause.as_ref(), &facts);
         let condition = self.update_condition(slot, &facts, watch, cx.now);
 
         let mut subject = self.describe(cx, pauses, &row);
+        // The alert waits while a dependency is being checked, which may turn out to be the cause.
         if !subject.depends_on.is_empty() && verdicts.awaits_dependency(cx, &row) {
             subject.awaits_check = true;
             self.waiting_dependents.insert(slot);
@@ -275,20 +288,25 @@ impl Incidents {
             Condition::Clear => return Some(subject),
             Condition::StillDown(began, reason) => return Some(subject.still_down(began, reason)),
             Condition::Outage | Condition::PendingOutage => {
+                // An outage that follows a gap keeps the gap's start, so that a sink's `after` does not restart.
                 let earlier_start = gap_began
-                    .or(self.core.known_outage(row.name()))
+                    .or(self.alerts.known_outage_start(row.name()))
                     .or(self.zone_lost_before(cx, slot, &row));
                 subject.continuing(earlier_start)
             }
             Condition::Gap(opened) | Condition::PendingGap(opened) => {
                 self.with_gap(cx, slot, &row, subject, gap_start(&facts, opened), cause)
             }
-            Condition::AwaitingResult => {
-                let why = (cause.reason, cause.detail);
-                subject.unchecked((cx.wall(), gap_floor(&row)), why, &[])
-            }
+            Condition::AwaitingResult => subject.unchecked(
+                cx.wall(),
+                earliest_gap_start(&row),
+                cause.reason,
+                cause.detail,
+                &[],
+            ),
         };
 
+        // Sinks get neither an alert nor a recovery for a pending incident.
         let is_certain = matches!(condition, Condition::Outage | Condition::Gap(_));
         if is_certain && !subject.awaits_check {
             Some(subject)
@@ -310,7 +328,7 @@ impl Incidents {
             self.watches.insert(slot, next_watch);
         }
 
-        let is_incident_over = condition == Condition::Clear && facts.notified.is_none();
+        let is_incident_over = condition == Condition::Clear && facts.notified_start.is_none();
         if is_incident_over {
             self.relocated.remove(&slot);
         }
@@ -350,17 +368,20 @@ impl Incidents {
         let first_missing_result = self.findings.start(slot, since);
         subject.onset = Some(gap_onset(first_missing_result, subject.falls_in));
 
+        // The target depends on its lost zones, so that their alerts replace its own.
         let lost_zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
-        let why = (cause.reason, cause.detail);
         subject.unchecked(
-            (since, gap_floor(row)),
-            why,
+            since,
+            earliest_gap_start(row),
+            cause.reason,
+            cause.detail,
             lost_zones.map_or(&[], |zones| zones),
         )
     }
 
-    /// Collects the facts about a target, except for its gap.
-    fn facts(
+    /// Collects what `condition.rs` needs to know about a target, except for its gap. `cause` is
+    /// set if the target cannot be checked, and `watch` is from its last examination.
+    fn collect_facts(
         &self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
@@ -373,6 +394,7 @@ impl Incidents {
             .is_outage()
             .then(|| self.outage_facts(cx, verdicts, slot, row, cause));
 
+        // Only a check that has run since this node learned of an outage confirms it.
         let learned_at = outage
             .is_some()
             .then(|| watch.held_since().unwrap_or(cx.now));
@@ -381,9 +403,11 @@ impl Incidents {
             || cx.row(slot).is_paused()
             || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
 
-        let notified = self.core.outage_began(row.name());
+        let notified_start = self.alerts.notified_outage_start(row.name());
+        // A zone that still fails keeps a notified outage open, unless an operator has since changed the
+        // target's zones or paused it.
         let zones_can_prolong = !self.relocated.contains(&slot) && !row.is_paused();
-        let lasting_failure = match notified {
+        let lasting_failure = match notified_start {
             Some(began) if zones_can_prolong => verdicts.lasting_failure(cx, slot, began),
             _ => None,
         };
@@ -395,10 +419,12 @@ impl Incidents {
             outage,
             gap: Gap::None,
             is_confirmed,
-            notified,
-            has_changed: notified.is_some_and(|began| began < gap_floor(row)),
+            notified_start,
+            has_changed_since_notified: notified_start
+                .is_some_and(|began| began < earliest_gap_start(row)),
             lasting_failure,
-            is_lossy: verdicts.uplink().loses_packets(cx.now) && self.core.lacks_uplink(row.name()),
+            is_lossy: verdicts.uplink().loses_packets(cx.now)
+                && self.alerts.lacks_uplink(row.name()),
         }
     }
 
@@ -417,8 +443,9 @@ impl Incidents {
         let wall = cx.wall();
         let is_old = after(began, OLD_NEWS) < wall || began > after(wall, CLOCK_AHEAD);
 
+        // The last check lacked the uplink, which has returned since.
         let is_reconnected = cause.is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
-        let is_known = self.core.has_outage(row.name()) && !self.core.has_gap(row.name());
+        let is_known = self.alerts.has_outage(row.name()) && !self.alerts.has_gap(row.name());
 
         let active = &cx.active[slot.index()];
         let is_checked_here = active.role != Role::None;
@@ -430,7 +457,8 @@ impl Incidents {
         }
     }
 
-    /// Opens, keeps or closes a target's gap.
+    /// Opens or keeps a target's gap if there is a `cause` for one, and otherwise closes it once
+    /// the target has a result. Returns the state of the gap.
     fn update_gap(
         &mut self,
         cx: &Context<'_>,
@@ -449,21 +477,26 @@ impl Incidents {
         };
 
         let wall = cx.wall();
-        let floor = gap_floor(row);
-        self.findings.unchecked(slot, wall, floor, cause.delay);
+        let last_change = earliest_gap_start(row);
+        self.findings
+            .record_start(slot, wall, last_change, cause.delay);
 
         // A gap does not take over a start from before the restart if the target has had a result
         // since.
         let has_had_result = cx.active[slot.index()].passed.get().is_some();
-        let earliest_start = if has_had_result { wall } else { floor };
-        let incident = self
-            .gaps
-            .open(cx.now, wall, slot, earliest_start, &row.definition, cause);
+        let earliest_start = if has_had_result { wall } else { last_change };
+        let incident_start =
+            self.gaps
+                .open_or_update(cx.now, wall, slot, earliest_start, &row.definition, cause);
 
+        // If the cause has just gone, the next check may end the gap, so its alert waits for that check.
         let uplink_returned = cx.continuity.reconnected().filter(|_| cause.is_no_uplink());
-        let zone_returned = self.gaps.returned(slot);
-        match incident {
-            Some(since) => Gap::Lasting(since, uplink_returned.max(zone_returned)),
+        let zone_returned = self.gaps.zone_returned_at(slot);
+        match incident_start {
+            Some(since) => Gap::Lasting {
+                since,
+                returned_at: uplink_returned.max(zone_returned),
+            },
             None => Gap::Young,
         }
     }
@@ -521,8 +554,8 @@ fn fallback_cause(facts: &Facts) -> Cause {
 /// The start of the incident of a gap that was `opened` at this time. After a restart, the incident
 /// keeps the start that was notified, so that the sinks' `after` delays do not reset.
 fn gap_start(facts: &Facts, opened: Wall) -> Wall {
-    match facts.notified {
-        Some(notified) if !facts.has_changed => opened.min(notified),
+    match facts.notified_start {
+        Some(notified) if !facts.has_changed_since_notified => opened.min(notified),
         _ => opened,
     }
 }
@@ -537,18 +570,21 @@ fn gap_onset(start: Wall, between_checks: Duration) -> Onset {
     }
 }
 
-/// Returns the earliest possible start of a gap: the time of the last state change by a result or a pause.
-fn gap_floor(row: &OpenRow) -> Wall {
+/// Returns the earliest possible start of a gap: the time of the last state change by a result or a
+/// pause.
+fn earliest_gap_start(row: &OpenRow) -> Wall {
     if row.status.permanent_gap_cause().is_some() {
         // The gap continues the alert of an outage that it interrupts, because nothing has recovered.
         return row.status.last_recovery();
     }
 
+    // A change to `unknown` without a reason comes from neither, so skip it.
     let mut transitions = row.status.recent.iter();
     let last =
         transitions.rfind(|change| change.to != State::Unknown || change.reason != Reason::None);
     match last {
         Some(last) => last.at,
+        // No result is known, so the gap may have begun at any time.
         None if row.status.state == State::Unknown => Wall(i64::MIN),
         None => row.status.since,
     }

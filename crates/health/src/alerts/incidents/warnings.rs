@@ -53,6 +53,7 @@ struct Streak {
 }
 
 impl Thresholds {
+    /// Replaces a target's thresholds with those of its new definition, or removes them if it has none.
     fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         let old = self.0.remove(&slot);
         let Some(new) = definition.and_then(|definition| definition.alerting.as_deref()) else {
@@ -86,8 +87,9 @@ impl Thresholds {
     }
 }
 
-/// Whether a check leaves the domain's term that `ends` in place. A `domain` check passes without a date
-/// while the registrar has not confirmed a renewal.
+/// Whether a check shows that a domain's term still `ends` as stored. Nearly equal dates count as
+/// the same. A `domain` check passes without a date while the registrar has not confirmed a
+/// renewal.
 fn is_unrenewed_domain(cx: &Context<'_>, probed: &Probed, ends: Expiry) -> bool {
     if ends.of != Asset::Domain || !ProbeSpec::is_domain_tag(cx.row(probed.slot).probe_tag()) {
         return false;
@@ -110,12 +112,13 @@ fn stored_field<'a>(cx: &'a Context<'_>, slot: Slot, tag: u64) -> Option<Reader<
     Some(field)
 }
 
+/// The warning period, in microseconds, with which the target's stored warning was raised.
 fn stored_threshold(cx: &Context<'_>, slot: Slot) -> Option<u64> {
     stored_field(cx, slot, THRESHOLD_TAG)?.number().ok()
 }
 
 /// Selects the warning of one topic from a target's `stored` warnings.
-fn standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> Standing {
+fn stored_standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> Standing {
     let warning = stored.iter().find(|warning| match warning {
         Warning::Expiry(..) => topic == Topic::Expiry,
         Warning::Slow(..) => topic == Topic::Latency,
@@ -133,21 +136,27 @@ fn standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> S
 ///
 /// A stored name stays until the target's check or owner changes. Balanced servers can present different
 /// certificates with the same expiry, which would otherwise cause a write in every check.
-fn named(cx: &Context<'_>, probed: &Probed, warning: Warning, stored: Option<&Warning>) -> Warning {
+fn with_asset_name(
+    cx: &Context<'_>,
+    probed: &Probed,
+    warning: Warning,
+    stored: Option<&Warning>,
+) -> Warning {
     let Warning::Expiry(expiry, steps, _) = warning else {
         return warning;
     };
-    let known = stored
+    let stored_name = stored
         .filter(|stored| matches!(stored, Warning::Expiry(ends, ..) if *ends == expiry))
         .and_then(Warning::asset_name);
 
+    // Take the name from this check only if it has seen the certificate or domain of the warning.
     let is_seen = probed.expiry == Some(expiry) || is_unrenewed_domain(cx, probed, expiry);
     let is_first_check = !cx.active[probed.slot.index()].had_result;
-    let may_rename = known.is_none() || is_first_check;
+    let may_rename = stored_name.is_none() || is_first_check;
     let name = if is_seen && probed.expiry.is_some() && may_rename {
         probed.asset_name.as_ref()
     } else {
-        known
+        stored_name
     };
     Warning::Expiry(expiry, steps, name.cloned())
 }
@@ -174,12 +183,22 @@ impl Incidents {
 
         let shared = self.warnings.get(cx.row(slot).name()).cloned();
         let stored = shared.as_deref().unwrap_or_default();
+        // The new warnings follow from the stored ones and this check.
         let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check;
-        let known = if forgets { &[] } else { stored };
-        let expiry = self.next_expiry(cx, probed, &standing(cx, slot, Topic::Expiry, known));
-        let slow = self.next_latency(cx, probed, &standing(cx, slot, Topic::Latency, known));
+        let previous = if forgets { &[] } else { stored };
+        let expiry = self.next_expiry(
+            cx,
+            probed,
+            &stored_standing(cx, slot, Topic::Expiry, previous),
+        );
+        let slow = self.next_latency(
+            cx,
+            probed,
+            &stored_standing(cx, slot, Topic::Latency, previous),
+        );
 
-        let valid_for = match expiry.warning {
+        // The period is stored with an expiry warning, so that a later check can tell if it has changed.
+        let warning_period = match expiry.warning {
             Some(Warning::Expiry(ends, ..)) => self.thresholds.warning_period(probed, ends.of),
             _ => Duration::ZERO,
         };
@@ -192,7 +211,7 @@ impl Incidents {
             let recurring_expiry = expiry.is_recurring.then_some(Topic::Expiry);
             let recurring_latency = slow.is_recurring.then_some(Topic::Latency);
             let recurring = recurring_expiry.into_iter().chain(recurring_latency);
-            self.write_warnings(cx, slot, &warnings, valid_for, recurring);
+            self.write_warnings(cx, slot, &warnings, warning_period, recurring);
         }
     }
 
@@ -220,12 +239,12 @@ impl Incidents {
         cx: &mut Context<'_>,
         slot: Slot,
         warnings: &[Warning],
-        valid_for: Duration,
+        warning_period: Duration,
         recurring: impl IntoIterator<Item = Topic>,
     ) {
         let mut writer = Writer::new();
         writer.raw(&Warning::encode_all(warnings));
-        writer.field_number(THRESHOLD_TAG, micros(valid_for));
+        writer.field_number(THRESHOLD_TAG, micros(warning_period));
         for topic in recurring {
             writer.field_bytes(recurring_tag(topic), &[]);
         }
@@ -238,7 +257,7 @@ impl Incidents {
     fn next_expiry(&mut self, cx: &Context<'_>, probed: &Probed, stored: &Standing) -> Standing {
         let warning = self
             .expiry_warning(cx, probed, stored.warning.clone())
-            .map(|warning| named(cx, probed, warning, stored.warning.as_ref()));
+            .map(|warning| with_asset_name(cx, probed, warning, stored.warning.as_ref()));
         let is_clean = match stored.warning {
             Some(Warning::Expiry(ends, ..)) => self.is_renewed(cx, probed, ends),
             _ => false,
@@ -278,14 +297,16 @@ impl Incidents {
             .count(probed, Topic::Latency, stored, found)
     }
 
-    /// The expiry warning that a check calls for, regardless of recurrence.
+    /// The expiry warning after a check, regardless of recurrence: either the `stored` one, or what
+    /// the check has found. `None` means no warning.
     fn expiry_warning(
         &self,
         cx: &Context<'_>,
         probed: &Probed,
         stored: Option<Warning>,
     ) -> Option<Warning> {
-        // The verdict comes first, because the outage replaces this warning for most sinks.
+        // When the expiry arrives, keep the stored warning until the target is down. For most sinks, the
+        // outage replaces the warning's last step.
         let has_expired = matches!(
             probed.result,
             CheckResult::Failed(Reason::CertExpired | Reason::DomainExpired)
@@ -294,17 +315,18 @@ impl Incidents {
             return stored;
         }
 
+        // Find the expiry that this check has seen, and the warning that it calls for by itself.
         let seen = match stored {
             Some(Warning::Expiry(ends, ..)) if is_unrenewed_domain(cx, probed, ends) => Some(ends),
             _ => probed.expiry,
         };
-        let valid_for = |expiry: Expiry| self.thresholds.warning_period(probed, expiry.of);
-        let found = seen.and_then(|seen| Warning::of_expiry(seen, cx.wall(), valid_for(seen)));
+        let warning_period = |expiry: Expiry| self.thresholds.warning_period(probed, expiry.of);
+        let found = seen.and_then(|seen| Warning::of_expiry(seen, cx.wall(), warning_period(seen)));
 
         let Some(Warning::Expiry(ends, stored_steps, _)) = stored else {
             return found;
         };
-        let is_replaced = if valid_for(ends).is_zero() {
+        let is_replaced = if warning_period(ends).is_zero() {
             // The warning was turned off, so it ends even if the check did not reach the certificate.
             true
         } else if seen != Some(ends) {
@@ -319,13 +341,14 @@ impl Incidents {
             // The expiry is unchanged, but no longer causes a warning. End the warning only if the
             // warning period has changed. With an unchanged setting, the only cause is that this node's
             // clock is behind the clock of the node that raised the warning.
-            stored_threshold(cx, probed.slot) != Some(micros(valid_for(ends)))
+            stored_threshold(cx, probed.slot) != Some(micros(warning_period(ends)))
         };
         if is_replaced { found } else { stored }
     }
 
-    /// Counts a check towards the streak, and returns the latency warning, regardless of
-    /// recurrence.
+    /// Counts a check towards the streak of slow or fast ones, and returns the latency warning
+    /// after it, regardless of recurrence. [`IN_A_ROW`] slow checks begin a warning, and as many
+    /// fast ones end the `stored` one.
     fn latency_warning(
         &mut self,
         cx: &mut Context<'_>,
@@ -359,7 +382,8 @@ impl Incidents {
         }
 
         // A streak counts only the checks that contradict the stored warning, or the lack of one.
-        let length = if is_slow == stored.is_some() {
+        let confirms_stored = is_slow == stored.is_some();
+        let length = if confirms_stored {
             0
         } else if is_slow == streak.is_slow {
             streak.length.saturating_add(1)
