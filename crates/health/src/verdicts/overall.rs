@@ -3,16 +3,15 @@
 //! Such a target is checked separately from each zone, and has an owner and a schedule like any other.
 //! Instead of probing, the owner evaluates the per-zone checks, on schedule and whenever one of them changes.
 //! The setting `down_if` says how many zones must fail for an overall `down`. A failure in fewer zones is a
-//! *partial outage*, which raises a warning. The rules are in `docs/internals/zones.md`.
+//! *partial outage*, which raises a warning (`warnings.rs`). The rules are in `docs/internals/zones.md`.
 
 pub(crate) mod rules;
+mod warnings;
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
-use model::alerting::{Condition, Kind, Warning};
 use model::{
     CheckResult, Definition, Detail, DownIf, InconclusiveReason, Locations, Reason, State, Status,
     split_zone,
@@ -24,6 +23,7 @@ use crate::defect::Defect;
 use crate::targets::{Counters, Row};
 use crate::timing::{GATHER, RESTART, SPREAD};
 use rules::{Data, ZoneState, decide, describe, outage_lasts, state_by_fresh_zones};
+use warnings::partial_reported_at;
 
 /// How long an overall status may be replicated ahead of the per-zone status that has caused it.
 const REPLICATION_LAG_MILLIS: u64 = 45_000;
@@ -556,179 +556,6 @@ impl Verdicts {
         let mut checks = checks.map(|check| cx.row(*check));
         checks.any(|check| check.state() == state && check.since() >= since)
     }
-
-    /// Updates the warnings of a target that is checked from each zone: raises or ends the warning about a
-    /// partial outage, and copies the zones' own warnings to the target.
-    fn update_overall_warnings(
-        &mut self,
-        cx: &mut Context<'_>,
-        slot: Slot,
-        rules: Rules,
-        zones: &[ZoneState<'_>],
-        warnings: &Warnings,
-    ) {
-        let partial = self.update_partial_warning(cx, slot, rules, zones, warnings);
-        // Usually no target has any warning, so there is nothing to copy or to end.
-        if partial.is_none() && warnings.is_empty() {
-            return;
-        }
-
-        // Of each other kind, the target gets the earliest warning among its zones.
-        let stored = stored_warnings(warnings, cx.row(slot));
-        let earliest = |kind| self.earliest_zone_warning(cx, slot, kind, warnings);
-        let wanted = Vec::from_iter(Kind::ALL.iter().filter_map(|&kind| match kind {
-            Kind::Condition(Condition::Partial) => partial.clone(),
-            // A stored warning about slowness stays unchanged for as long as any zone has one.
-            Kind::Condition(Condition::Slow) => {
-                let in_zone = earliest(kind)?;
-                Some(warning_of_kind(stored, kind).cloned().unwrap_or(in_zone))
-            }
-            _ => earliest(kind),
-        }));
-
-        if wanted != stored {
-            self.effects.push_back(Effect::Warnings(slot, wanted));
-        }
-    }
-
-    /// Times a target's partial outage, and returns the warning that the target should have about it, if any.
-    fn update_partial_warning(
-        &mut self,
-        cx: &Context<'_>,
-        slot: Slot,
-        rules: Rules,
-        zones: &[ZoneState<'_>],
-        warnings: &Warnings,
-    ) -> Option<Warning> {
-        // The zones with fresh data may already justify an overall `down`, while the verdict waits for
-        // another zone. That is no partial outage, because it may turn out to be a full one.
-        let may_go_down = state_by_fresh_zones(rules.down_if, zones) == Some(State::Down)
-            && !self.awaits_only_watermarks(cx, slot, rules, zones);
-        let is_up = cx.active[slot.index()].counters.state == State::Up;
-        let is_failing_somewhere = zones
-            .iter()
-            .any(|zone| zone.is_fresh(State::Down) || zone.is_unconfirmed());
-        let is_partial = is_up && is_failing_somewhere && !may_go_down;
-        let partial_for = update_timer(&mut self.overalls.partial_since, slot, cx.now, is_partial);
-
-        // A stored warning ends only while the target is up, since ending it during a full outage would look
-        // like a recovery.
-        let stored = stored_warnings(warnings, cx.row(slot));
-        let has_ended = |warning| is_up && !self.may_still_fail(cx, slot, warning, zones);
-        let warning = match warning_of_kind(stored, Kind::Condition(Condition::Partial)) {
-            Some(warning) if !has_ended(warning) => Some(warning.clone()),
-            _ if is_partial && self.is_lasting_partial(cx, slot, rules, partial_for) => {
-                Some(Warning::Partial(cx.wall()))
-            }
-            _ => None,
-        };
-
-        // Time alone can begin or end the warning, so evaluate the target again in a second.
-        let is_about_to_begin = is_partial && warning.is_none();
-        let is_about_to_end = warning.is_some() && !is_failing_somewhere;
-        if is_about_to_begin || is_about_to_end {
-            self.overalls.waiting.insert(slot);
-        }
-        warning
-    }
-
-    /// Whether the partial outage that `warning` reports may continue in some zone.
-    fn may_still_fail(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        warning: &Warning,
-        zones: &[ZoneState<'_>],
-    ) -> bool {
-        let may_fail = |zone: &ZoneState<'_>| match zone.state {
-            State::Up => false,
-            State::Down => true,
-            // The zone may have an unconfirmed outage, or its verdict may still come.
-            State::Unknown | State::Paused => zone.data != Data::Missing,
-        };
-        zones.iter().any(may_fail)
-            || self.may_await_cause(cx, slot, warning.incident().began, zones)
-    }
-
-    /// The earliest warning of one `kind` among a target's per-zone checks, if any has one. Of two that began
-    /// together, the more severe one is returned.
-    fn earliest_zone_warning(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        kind: Kind,
-        warnings: &Warnings,
-    ) -> Option<Warning> {
-        self.overalls
-            .zone_checks(slot)
-            .iter()
-            .filter_map(|check| warnings.get(cx.row(*check).name()))
-            .flat_map(|all| all.iter())
-            .filter(|warning| warning.incident().kind == kind)
-            .min_by_key(|warning| (warning.incident().began, Reverse(warning.incident().level)))
-            .cloned()
-    }
-
-    /// Whether the overall verdict waits only for the first watermark of a zone that is up. That watermark
-    /// can take two intervals to arrive after this node's start.
-    fn awaits_only_watermarks(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        rules: Rules,
-        zones: &[ZoneState<'_>],
-    ) -> bool {
-        let has_just_started = cx.continuity.running_for(cx.now) < rules.verdict_time(cx.row(slot));
-        let awaits_healthy_zone = zones
-            .iter()
-            .any(|zone| zone.state == State::Up && zone.data == Data::Awaited);
-        let is_undecided = || decide(rules.down_if, zones).is_none();
-        let can_all_zones_check = || {
-            let mut checks = self.overalls.zone_checks(slot).iter();
-            checks.all(|check| self.gap_cause(cx, *check).is_none())
-        };
-
-        has_just_started && awaits_healthy_zone && is_undecided() && can_all_zones_check()
-    }
-
-    /// Ends a paused target's partial-outage warning, so that resuming the target does not send it again.
-    fn drop_partial_warning(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) {
-        let stored = warnings.get(cx.row(slot).name());
-        let mut warnings = stored.map_or_else(Vec::new, |all| all.to_vec());
-        if warnings
-            .pop_if(|last| matches!(last, Warning::Partial(_)))
-            .is_some()
-        {
-            self.effects.push_back(Effect::Warnings(slot, warnings));
-        }
-    }
-
-    /// Whether a partial outage has lasted too long to be merely the start or the end of a full outage.
-    /// `observed_for` is how long this node has seen it as the owner.
-    fn is_lasting_partial(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        rules: Rules,
-        observed_for: Duration,
-    ) -> bool {
-        let (interval, timeout) = cx.row(slot).pace();
-
-        // At the start of a full outage, the other zones need time to fail too. `observed_for` restarts when
-        // the owner changes, so also use `down_for`, which comes from stored statuses.
-        let partial_for = observed_for.max(self.down_for(cx, slot).unwrap_or_default());
-        let could_have_failed = partial_for >= interval + timeout + SPREAD;
-
-        // At the end of a full outage, the remaining zones need time to recover too. A target's first status
-        // follows no outage.
-        let status = self.newest_status(cx, slot);
-        let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
-        let is_first_status = status.transition <= 1;
-        let could_have_recovered =
-            is_first_status || up_for.max(observed_for) >= rises_in(rules, interval, timeout);
-
-        could_have_failed && could_have_recovered && !Defect::PartialIsSilent.is_in(cx.defect)
-    }
 }
 
 /// The state and reason that a target should have while its zones allow no decision; `None` to keep the
@@ -757,29 +584,4 @@ fn status_while_undecided(
 /// The trace id of the check that has caused a status, if its detail has one.
 fn trace_id_of(status: &Status) -> Option<u128> {
     Detail::trace_id(status.detail.as_ref()?.for_node())
-}
-
-/// The warnings that are stored for a target.
-fn stored_warnings<'a>(warnings: &'a Warnings, row: &Row) -> &'a [Warning] {
-    warnings.get(row.name()).map_or(&[], |stored| stored)
-}
-
-fn warning_of_kind(warnings: &[Warning], kind: Kind) -> Option<&Warning> {
-    warnings
-        .iter()
-        .find(|warning| warning.incident().kind == kind)
-}
-
-/// When a target's partial outage was reported, if it has that warning.
-fn partial_reported_at(warnings: &Warnings, row: &Row) -> Option<Wall> {
-    let stored = warnings.get(row.name())?;
-    stored.iter().find_map(|warning| match warning {
-        Warning::Partial(since) => Some(*since),
-        _ => None,
-    })
-}
-
-/// How long a zone needs to report a target as up again.
-fn rises_in(rules: Rules, interval: Duration, timeout: Duration) -> Duration {
-    interval * u32::from(rules.rise) + timeout + SPREAD
 }
