@@ -1,0 +1,172 @@
+//! Adapts the targets that depend on zones to their definitions and to the cluster's members.
+//!
+//! A target with `from` is checked only from some zones. With `from.each`, it has one *per-zone check* for each
+//! of them, which is a hidden target of its own. While none of a target's zones has a live node, its row is
+//! *masked*: replaced with one that shows `unknown`.
+
+use std::sync::Arc;
+
+use base::Slot;
+use model::{Definition, Locations, Reason, Source, State, Zones};
+
+use crate::defect::Defect;
+use crate::node::Node;
+use crate::targets::{self, Row};
+
+impl Node {
+    /// Restricts a target's checks to `zones`, or lifts the restriction. Call this before the row changes.
+    pub(super) fn restrict(&mut self, slot: Slot, zones: Option<Zones>) {
+        let zones = zones.filter(|_| !Defect::OtherZonesCheck.is_in(self.shared.defect));
+        if !self.shared.members().is_eligible(zones.as_ref()) && self.shared.targets.is_live(slot) {
+            self.scheduler(|scheduler, cx| scheduler.stop_checking(cx, slot));
+        }
+        self.verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
+        self.shared
+            .cluster
+            .own_target(self.shared.now, ownership::Input::Restricted(slot, zones));
+    }
+
+    /// Makes a target's per-zone checks agree with its definition. A target with `from.each` has one for each
+    /// zone, which is a hidden target of its own. Any other target, or a removed one, has none.
+    pub(super) fn define_zone_checks(&mut self, slot: Slot) {
+        // Define the checks that the target needs now. Those of its previous checks that remain are obsolete.
+        let mut obsolete = self.verdicts.overalls().zone_checks(slot).to_vec();
+        let overall = match self.latest_row(slot) {
+            Some(row) if row.is_overall() => {
+                let definition = row.definition();
+                let checks = self.define_check_per_zone(&definition, row.source);
+                obsolete.retain(|check| !checks.contains(check));
+                Some((definition, checks))
+            }
+            _ => None,
+        };
+        self.verdicts.define_overall(slot, overall);
+
+        for check in obsolete {
+            let row = self.row(check);
+            self.define(&row.shared_name(), row.source, None);
+        }
+
+        // The target's new zones may have no live node.
+        if self.shared.targets.is_live(slot) {
+            self.mask(slot);
+        }
+    }
+
+    /// Defines a check for each zone that `definition` names, or else for every zone. Returns their slots.
+    fn define_check_per_zone(&mut self, definition: &Definition, source: Source) -> Box<[Slot]> {
+        let zones = match definition.from.as_ref().and_then(Locations::named) {
+            Some(named) => named.clone(),
+            None => self.shared.targets.all_zones(self.shared.cluster.members()),
+        };
+        zones
+            .iter()
+            .map(|zone| self.define_zone_check(targets::zone_check(definition, zone), source))
+            .collect()
+    }
+
+    /// Defines a per-zone check. It inherits its target's source, which decides whether it may read secrets.
+    fn define_zone_check(&mut self, definition: Definition, source: Source) -> Slot {
+        let name = Arc::clone(&definition.name);
+        self.define(&name, source, Some(Arc::new(definition)));
+
+        // If the target's source has changed, remove the definition that the check had from the old one.
+        let entry = self.shared.targets.get(&name).expect("it was just defined");
+        if entry.in_file && entry.in_api {
+            let other = match source {
+                Source::File => Source::Api,
+                Source::Api => Source::File,
+            };
+            self.define(&name, other, None);
+        }
+        entry.slot
+    }
+
+    /// Applies a change of members to the targets that depend on zones. Then recomputes the overall status of
+    /// the targets whose per-zone checks have changed. Both steps do only as much as this turn's slice
+    /// allows.
+    pub(in crate::node) fn update_zones(&mut self) {
+        if self.shared.targets.are_zones_old() {
+            // Apply the change of members to target ownership before the zones are recomputed.
+            self.apply_cluster_effects();
+            self.verdicts(|verdicts, cx| verdicts.update_witnesses(cx));
+            self.shared.targets.update_zones(&self.shared.cluster);
+        }
+        if self.shared.targets.is_reviewing_zones() {
+            self.continue_zone_review();
+        }
+
+        // This loop never sees a half-applied change of zones, because the review above stops early only when
+        // the slice is used up.
+        while self.verdicts.overalls().is_due() && self.shared.cluster.slice.take() {
+            self.verdicts
+                .evaluate_next(&mut self.shared.context(), self.incidents.warnings());
+            self.apply_effects();
+        }
+    }
+
+    /// Adapts as many targets to a change of the cluster's zones as this turn's slice allows.
+    fn continue_zone_review(&mut self) {
+        // A target that is checked from all zones gains or loses per-zone checks.
+        while let Some(slot) = self
+            .shared
+            .targets
+            .next_to_define(&mut self.shared.cluster.slice)
+        {
+            let all_zones = self.shared.targets.all_zones(self.shared.cluster.members());
+            self.restrict(slot, Some(all_zones));
+            self.define_zone_checks(slot);
+        }
+
+        // The zones of a restricted target may have lost their last live node, or regained one.
+        while let Some(slot) = self.shared.targets.next_to_mask(&mut self.shared.cluster) {
+            self.mask(slot);
+        }
+        self.apply_cluster_effects();
+    }
+
+    /// Shows a target as `unknown` if none of its zones has a live node, and restores its real row otherwise.
+    /// This *mask* replaces only the local row, not the stored status.
+    pub(in crate::node) fn mask(&mut self, slot: Slot) {
+        let defect = self.shared.defect;
+        let lost_zones = match self
+            .shared
+            .targets
+            .lost_zones_of(&self.shared.cluster, slot)
+        {
+            Some(zones) if !Defect::UncheckedKeepsState.is_in(defect) => zones,
+            _ => return self.unmask(slot),
+        };
+
+        // There is no new row if the target is masked already.
+        let wall = self.shared.context().wall();
+        let Some(masked_row) = self.shared.targets.mask(slot, &lost_zones, wall) else {
+            return;
+        };
+        if Defect::MaskIsStored.is_in(defect) {
+            self.store_mask(slot, &masked_row);
+        }
+        self.replace_row(masked_row);
+    }
+
+    /// Implements the injected bug `MaskIsStored`: writes a status with enough transitions to beat the real
+    /// one.
+    fn store_mask(&mut self, slot: Slot, masked_row: &Row) {
+        const TRANSITIONS: u32 = 8;
+        if masked_row.transition() >= TRANSITIONS {
+            return;
+        }
+        let mut status = self.row(slot).status();
+        for _ in 0..TRANSITIONS {
+            status = status.changed(State::Up, status.since, Reason::None, None, 0);
+        }
+        self.verdicts(|verdicts, cx| verdicts.write_entry(cx, slot, status, None));
+    }
+
+    /// Undoes [`Self::mask`]. Call it before changing the target's row.
+    pub(super) fn unmask(&mut self, slot: Slot) {
+        if let Some(row) = self.shared.targets.unmask(slot) {
+            self.replace_row(row);
+        }
+    }
+}
