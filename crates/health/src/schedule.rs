@@ -1,7 +1,7 @@
 //! The component that decides which targets this node checks, and when each check starts.
 //!
 //! For each target, the node may have a role, such as owner (`roles.rs`). If it does, the target has due
-//! times (`schedule.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A new owner makes up
+//! times (`due_times.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A new owner makes up
 //! for a missed check (`lapse.rs`) and continues the streak (`streaks.rs`). Start reading at
 //! [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that takes a [`Context`].
 
@@ -31,6 +31,7 @@ use crate::explain::Explanation;
 use crate::targets::{ActiveCheck, Role, Row};
 use crate::timing::{NodeClock, NodeTime, Slice};
 use crate::verdicts::Verdicts;
+pub(crate) use changes::{CheckChange, StoredStatus};
 pub(crate) use checks::Start;
 use deadlines::Deadlines;
 use dependencies::Dependencies;
@@ -38,6 +39,7 @@ use due_times::Schedule;
 pub(crate) use due_times::{next_due, phase};
 pub(crate) use lapse::Lapse;
 pub(crate) use lapse::previous_due;
+pub(crate) use overload::Load;
 use overload::Overload;
 use pace::Pace;
 use progress::Progress;
@@ -46,7 +48,7 @@ use scan::Scan;
 use streaks::Streaks;
 pub(crate) use streaks::pass_on_streak;
 use watermarks::Hanging;
-pub(crate) use watermarks::recount;
+pub(crate) use watermarks::update_checksum;
 
 /// One turn may scan this many slices of targets, because a scan only reads a few fields of each target.
 const SLICES_PER_SCAN: usize = 32;
@@ -89,7 +91,7 @@ pub(crate) struct Scheduler {
     /// Due times that previous owners missed, for targets taken over during the current input.
     missed: Vec<(NodeTime, Slot)>,
     /// When the [`NodeClock`], on which checks are scheduled, last jumped to follow the wall clock.
-    jumped: Time,
+    clock_jumped_at: Time,
     streaks: Streaks,
     dependencies: Dependencies,
     /// For each target that has moved to a new owner, when this node stops checking it.
@@ -104,7 +106,7 @@ pub(crate) struct Scheduler {
     slice: usize,
     scan_max: usize,
     /// Limits how many obsolete entries are removed from the check queues between two ticks.
-    drops: Slice,
+    drop_budget: Slice,
     /// The members that the failure detector suspects of being dead.
     suspects: BTreeSet<Arc<str>>,
     is_stopping: bool,
@@ -116,13 +118,13 @@ impl Scheduler {
     pub(crate) fn new(in_flight_max: u32, slice: usize) -> Self {
         let slice = slice.max(1);
         let scan_max = slice.saturating_mul(SLICES_PER_SCAN);
-        let mut drops = Slice::default();
-        drops.renew(scan_max);
+        let mut drop_budget = Slice::default();
+        drop_budget.renew(scan_max);
         Self {
             pace: Pace::new(in_flight_max),
             slice,
             scan_max,
-            drops,
+            drop_budget,
             ..Self::default()
         }
     }
@@ -134,7 +136,7 @@ impl Scheduler {
     /// Continues the work that did not fit into earlier turns. Call this on ticks only. If it ran on every
     /// input, each result in a batch of check results would wait for another slice of work.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
-        self.drops.renew(self.scan_max);
+        self.drop_budget.renew(self.scan_max);
         self.continue_flush(cx, verdicts);
         self.continue_repeats(cx);
         self.scan_hanging(cx);
@@ -144,11 +146,13 @@ impl Scheduler {
         }
     }
 
+    /// When the scheduler needs its next tick: to start checks, flush streaks, end a handover or continue a
+    /// scan.
     pub(crate) fn deadline(&self, now: Time, clock: &NodeClock) -> Option<Time> {
-        if self.streaks.is_flushing()
+        let has_unfinished_work = self.streaks.is_flushing()
             || self.hanging.is_running()
-            || self.progress.scan.is_running()
-        {
+            || self.progress.scan.is_running();
+        if has_unfinished_work {
             return Some(now);
         }
 
@@ -157,12 +161,13 @@ impl Scheduler {
             (Some(a), Some(b)) => Some(a.min(b)),
             _ => a.or(b),
         };
-        let first = earlier(self.streaks.deadline(), self.handovers.first());
+        let flush_or_handover = earlier(self.streaks.deadline(), self.handovers.first());
         if self.is_stopping {
-            return first;
+            return flush_or_handover;
         }
+
         let next_check = earlier(self.next_group(clock), self.pace.deadline());
-        earlier(first, next_check)
+        earlier(flush_or_handover, next_check)
     }
 
     /// When the next group of scheduled checks starts.
@@ -174,11 +179,17 @@ impl Scheduler {
     pub(crate) fn remove(&mut self, cx: &mut Context<'_>, row: &Row) {
         let slot = row.slot;
         let role = cx.active[slot.index()].role;
+
+        // Take the target out of this node's watermark, and out of the checksum of its owner's targets.
         if role == Role::Owner {
             self.leave_round(cx, row);
         }
+        let no_checksum = None;
+        let no_foreign_status = 0;
         let assignments = &mut cx.freshness.assignments;
-        assignments.count(cx.now, slot, row.name(), None, 0);
+        assignments.count(cx.now, slot, row.name(), no_checksum, no_foreign_status);
+
+        // Stop checking it.
         self.delete_streak(row.name());
         if role != Role::None {
             self.unschedule(slot, &row.scheduled());
@@ -187,8 +198,8 @@ impl Scheduler {
         cx.active.deactivate(slot);
 
         // The next target in this slot must not inherit the time of this target's last check.
-        let owned = Owned::default();
-        self.effects.push_back(Effect::Owners(slot, owned));
+        self.effects
+            .push_back(Effect::Owners(slot, Owned::default()));
     }
 
     /// Stops starting checks, and saves and sends the changed streaks without the usual delay.
@@ -221,6 +232,7 @@ pub(crate) fn explain(
     row: &Row,
     active: &ActiveCheck,
 ) -> Explanation {
+    // A node has counters only for the targets that it checks.
     if !active.is_live {
         return Explanation {
             state: row.state(),

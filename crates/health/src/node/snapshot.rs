@@ -14,7 +14,7 @@ use crate::targets::Rows;
 use crate::view::Staging;
 
 /// The minimum time between two rebuilds of the [`ClusterView`], unless an API response is waiting.
-const EVERY: Duration = Duration::from_millis(200);
+const REBUILD_EVERY: Duration = Duration::from_millis(200);
 /// The minimum time between two views is this duration times the number of targets, because publishing a view
 /// takes longer with more targets.
 const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
@@ -24,18 +24,18 @@ const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
 pub(crate) struct Snapshot {
     view_every: Duration,
     view_at: Time,
-    is_old: bool,
+    needs_rebuild: bool,
     are_members_old: bool,
     /// The earliest time at which the [`ClusterView`] is rebuilt again.
-    due: Time,
+    rebuild_at: Time,
     members: Arc<[MemberView]>,
     watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
     /// The value of `Store::growths` at the last `update`. That counter rises as the store sees new writes.
     growths: u64,
     /// The cached result of `seen`.
-    shown: Arc<store::Vector>,
-    /// The value of `Store::growths` at the time that `shown` was built.
-    shown_growths: u64,
+    cached_seen: Arc<store::Vector>,
+    /// The value of `Store::growths` at the time that `cached_seen` was built.
+    cached_seen_growths: u64,
 }
 
 impl Snapshot {
@@ -43,14 +43,14 @@ impl Snapshot {
         Self {
             view_every,
             view_at: Time::ZERO,
-            is_old: true,
+            needs_rebuild: true,
             are_members_old: true,
-            due: Time::ZERO,
+            rebuild_at: Time::ZERO,
             members: Arc::default(),
             watermarks: BTreeMap::new(),
             growths: 0,
-            shown: Arc::default(),
-            shown_growths: u64::MAX,
+            cached_seen: Arc::default(),
+            cached_seen_growths: u64::MAX,
         }
     }
 
@@ -71,12 +71,15 @@ impl Snapshot {
 
     /// When the [`ClusterView`] must be rebuilt next.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.is_old.then_some(self.due)
+        self.needs_rebuild.then_some(self.rebuild_at)
     }
 
-    /// The set of store writes that the next view includes. Writes that are not on disk yet are excluded.
+    /// The version vector of the store's writes that the next view includes. Writes that are not on disk yet
+    /// are excluded. The vector is cached until the store sees a new write.
     fn seen(&mut self, store: &store::Store, defect: Option<Defect>) -> Arc<store::Vector> {
+        let is_cache_current = self.cached_seen_growths == store.growths();
         let vector = match defect {
+            // These are bugs that tests can plant.
             Some(Defect::SeenBeforeShown) => store.vector(),
             Some(Defect::TokenSkipsGaps) => {
                 let mut vector = store.claimed();
@@ -85,47 +88,51 @@ impl Snapshot {
                 }
                 vector
             }
-            _ if self.shown_growths == store.growths() => return Arc::clone(&self.shown),
+
+            _ if is_cache_current => return Arc::clone(&self.cached_seen),
             _ => store.claimed(),
         };
 
-        self.shown_growths = store.growths();
-        self.shown = Arc::new(vector);
-        Arc::clone(&self.shown)
+        self.cached_seen_growths = store.growths();
+        self.cached_seen = Arc::new(vector);
+        Arc::clone(&self.cached_seen)
     }
 
-    /// Adds the watermarks accepted since the last call.
+    /// Brings the cached members and watermarks up to date for the next [`ClusterView`].
     fn take_watermarks(&mut self, cx: &mut Context<'_>, config: &ConfigSync) {
         let cluster = &*cx.cluster;
         let freshness = &mut *cx.freshness;
 
-        // After a change of members, start again from all accepted watermarks.
+        // After a change of members, rebuild their list and start again from all accepted watermarks.
         let mut updates = Vec::new();
         if std::mem::take(&mut self.are_members_old) {
             self.members = cluster
                 .member_views(|id| config.is_file_in_effect(id))
                 .into();
             self.watermarks.clear();
-            let held = freshness.watermarks.held();
-            updates.extend(held.map(|(key, held)| (*key, held.clone())));
+            let all = freshness.watermarks.held();
+            updates.extend(all.map(|(key, watermark)| (*key, watermark.clone())));
         }
-        let fresh = freshness.watermarks.fresh();
-        updates.extend(fresh.map(|(key, held)| (key, held.clone())));
+        let new_since_last_call = freshness.watermarks.fresh();
+        updates.extend(new_since_last_call.map(|(key, watermark)| (key, watermark.clone())));
 
-        for ((owner, interval, basis), held) in updates {
+        for ((owner, interval, basis), update) in updates {
+            // A view identifies an owner by the index of its name, and not by its node ID.
             let name = cluster.members().name_of(owner);
-            let place = freshness.assignments.place(&name);
+            let key = (freshness.assignments.place(&name), interval, basis);
             let watermark = AcceptedWatermark {
-                at: held.at,
-                epoch: held.epoch,
-                except: held.except,
+                at: update.at,
+                epoch: update.epoch,
+                except: update.except,
             };
 
             // If two node IDs share a name, keep the newer watermark. Always accept an update from the same
             // ID: one node's watermarks arrive in order, even if jitter makes a later watermark look older.
-            let key = (place, interval, basis);
-            let known = self.watermarks.get(&key);
-            if known.is_none_or(|(id, known)| *id == owner || known.at <= watermark.at) {
+            let replaces_cached = match self.watermarks.get(&key) {
+                Some((cached_owner, cached)) => *cached_owner == owner || cached.at <= watermark.at,
+                None => true,
+            };
+            if replaces_cached {
                 self.watermarks.insert(key, (owner, watermark));
             }
         }
@@ -133,7 +140,7 @@ impl Snapshot {
 
     /// Requests a new [`ClusterView`], because something in it has changed.
     pub(crate) const fn invalidate(&mut self) {
-        self.is_old = true;
+        self.needs_rebuild = true;
     }
 
     /// Requests a new member list, because the members or their target counts have changed.
@@ -154,15 +161,16 @@ impl Snapshot {
         let growths = cx.cluster.store.growths();
         if growths != self.growths {
             self.growths = growths;
-            self.is_old = true;
+            self.needs_rebuild = true;
         }
 
-        let is_due = self.is_old && (now >= self.due || cx.staging.open.is_awaited());
+        // Rebuilds are rate-limited, unless an API response waits for the open batch of changes.
+        let is_due = self.needs_rebuild && (now >= self.rebuild_at || cx.staging.open.is_awaited());
         if !is_due {
             return None;
         }
-        self.is_old = false;
-        self.due = now + EVERY;
+        self.needs_rebuild = false;
+        self.rebuild_at = now + REBUILD_EVERY;
 
         self.take_watermarks(cx, config);
         let watermarks = self

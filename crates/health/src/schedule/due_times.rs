@@ -44,9 +44,9 @@ struct Ring {
     /// The next entry that is due.
     cursor: Place,
     /// Start of the interval in which the entry at the cursor is due.
-    lap: u64,
+    lap_start: u64,
     /// Due times up to and including this time have been handled, and are not returned again.
-    done: u64,
+    handled_until: u64,
     /// The clock's reading after its last jump. Checks due before the jump count as late from this time.
     jumped_to: u64,
 }
@@ -109,7 +109,7 @@ impl Schedule {
     /// Adds targets; O(log n) for each. Also deletes the rings that [`Self::remove`] has left empty.
     pub(super) fn add(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
         for (interval, entries) in by_interval(targets) {
-            self.change(interval, now, |ring| ring.add(now, entries));
+            self.change_ring(interval, now, |ring| ring.add(now, entries));
         }
         if self.rings.len() > self.order.len() {
             self.rings.retain(|_, ring| ring.len > 0);
@@ -120,34 +120,36 @@ impl Schedule {
     /// a due time that was waiting for its group.
     pub(super) fn remove(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
         for (interval, entries) in by_interval(targets) {
-            self.change(interval, now, |ring| ring.remove(&entries));
+            self.change_ring(interval, now, |ring| ring.remove(&entries));
         }
     }
 
-    /// Changes one ring, creating it if needed, and updates `order`.
-    fn change(&mut self, interval: u64, now: NodeTime, change: impl FnOnce(&mut Ring)) {
+    /// Applies `change` to the ring of one interval, which is created if needed. Keeps the count of targets
+    /// and the ring's place in `order` up to date.
+    fn change_ring(&mut self, interval: u64, now: NodeTime, change: impl FnOnce(&mut Ring)) {
         let ring = self
             .rings
             .entry(interval)
             .or_insert_with(|| Ring::new(interval, now));
 
-        let before = ring.due();
+        let due_before = ring.due();
         self.targets -= ring.len;
         change(ring);
         self.targets += ring.len;
-        let after = ring.due();
+        let due_after = ring.due();
 
-        if before != after {
-            if let Some(due) = before {
+        // An empty ring has no due time, and no place in `order`.
+        if due_before != due_after {
+            if let Some(due) = due_before {
                 self.order.remove(&(due, interval));
             }
-            if let Some(due) = after {
+            if let Some(due) = due_after {
                 self.order.insert((due, interval));
             }
         }
     }
 
-    fn sort(&mut self) {
+    fn rebuild_order(&mut self) {
         self.order = self
             .rings
             .iter()
@@ -155,28 +157,33 @@ impl Schedule {
             .collect();
     }
 
-    /// The next due time at or before `now`, if any; call again until `None`. A delay of `grouping` is
-    /// intended, so it does not count as a stall.
+    /// Takes the earliest check that is due at or before `now`, or skips checks that are too late. Call it
+    /// until it returns `None`. A delay of `grouping` is intended, so it does not make a check late.
     pub(super) fn next(&mut self, now: NodeTime, grouping: Duration) -> Option<Next> {
         let &(due, interval) = self.order.first().filter(|(due, _)| *due <= now)?;
+        let tolerance = self.tolerated_delay(interval, grouping);
         let ring = self
             .rings
             .get_mut(&interval)
             .expect("`order` holds only rings that are there");
-
-        // A late check is skipped only if its delay exceeds all of these tolerances.
-        let for_busy_node = (LATE_PER_TARGET * self.targets as u64).min(interval / 10);
-        let until_next_is_near = interval.saturating_sub(micros(SKIP_COSTS_MAX));
-        let for_any_check = micros(TOO_LATE + grouping);
-        let tolerance = for_busy_node.max(until_next_is_near).max(for_any_check);
         let next = ring.next(now, tolerance);
 
-        let after = ring.due().expect("a ring in `order` has entries");
-        if after != due {
+        // Move the ring to the place of its next due time.
+        let due_after = ring.due().expect("a ring in `order` has entries");
+        if due_after != due {
             self.order.pop_first();
-            self.order.insert((after, interval));
+            self.order.insert((due_after, interval));
         }
         next
+    }
+
+    /// How late a check with this interval may be before it is skipped. Both times are in microseconds.
+    fn tolerated_delay(&self, interval: u64, grouping: Duration) -> u64 {
+        let for_any_check = micros(TOO_LATE + grouping);
+        let for_busy_node = (LATE_PER_TARGET * self.targets as u64).min(interval / 10);
+        // A check is never skipped while the target's next one is still far away.
+        let until_next_is_near = interval.saturating_sub(micros(SKIP_COSTS_MAX));
+        for_any_check.max(for_busy_node).max(until_next_is_near)
     }
 
     /// The earliest due time.
@@ -194,10 +201,10 @@ impl Schedule {
             if overdue_by.is_some_and(|delay| delay < ring.interval / 2) {
                 continue;
             }
-            ring.done = now.0;
+            ring.handled_until = now.0;
             ring.find_cursor();
         }
-        self.sort();
+        self.rebuild_order();
     }
 }
 
@@ -208,17 +215,22 @@ impl Ring {
             blocks: Vec::new(),
             len: 0,
             cursor: Place::FIRST,
-            lap: 0,
-            done: now.0,
+            lap_start: 0,
+            handled_until: now.0,
             jumped_to: 0,
         }
     }
 
+    /// Inserts entries at their sorted places, and moves the cursor to the entry that is now due first.
     fn add(&mut self, now: NodeTime, mut entries: Vec<Entry>) {
-        // Advance `done`, so that the earlier due times of the new entries do not count as missed.
-        let recent = now.0.saturating_sub(micros(TOO_LATE));
-        let unhandled = self.due().map_or(recent, |due| due.0.saturating_sub(1));
-        self.done = self.done.max(recent.min(unhandled));
+        // Mark the past as handled, so that the earlier due times of the new entries do not count as missed.
+        // Stop short of a due time that one of the old entries is still waiting for.
+        let just_now = now.0.saturating_sub(micros(TOO_LATE));
+        let past = match self.due() {
+            Some(pending) => just_now.min(pending.0.saturating_sub(1)),
+            None => just_now,
+        };
+        self.handled_until = self.handled_until.max(past);
 
         if self.blocks.is_empty() {
             self.blocks.push(Vec::new());
@@ -249,6 +261,8 @@ impl Ring {
         }
     }
 
+    /// Removes those of `entries` that are in the ring, and moves the cursor to the entry that is now due
+    /// first.
     fn remove(&mut self, entries: &[Entry]) {
         for entry in entries {
             let place = self.find(|other| other < entry);
@@ -278,10 +292,10 @@ impl Ring {
         Place { block, index }
     }
 
-    /// Moves the cursor to the first due time after `done`.
+    /// Moves the cursor to the first due time after `handled_until`.
     fn find_cursor(&mut self) {
-        self.lap = self.done - self.done % self.interval;
-        let within = self.done - self.lap;
+        self.lap_start = self.handled_until - self.handled_until % self.interval;
+        let within = self.handled_until - self.lap_start;
         self.cursor = self.find(|entry| entry.phase <= within);
         self.wrap();
     }
@@ -290,21 +304,21 @@ impl Ring {
     const fn wrap(&mut self) {
         if self.cursor.block >= self.blocks.len() {
             self.cursor = Place::FIRST;
-            self.lap += self.interval;
+            self.lap_start += self.interval;
         }
     }
 
     /// Counts the due times from time zero to the cursor, as if the ring had always had its current entries.
     fn position(&self) -> u64 {
         let before: usize = self.blocks[..self.cursor.block].iter().map(Vec::len).sum();
-        (self.lap / self.interval)
+        (self.lap_start / self.interval)
             .wrapping_mul(self.len as u64)
             .wrapping_add((before + self.cursor.index) as u64)
     }
 
     fn due(&self) -> Option<NodeTime> {
         let entries = self.blocks.get(self.cursor.block)?;
-        Some(NodeTime(self.lap + entries[self.cursor.index].phase))
+        Some(NodeTime(self.lap_start + entries[self.cursor.index].phase))
     }
 
     /// Takes the next due time at or before `now`, or skips all that are more than `tolerance` microseconds late.
@@ -314,6 +328,7 @@ impl Ring {
             return None;
         }
 
+        // A jump of the clock is no stall, so the time that it has skipped does not make a check late.
         let late_since = due.0.max(self.jumped_to);
         if now.0.saturating_sub(late_since) > tolerance {
             return Some(Next::Missed(self.skip_to(now.0 - tolerance)));
@@ -321,9 +336,9 @@ impl Ring {
 
         let entries = &self.blocks[self.cursor.block];
         let slot = entries[self.cursor.index].slot;
-        self.done = due.0;
+        self.handled_until = due.0;
 
-        // Targets can share a due time, so the cursor is advanced by one entry instead of derived from `done`.
+        // Advance the cursor by one entry. `find_cursor` would skip other targets with the same due time.
         self.cursor.index += 1;
         if self.cursor.index == entries.len() {
             self.cursor.block += 1;
@@ -336,7 +351,7 @@ impl Ring {
     /// Continues after `until`, and returns the number of skipped due times.
     fn skip_to(&mut self, until: u64) -> u64 {
         let before = self.position();
-        self.done = until;
+        self.handled_until = until;
         self.find_cursor();
         self.position().wrapping_sub(before)
     }

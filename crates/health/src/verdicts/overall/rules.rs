@@ -59,14 +59,14 @@ impl ZoneState<'_> {
 }
 
 /// The overall state according to the zones with fresh data; `None` if there are none.
-pub(crate) fn by_fresh(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
+pub(crate) fn state_by_fresh_zones(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     let count = |state| zones.iter().filter(|zone| zone.is_fresh(state)).count();
     apply(down_if, count(State::Up), count(State::Down))
 }
 
 /// Returns the overall state on the assumption that every [`Data::Awaited`] zone keeps its last state. A zone
 /// that has no state counts as up.
-fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
+fn state_by_last_reports(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     let counted = zones
         .iter()
         .filter(|zone| zone.data != Data::Missing && !zone.is_unconfirmed());
@@ -80,12 +80,13 @@ fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
 /// The overall state; `None` if it depends on a zone whose data is still awaited. After a restart or a
 /// partition, data arrives zone by zone, and the first zone to report must not decide alone.
 pub(crate) fn decide(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
-    by_fresh(down_if, zones).filter(|state| Some(*state) == by_last(down_if, zones))
+    state_by_fresh_zones(down_if, zones)
+        .filter(|state| Some(*state) == state_by_last_reports(down_if, zones))
 }
 
 /// Whether an outage lasts although a zone has lost its data. The outage lasts if a zone without data last
 /// saw the target down, and `down_if` gives `Down` when such zones count as down.
-pub(crate) fn lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
+pub(crate) fn outage_lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
     let up = zones.iter().filter(|zone| zone.is_fresh(State::Up)).count();
     let down = zones
         .iter()
@@ -95,6 +96,7 @@ pub(crate) fn lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
     zones.iter().any(has_lost) && apply(down_if, up, down) == Some(State::Down)
 }
 
+/// The overall state if `up` zones see the target as up and `down` zones as down; `None` if both are zero.
 fn apply(down_if: DownIf, up: usize, down: usize) -> Option<State> {
     let is_down = match down_if {
         DownIf::Any => down > 0,
@@ -119,9 +121,9 @@ pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
     let unconfirmed = list(zones, |zone| zone.is_unconfirmed().then(|| zone.name()));
     let up = list(zones, |zone| zone.reports(State::Up).then(|| zone.name()));
     let no_data = list(zones, |zone| {
-        let is_listed =
+        let is_in_other_list =
             zone.reports(State::Down) || zone.is_unconfirmed() || zone.reports(State::Up);
-        (!is_listed).then(|| zone.name())
+        (!is_in_other_list).then(|| zone.name())
     });
 
     let detail = Detail::ByZone(ByZone {
