@@ -10,7 +10,13 @@ use model::alerting::{AlertReason, LostPath};
 const DETAIL_MAX: usize = 200;
 
 /// The detail of the gaps on a node that has an uplink, but receives nothing from its peers.
-pub(crate) const NO_PEER: &str = "no other node responds";
+/// It is stored with each gap, so it must never change.
+const NO_PEER: &str = "no other node responds";
+
+/// Whether a gap with this detail has the cause [`Cause::cut_off`].
+pub(crate) fn is_cut_off(detail: Option<&str>) -> bool {
+    detail == Some(NO_PEER)
+}
 
 /// Why a target cannot be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +51,11 @@ impl Cause {
     /// None of the target's zones has a live node.
     pub(crate) const fn no_live_node(detail: Option<Arc<str>>) -> Self {
         Self::new(AlertReason::NO_LIVE_NODE, detail)
+    }
+
+    /// This node has an uplink, but receives nothing from its peers.
+    pub(crate) fn cut_off() -> Self {
+        Self::of(InconclusiveReason::NothingAnswers, Some(NO_PEER.into()))
     }
 
     /// The target's owner is alive, but its results do not arrive.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Wall};
 use model::{InconclusiveReason, Reason, State};
 
-use super::cause::{Cause, NO_PEER};
+use super::cause::Cause;
 use super::{Effect, Verdicts};
 use crate::cluster::Streak;
 use crate::context::Context;
@@ -247,7 +247,7 @@ impl Verdicts {
         let cause = if self.uplink.is_disconnected() {
             Cause::of(InconclusiveReason::NothingAnswers, None)
         } else if self.is_cut_off {
-            Cause::of(InconclusiveReason::NothingAnswers, Some(NO_PEER.into()))
+            Cause::cut_off()
         } else {
             Cause::silent_owner()
         };
