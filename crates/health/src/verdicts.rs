@@ -40,7 +40,7 @@ use crate::cluster::LogEvent;
 use crate::context::Context;
 use crate::uplink::{self, Attempt, Avoided, Uplink};
 use amend::Amendments;
-pub(crate) use cause::{Cause, is_cut_off};
+pub(crate) use cause::{Cause, is_cut_off_detail};
 use overall::Overalls;
 use votes::rounds::VoteRounds;
 use votes::voter::ConfirmationProbes;

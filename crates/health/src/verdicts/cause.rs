@@ -14,7 +14,7 @@ const DETAIL_MAX: usize = 200;
 const NO_PEER: &str = "no other node responds";
 
 /// Whether a gap with this detail has the cause [`Cause::cut_off`].
-pub(crate) fn is_cut_off(detail: Option<&str>) -> bool {
+pub(crate) fn is_cut_off_detail(detail: Option<&str>) -> bool {
     detail == Some(NO_PEER)
 }
 

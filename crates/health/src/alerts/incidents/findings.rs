@@ -12,7 +12,7 @@ use crate::alerts::{self, Kind, Message, PENDING, Subject};
 use crate::context::Context;
 use crate::history::journal::{Cause, Ending, GAPS_MAX, IncidentKind, Observed, Topic};
 use crate::timing::{BACKLOG, PEER_TIMEOUT, RESTART};
-use crate::verdicts::{Verdicts, is_cut_off};
+use crate::verdicts::{Verdicts, is_cut_off_detail};
 
 /// The gaps that have become incidents.
 #[derive(Debug, Default)]
@@ -126,7 +126,7 @@ impl Incidents {
             began: self.findings.start(slot, opened.max(subject.since)),
             cause: Cause::of(subject),
         };
-        let is_own = subject.lacks_uplink() || is_cut_off(subject.detail.as_deref());
+        let is_own = subject.lacks_uplink() || is_cut_off_detail(subject.detail.as_deref());
         self.findings
             .gaps
             .insert(slot, FoundGap { observed, is_own });

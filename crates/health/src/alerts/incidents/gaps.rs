@@ -15,7 +15,7 @@ use model::{Definition, ProbeSpec};
 
 use crate::alerts::{AlertReason, after};
 use crate::timing::{DOMAIN_GAP_GRACE, GAP_GRACE, JOB_GAP_GRACE, NEWS_MAX, PEER_TIMEOUT, STARTUP};
-use crate::verdicts::{Cause, is_cut_off};
+use crate::verdicts::{Cause, is_cut_off_detail};
 
 /// The key under which a node stores, next to its gaps, the time at which `zone` lost its last live node.
 pub(crate) fn zone_loss(zone: &str) -> Arc<str> {
@@ -91,7 +91,7 @@ impl Waits {
     fn of(definition: &Definition, cause: &Cause) -> Self {
         // A job with a gap has usually missed its heartbeat already. The exception is a node that
         // is cut off, which has a gap for every job.
-        let is_late_job = definition.probe.is_push() && !is_cut_off(cause.detail.as_deref());
+        let is_late_job = definition.probe.is_push() && !is_cut_off_detail(cause.detail.as_deref());
         let is_domain = ProbeSpec::is_domain_tag(definition.probe.tag());
 
         let grace = if is_late_job {
