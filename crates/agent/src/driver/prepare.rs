@@ -296,7 +296,7 @@ impl Defined {
     fn new(definition: &Definition, source: Source) -> Self {
         // Discovery stores its targets as the API does. Their probes normally come from the config
         // file, so they are trusted like its own. API clients cannot forge the label that marks a
-        // target as discovered.
+        // target as discovered. A probe from an annotation or a container label is not trusted.
         let is_discovered = crate::handle::found_by(definition).is_some();
         let has_probe_from_file = is_discovered && !discovery::config::is_restricted(definition);
         let source = if has_probe_from_file {
