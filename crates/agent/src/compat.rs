@@ -9,6 +9,7 @@ use config::Config;
 use config::items::settings_of;
 use config::replicated::{ALERTS, DISCOVER};
 use config::status_page::StatusPage;
+use config_reader::{Message, message};
 use health::MemberState;
 use health::section::{Item, MAINTENANCE};
 use health::{Definition, Locations, MemberView, View, split_zone};
@@ -94,7 +95,7 @@ pub fn lacking(view: &View, feature: Feature) -> impl Iterator<Item = &MemberVie
 }
 
 /// Fails if a member lacks `feature`. `subject` names its use, such as `this token`.
-pub fn require(view: &View, feature: Feature, subject: &str) -> Result<(), String> {
+pub fn require(view: &View, feature: Feature, subject: &str) -> Result<(), Message> {
     let Some(member) =
         lacking(view, feature).min_by_key(|it| (wire_of(it), it.state == MemberState::Dead))
     else {
@@ -108,17 +109,17 @@ pub fn require(view: &View, feature: Feature, subject: &str) -> Result<(), Strin
         }
         _ => String::new(),
     };
-    Err(format!(
-        "{subject} is not supported by node '{name}' (wire version {wire}); upgrade all nodes \
-         before you use it{remedy}"
-    ))
+    Err(
+        message!("{subject} is not supported by node '{name}' (wire version {wire})")
+            .with_advice(format!("upgrade all nodes before you use it{remedy}")),
+    )
 }
 
 /// Fails for the first of `definitions` that a member cannot decode.
 pub fn require_targets<'d>(
     view: &View,
     definitions: impl IntoIterator<Item = &'d Arc<Definition>>,
-) -> Result<(), String> {
+) -> Result<(), Message> {
     let members = lacking(view, Feature::Target(health::WIRE));
     let Some(oldest) = members.map(wire_of).min() else {
         return Ok(());
@@ -148,7 +149,7 @@ pub fn require_targets<'d>(
 }
 
 /// Fails if a member cannot read a key in the settings of the sink `name`.
-pub fn require_sink(view: &View, name: &str, settings: &Value) -> Result<(), String> {
+pub fn require_sink(view: &View, name: &str, settings: &Value) -> Result<(), Message> {
     if settings["match"].is_string() {
         require(
             view,
@@ -196,7 +197,7 @@ fn uses_urlencode(settings: &Value) -> bool {
 }
 
 /// Fails if a member cannot read a key of a status page.
-pub fn require_page(view: &View, page: &StatusPage) -> Result<(), String> {
+pub fn require_page(view: &View, page: &StatusPage) -> Result<(), Message> {
     let subject = format!("a setting of the status page '{}'", page.id());
     if page.has_layout_settings() {
         return require(view, Feature::PageLayout, &subject);
@@ -208,7 +209,7 @@ pub fn require_page(view: &View, page: &StatusPage) -> Result<(), String> {
 }
 
 /// Fails if a member cannot read a part of a config file.
-pub fn require_config(view: &View, config: &Config) -> Result<(), String> {
+pub fn require_config(view: &View, config: &Config) -> Result<(), Message> {
     require_targets(view, &config.targets)?;
     let has_notify = |source: &&Item| {
         let settings = settings_of(DISCOVER, source);
@@ -226,7 +227,7 @@ pub fn require_config(view: &View, config: &Config) -> Result<(), String> {
 }
 
 /// Fails for the first of a file's sinks that a member cannot read.
-pub(crate) fn require_sinks(view: &View, sinks: &[Item]) -> Result<(), String> {
+pub(crate) fn require_sinks(view: &View, sinks: &[Item]) -> Result<(), Message> {
     let mut sinks = sinks.iter();
     sinks.try_for_each(|sink| require_sink(view, &sink.name, &settings_of(ALERTS, sink)))
 }

@@ -5,7 +5,6 @@
 
 mod inputs;
 
-use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -16,7 +15,10 @@ use base::Duration;
 use crate::error::Errors;
 use crate::regexes::TARGET_SIZE_MAX;
 use crate::stand_in::StandIns;
-use crate::{Check, Diagnostic, ErrorKind, Key, Kind, Node, Position, quantity, quote, quote_key};
+use crate::{
+    Check, Diagnostic, ErrorKind, Key, Kind, Message, Node, Position, message, quantity, quote,
+    quote_key, term,
+};
 
 /// Looks up an environment variable.
 pub type Env<'e> = &'e dyn Fn(&str) -> Option<String>;
@@ -95,10 +97,10 @@ impl<'e> Decoder<'e> {
         at: Position,
         key: &str,
         count: usize,
-        what: &str,
+        what: impl Into<Message>,
         limit: usize,
     ) -> Option<()> {
-        let message = || format!("'{key}' has {count} {what} (limit: {limit})");
+        let message = || message!("{} has {count} {} (limit: {limit})", term::key(key), what);
         self.value(at, (count <= limit).then_some(()).ok_or_else(message))
     }
 
@@ -128,9 +130,9 @@ impl<'e> Decoder<'e> {
     pub fn written<'n>(&mut self, key: &str, node: &'n Node<'_>) -> Option<&'n str> {
         let message = match &node.kind {
             Kind::Scalar { text, plain } if !(*plain && is_null(text)) => return Some(text),
-            Kind::Scalar { .. } => no_value(&quote_key(key)),
-            Kind::List(_) => format!("'{key}' must be a single value, not a list"),
-            Kind::Map(_) => format!("'{key}' must be a single value, not a mapping"),
+            Kind::Scalar { .. } => no_value(quote_key(key)),
+            Kind::List(_) => message!("{} must be a single value, not a list", term::key(key)),
+            Kind::Map(_) => message!("{} must be a single value, not a mapping", term::key(key)),
             Kind::Refused => return None,
         };
         self.fail(node.at, message)
@@ -142,11 +144,11 @@ impl<'e> Decoder<'e> {
     }
 
     /// Converts the expanded text with `parse`, and records its error.
-    pub fn parsed<T>(
+    pub fn parsed<T, E: Into<Diagnostic>>(
         &mut self,
         key: &str,
         node: &Node<'_>,
-        parse: impl FnOnce(&str) -> Result<T, String>,
+        parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Option<T> {
         let text = self.expanded(key, node)?;
         self.value(node.at, parse(&text))
@@ -212,7 +214,10 @@ impl<'e> Decoder<'e> {
         let (low, high) = bounds.into_inner();
         let message = || {
             let text = quote(&text);
-            format!("'{key}' must be an integer from {low} to {high}, not {text}")
+            message!(
+                "{} must be an integer from {low} to {high}, not {text}",
+                term::key(key)
+            )
         };
         self.value(node.at, number.ok_or_else(message))
     }
@@ -230,14 +235,14 @@ impl<'e> Decoder<'e> {
         let text = quote(&text);
         self.fail(
             node.at,
-            format!("'{key}' must be true or false, not {text}"),
+            message!("{} must be true or false, not {text}", term::key(key)),
         )
     }
 
     /// A duration longer than zero.
     pub fn duration(&mut self, key: &str, node: &Node<'_>) -> Option<Duration> {
         let text = self.expanded(key, node)?;
-        let result = quantity::duration(&text).map_err(|message| format!("'{key}': {message}"));
+        let result = quantity::duration(&text).map_err(|why| message!("{}: {why}", term::key(key)));
         self.value(node.at, result)
     }
 
@@ -249,7 +254,7 @@ impl<'e> Decoder<'e> {
             return Some(Duration::ZERO);
         }
         let result = quantity::duration(&text)
-            .map_err(|message| format!("'{key}': {message} ('off' disables it)"));
+            .map_err(|why| message!("{}: {why} ('off' disables it)", term::key(key)));
         self.value(node.at, result)
     }
 
@@ -267,7 +272,7 @@ impl<'e> Decoder<'e> {
             .find(|&&(name, _)| name.eq_ignore_ascii_case(&text));
         let message = || {
             let text = quote(&text);
-            format!("'{key}' must be {}, not {text}", one_of(&names))
+            message!("{} must be {}, not {text}", term::key(key), one_of(&names))
         };
         self.value(node.at, found.map(|&(_, value)| value).ok_or_else(message))
     }
@@ -277,8 +282,10 @@ impl<'e> Decoder<'e> {
         let text = self.expanded(key, node)?;
         let message = |_| {
             let text = quote(&text);
-            format!(
-                "'{key}' must be an IP address and a port, such as 127.0.0.1:7717 or [::1]:7717, not {text}"
+            message!(
+                "{} must be an IP address and a port, such as 127.0.0.1:7717 or [::1]:7717, not \
+                 {text}",
+                term::key(key)
             )
         };
         self.value(node.at, text.parse().map_err(message))
@@ -288,7 +295,10 @@ impl<'e> Decoder<'e> {
     pub fn one_or_more<'a>(&mut self, key: &str, node: Node<'a>) -> Option<Vec<Node<'a>>> {
         match node.kind {
             Kind::List(items) if items.is_empty() => {
-                let message = format!("'{key}' is an empty list; add an item or remove the key");
+                let message = message!(
+                    "{} is an empty list; add an item or remove the key",
+                    term::key(key)
+                );
                 self.fail(node.at, message)
             }
             Kind::List(items) => Some(items),
@@ -302,14 +312,19 @@ impl<'e> Decoder<'e> {
         match node.kind {
             Kind::List(items) => Some(items),
             Kind::Refused => None,
-            Kind::Scalar { .. } | Kind::Map(_) => {
-                self.fail(node.at, format!("'{key}' must be a list, such as [a, b]"))
-            }
+            Kind::Scalar { .. } | Kind::Map(_) => self.fail(
+                node.at,
+                message!("{} must be a list, such as [a, b]", term::key(key)),
+            ),
         }
     }
 
     /// The entries of a mapping with arbitrary keys. `place` names the mapping in errors.
-    pub fn pairs<'a>(&mut self, place: &str, node: Node<'a>) -> Option<Vec<(Key<'a>, Node<'a>)>> {
+    pub fn pairs<'a>(
+        &mut self,
+        place: impl Into<Message>,
+        node: Node<'a>,
+    ) -> Option<Vec<(Key<'a>, Node<'a>)>> {
         match node.kind {
             Kind::Map(pairs) => Some(pairs),
             Kind::Refused => None,
@@ -317,7 +332,7 @@ impl<'e> Decoder<'e> {
                 let message = if is_empty(&node) {
                     no_value(place)
                 } else {
-                    format!("{place} must be a mapping, such as {{ key: value }}")
+                    message!("{} must be a mapping, such as {{ key: value }}", place)
                 };
                 self.fail(node.at, message)
             }
@@ -325,11 +340,7 @@ impl<'e> Decoder<'e> {
     }
 
     /// A mapping with fixed keys. `place` names the mapping in errors.
-    pub fn fields<'a>(
-        &mut self,
-        place: impl Into<Cow<'static, str>>,
-        node: Node<'a>,
-    ) -> Option<Fields<'a>> {
+    pub fn fields<'a>(&mut self, place: impl Into<Message>, node: Node<'a>) -> Option<Fields<'a>> {
         let at = node.at;
         let place = place.into();
         let pairs = self.pairs(&place, node)?;
@@ -347,7 +358,7 @@ impl<'e> Decoder<'e> {
 pub struct Fields<'a> {
     /// The position of the mapping.
     pub at: Position,
-    place: Cow<'static, str>,
+    place: Message,
     pairs: Vec<(Key<'a>, Node<'a>)>,
     known: Vec<&'static str>,
 }
@@ -397,7 +408,11 @@ impl<'a> Fields<'a> {
     /// Records an error if `key` is missing. Call it before reading the key.
     pub fn require(&mut self, decoder: &mut Decoder<'_>, key: &'static str) -> &mut Self {
         if !self.has(key) {
-            let message = format!("{} is missing the required key '{key}'", self.place);
+            let message = message!(
+                "{} is missing the required key {}",
+                &self.place,
+                term::key(key)
+            );
             decoder.error(self.at, Diagnostic::missing(key, message));
         }
         self
@@ -442,20 +457,31 @@ pub fn narrow<T: TryFrom<u64>>(number: u64) -> T {
     T::try_from(number).ok().expect("the bounds fit the type")
 }
 
-fn no_value(place: &str) -> String {
-    format!("{place} has no value; set one or remove the key")
+fn no_value(place: impl Into<Message>) -> Message {
+    message!("{} has no value; set one or remove the key", place)
 }
 
 /// The error for an unknown key, with a suggestion or the list of valid keys.
-pub fn unknown_key(key: &str, place: &str, known: &[&str], later: &[&str]) -> String {
+pub fn unknown_key(
+    key: &str,
+    place: impl Into<Message>,
+    known: &[&str],
+    later: &[&str],
+) -> Message {
     if later.contains(&key) {
-        return format!("'{key}' is not in this version of roundsman; remove the key");
+        return message!(
+            "{} is not in this version of roundsman; remove the key",
+            term::key(key)
+        );
     }
-    let head = format!("unknown key {}", quote_key(key));
+
+    let head = message!("unknown key {}", quote_key(key));
     if let Some(near) = nearest(key, known) {
-        return format!("{head}; did you mean '{near}'?");
+        return message!("{}; did you mean {}?", head, term::key(near));
     }
-    format!("{head} in {place}; valid keys: {}", known.join(", "))
+
+    let place = term::inside(&place.into());
+    message!("{}{}; valid keys: {}", head, place, known.join(", "))
 }
 
 /// The known key that `key` is most likely a typo of.

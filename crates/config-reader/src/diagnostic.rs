@@ -4,6 +4,8 @@
 
 use std::fmt;
 
+use crate::Message;
+
 /// The rule that a value breaks. A rule has its own variant only if some reader treats it differently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ErrorKind {
@@ -40,13 +42,13 @@ pub struct Diagnostic {
     pub key: &'static str,
     /// What the reader must do outside the present request.
     pub remedy: Option<Remedy>,
-    /// The text for people. Keys are in single quotes, and it never contains a secret.
-    pub message: String,
+    /// The text for people. It never contains a secret.
+    pub message: Message,
 }
 
 impl Diagnostic {
     /// An error of a kind that concerns no particular key.
-    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+    pub fn new(kind: ErrorKind, message: impl Into<Message>) -> Self {
         Self {
             kind,
             message: message.into(),
@@ -55,7 +57,7 @@ impl Diagnostic {
     }
 
     /// The required `key` is absent.
-    pub fn missing(key: &'static str, message: impl Into<String>) -> Self {
+    pub fn missing(key: &'static str, message: impl Into<Message>) -> Self {
         Self {
             key,
             ..Self::new(ErrorKind::Missing, message)
@@ -63,7 +65,7 @@ impl Diagnostic {
     }
 
     /// `key` does not fit another key.
-    pub fn conflict(key: &'static str, message: impl Into<String>) -> Self {
+    pub fn conflict(key: &'static str, message: impl Into<Message>) -> Self {
         Self {
             key,
             ..Self::new(ErrorKind::Conflict, message)
@@ -71,7 +73,7 @@ impl Diagnostic {
     }
 
     /// Only this node's config file can do what was asked.
-    pub fn needs_file(message: impl Into<String>) -> Self {
+    pub fn needs_file(message: impl Into<Message>) -> Self {
         Self {
             remedy: Some(Remedy::AddToFile),
             ..Self::new(ErrorKind::Invalid, message)
@@ -80,7 +82,7 @@ impl Diagnostic {
 
     /// The same facts with another text.
     #[must_use]
-    pub fn reworded(&self, message: impl Into<String>) -> Self {
+    pub fn reworded(&self, message: impl Into<Message>) -> Self {
         Self {
             message: message.into(),
             ..*self
@@ -90,12 +92,25 @@ impl Diagnostic {
     /// All errors in one message, with the first remedy among them.
     pub fn join(all: impl IntoIterator<Item = impl Into<Self>>) -> Self {
         let all: Vec<Self> = all.into_iter().map(Into::into).collect();
-        let messages = Vec::from_iter(all.iter().map(|it| it.message.as_str()));
+        let mut message = Message::default();
+        for (index, error) in all.iter().enumerate() {
+            if index > 0 {
+                message.push("; ");
+            }
+            message.push(&error.message);
+        }
+
         Self {
-            remedy: all.iter().find_map(|it| it.remedy),
-            message: messages.join("; "),
+            remedy: all.iter().find_map(|error| error.remedy),
+            message,
             ..Self::default()
         }
+    }
+}
+
+impl From<Message> for Diagnostic {
+    fn from(message: Message) -> Self {
+        Self::new(ErrorKind::Invalid, message)
     }
 }
 
@@ -119,7 +134,7 @@ impl From<&String> for Diagnostic {
 
 impl From<Diagnostic> for String {
     fn from(diagnostic: Diagnostic) -> Self {
-        diagnostic.message
+        diagnostic.message.into()
     }
 }
 

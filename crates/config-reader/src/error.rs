@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use model::redact;
 
-use crate::{Diagnostic, ErrorKind, Remedy};
+use crate::{Diagnostic, ErrorKind, Message, Remedy, term};
 
 /// The maximum number of errors to report. Further errors are only counted.
 pub const ERRORS_MAX: usize = 100;
@@ -22,7 +22,7 @@ pub struct ConfigError {
     /// The column in characters, starting at 1.
     pub column: u32,
     /// The problem and, if known, its remedy. Never contains a secret.
-    pub message: String,
+    pub message: Message,
     /// See [`Diagnostic::kind`].
     pub kind: ErrorKind,
     /// See [`Diagnostic::key`].
@@ -145,18 +145,23 @@ impl Errors {
 
 /// Like [`quote`], for a key. A missing colon or space, as in `token:abc`, puts the value in the
 /// key.
-pub fn quote_key(key: &str) -> String {
+pub fn quote_key(key: &str) -> Message {
     match key.find([':', '=', ' ']) {
         Some(end) if !key[end..].starts_with(' ') || redact::is_sensitive(&key[..end]) => {
-            quote(&format!("{}{}", &key[..=end], redact::HIDDEN))
+            quote(&format!("{}{}", &key[..=end], redact::HIDDEN)).into()
         }
-        _ => quote(key),
+        _ => term::key(&excerpt(key)),
     }
 }
 
 /// Quotes `text` for a one-line message: credentials and control characters are removed, and long
 /// text is truncated.
 pub fn quote(text: &str) -> String {
+    format!("'{}'", excerpt(text))
+}
+
+/// The text that [`quote`] puts in quotes.
+fn excerpt(text: &str) -> String {
     const LONGEST: usize = 60;
     let is_address = text.contains("://")
         || text
@@ -171,11 +176,10 @@ pub fn quote(text: &str) -> String {
     if short.len() < text.len() {
         short.push('…');
     }
-    let clean: String = short
+    short
         .chars()
         .map(|c| if c.is_control() { '\u{fffd}' } else { c })
-        .collect();
-    format!("'{clean}'")
+        .collect()
 }
 
 #[cfg(test)]

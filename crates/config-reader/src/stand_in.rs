@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::expand::{ExpandError, Piece, Pieces, expand};
-use crate::{Check, ConfigError, Env, Position};
+use crate::{Check, ConfigError, Env, Message, Position};
 
 /// The start of a stand-in for arbitrary text. The name of the variable follows.
 pub const PREFIX: &str = "unknown-";
@@ -306,7 +306,7 @@ pub(crate) fn expansions<'a>(
 }
 
 /// Like [`Check::run`], but passes if any stand-in passes.
-pub(crate) fn run(check: Check, written: &str, env: Env<'_>) -> Result<usize, String> {
+pub(crate) fn run(check: Check, written: &str, env: Env<'_>) -> Result<usize, Message> {
     if !matches!(expand(written, env), Err(ExpandError::Unknown(_))) {
         return check.run(written, env);
     }

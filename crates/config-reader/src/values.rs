@@ -8,7 +8,7 @@ use model::SecretSource;
 use model::redact::HIDDEN;
 
 use crate::check::PLACEHOLDER_ERROR;
-use crate::{Check, Decoder, Fields, Kind, Node, Position, Secret, quote};
+use crate::{Check, Decoder, Fields, Kind, Node, Position, Secret, message, quote, term};
 
 /// Validates a node or zone name: 1 to 200 characters, without whitespace, control characters or
 /// `,=@`, which separate names on the command line.
@@ -48,7 +48,11 @@ pub fn secret_source(
     let text = fields.take(text_key);
     let file = fields.take(file_key);
     if let (Some(text), Some(file)) = (&text, &file) {
-        let message = format!("'{text_key}' and '{file_key}' are mutually exclusive; remove one");
+        let message = message!(
+            "{} and {} are mutually exclusive; remove one",
+            term::key(text_key),
+            term::key(file_key)
+        );
         decoder.error(text.at.max(file.at), message);
     }
 

@@ -4,35 +4,65 @@
 
 use std::collections::BTreeMap;
 
+use crate::{Message, message, term};
+
 /// The maximum number of names that a warning lists.
 pub const LISTED_MAX: usize = 10;
 
-/// Each message, with the first names that it applies to and their total number.
+/// The warnings, in the order of their texts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Warnings(BTreeMap<&'static str, (Vec<String>, usize)>);
+pub struct Warnings(BTreeMap<String, Warning>);
+
+/// A message, and the names that it applies to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    /// The text, which a colon and the names will follow.
+    pub message: Message,
+    /// The first [`LISTED_MAX`] names.
+    names: Vec<String>,
+    /// The number of all names.
+    count: usize,
+}
+
+impl Warning {
+    /// The first names, and the number of the others.
+    pub fn names(&self) -> String {
+        let listed = self.names.join(", ");
+        match self.count - self.names.len() {
+            0 => listed,
+            more => format!("{listed} and {more} more"),
+        }
+    }
+}
 
 impl Warnings {
     /// Records that `message`, which a colon and the names will follow, applies to `name`.
-    pub fn add(&mut self, message: &'static str, name: &str) {
-        let (names, count) = self.0.entry(message).or_default();
-        if names.last().is_some_and(|last| last == name) {
+    pub fn add(&mut self, message: impl Into<Message>, name: &str) {
+        let message = message.into();
+        let warning = self.0.entry(message.to_string()).or_insert(Warning {
+            message,
+            names: Vec::new(),
+            count: 0,
+        });
+        if warning.names.last().is_some_and(|last| last == name) {
             return;
         }
-        *count += 1;
-        if names.len() < LISTED_MAX {
-            names.push(name.to_owned());
+
+        warning.count += 1;
+        if warning.names.len() < LISTED_MAX {
+            warning.names.push(name.to_owned());
         }
+    }
+
+    /// One warning per message.
+    pub fn iter(&self) -> impl Iterator<Item = &Warning> {
+        self.0.values()
     }
 
     /// One line per message.
     pub fn lines(&self) -> impl Iterator<Item = String> {
-        self.0.iter().map(|(message, (names, count))| {
-            let listed = names.join(", ");
-            match count - names.len() {
-                0 => format!("{message}: {listed}"),
-                more => format!("{message}: {listed} and {more} more"),
-            }
-        })
+        self.iter()
+            .map(|warning| format!("{}: {}", warning.message, warning.names()))
     }
 }
 
@@ -76,3 +106,20 @@ pub const BARE_VARIABLE: &str = "'$NAME' is sent as it is; for a variable, write
 /// The warning for `{{ ... }}`.
 pub const TEMPLATE: &str =
     "'{{ ... }}' is sent as it is, because only the values in a webhook's 'body' are templates, in";
+
+/// [`TEMPLATE`] with its key marked, for the form of a sink.
+pub fn template() -> Message {
+    message!(
+        "'{{{{ ... }}}}' is sent as it is, because only the values in a webhook's {} are \
+         templates, in",
+        term::key("body")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn both_forms_of_the_warning_about_templates_have_the_same_text() {
+        assert_eq!(super::template(), super::TEMPLATE);
+    }
+}

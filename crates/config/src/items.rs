@@ -6,7 +6,7 @@ pub mod sink;
 
 use std::sync::Arc;
 
-use config_reader::{ConfigError, Decoder, Key, Kind, Node, escape};
+use config_reader::{ConfigError, Decoder, Key, Kind, Node, escape, message, term};
 use model::section::MAINTENANCE;
 use notify::config::Source;
 use serde_json::Value;
@@ -57,7 +57,10 @@ fn set_name(decoder: &mut Decoder<'_>, node: &mut Node<'_>, name: &str) {
             .expanded("name", &given)
             .is_some_and(|it| it != name)
         {
-            let message = format!("'name' must be '{name}', as in the URL; change or remove it");
+            let message = message!(
+                "{} must be '{name}', as in the URL; change or remove it",
+                term::key("name")
+            );
             decoder.error(key.at, message);
         }
     }

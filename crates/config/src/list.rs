@@ -247,7 +247,8 @@ impl Target {
         }
 
         let parsed = probes::target::parse_target(&self.name, &keys.to_string(), &|_| None);
-        parsed.map_err(|errors| Vec::from_iter(errors.into_iter().map(|it| it.message)).join("; "))
+        parsed
+            .map_err(|errors| Vec::from_iter(errors.iter().map(|error| &*error.message)).join("; "))
     }
 }
 

@@ -271,7 +271,7 @@ impl SharedSections {
         };
 
         let errors = decoder.errors.into_sorted("").into_iter();
-        let errors: Vec<String> = errors.map(|error| error.message).collect();
+        let errors: Vec<String> = errors.map(|error| error.message.into()).collect();
         if errors.is_empty() {
             resolved.ok_or_else(|| TOO_NEW.to_owned())
         } else {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use config_reader::secret::Secret;
 use config_reader::values::check_node_name;
 use config_reader::yaml::{Container, Node as Tree, Reader, SyntaxError};
-use config_reader::{Decoder, narrow, network, quote};
+use config_reader::{Decoder, message, narrow, network, quote, term};
 use probes::docker::Daemons;
 use probes::target::defaults::{Defaults, defaults};
 use transport::{Address, Keyring, KeyringError};
@@ -170,10 +170,15 @@ pub(crate) fn written_url(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>)
     let parsed = url::Url::parse(&text).ok();
     let parsed = parsed.filter(|url| matches!(url.scheme(), "http" | "https"));
     let parsed = parsed.filter(|url| url.query().is_none() && url.fragment().is_none());
-    let message = "'url' must be an http:// or https:// URL without a query or fragment, such as \
-         https://status.example.org";
+    let message = || {
+        message!(
+            "{} must be an http:// or https:// URL without a query or fragment, such as \
+             https://status.example.org",
+            term::key("url")
+        )
+    };
     let url = parsed.map(|url| url.as_str().trim_end_matches('/').to_owned());
-    let url = decoder.value(node.at, url.ok_or_else(|| message.to_owned()))?;
+    let url = decoder.value(node.at, url.ok_or_else(message))?;
 
     let public = without_login(&url);
     if *public != *url {

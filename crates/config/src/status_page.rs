@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use config_reader::stand_in::PREFIX;
 use config_reader::values::secret;
-use config_reader::{Decoder, Fields, Kind, Node, Secret, quote};
+use config_reader::{Decoder, Fields, Kind, Node, Secret, message, quote, term};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 
@@ -275,9 +275,9 @@ pub(crate) fn read(
 ) -> Option<StatusPage> {
     let is_named = section == STATUS_PAGES;
     let place = if is_named {
-        "an entry of 'status_pages'"
+        message!("an entry of {}", term::key("status_pages"))
     } else {
-        "'status_page'"
+        term::key("status_page")
     };
     let mut fields = decoder.fields(place, node)?;
 
@@ -287,9 +287,12 @@ pub(crate) fn read(
     } else if fields.has("path")
         && let Some(node) = fields.take("path")
     {
-        let message = "the default page is at /status; for another 'path', use a named page, as in \
-             `status_pages: [{ name: customers, path: … }]`";
-        decoder.error(node.at, message.to_owned());
+        let message = message!(
+            "the default page is at /status; for another {}, use a named page, as in {}",
+            term::key("path"),
+            term::example("status_pages", "[{ name: customers, path: … }]")
+        );
+        decoder.error(node.at, message);
     }
 
     content(decoder, &mut fields, &mut page);
@@ -325,15 +328,22 @@ fn name_and_path(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, page: &mut 
 
 fn access(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, is_in_file: bool) -> Option<Access> {
     if !is_in_file && let Some(node) = fields.take("password_file") {
-        let message =
-            "the API cannot read this node's files; use 'password' instead of 'password_file'";
+        let message = message!(
+            "the API cannot read this node's files; use {} instead of {}",
+            term::key("password"),
+            term::key("password_file")
+        );
         return decoder.fail(node.at, message);
     }
     let is_protected = fields.has("password") || fields.has("password_file");
     match secret(decoder, fields, ("password", "password_file")) {
-        Some(password) if password.expose().is_empty() => {
-            decoder.fail(fields.at, "'password' is empty; set one or remove the key")
-        }
+        Some(password) if password.expose().is_empty() => decoder.fail(
+            fields.at,
+            message!(
+                "{} is empty; set one or remove the key",
+                term::key("password")
+            ),
+        ),
         Some(password) if password.expose() == crate::secrets::UNSET => Some(Access::Unavailable),
         Some(password) => Some(Access::Password(password)),
         None => (!is_protected).then_some(Access::Open),
@@ -383,8 +393,10 @@ fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Arc<str
     let text = decoder.expanded(key, node)?;
     let text = text.trim();
     if !(1..=NAME_MAX).contains(&text.chars().count()) || text.contains(char::is_control) {
-        let message =
-            format!("'{key}' must have 1 to {NAME_MAX} characters and no control characters");
+        let message = message!(
+            "{} must have 1 to {NAME_MAX} characters and no control characters",
+            term::key(key)
+        );
         return decoder.fail(node.at, message);
     }
     Some(text.into())
@@ -419,7 +431,7 @@ fn entry(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(Arc<str>, Option<
     if !matches!(node.kind, Kind::Map(_)) {
         return Some((target(decoder, "targets", &node)?, None));
     }
-    let mut fields = decoder.fields("an entry of 'targets'", node)?;
+    let mut fields = decoder.fields(message!("an entry of {}", term::key("targets")), node)?;
     let target = fields
         .require(decoder, "target")
         .read(decoder, "target", target);
@@ -437,7 +449,9 @@ fn groups(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<(Arc<str>, Vec<Arc<s
     let mut names = BTreeSet::new();
     let mut listed = BTreeSet::new();
     for item in items {
-        let Some(mut fields) = decoder.fields("an entry of 'groups'", item) else {
+        let Some(mut fields) =
+            decoder.fields(message!("an entry of {}", term::key("groups")), item)
+        else {
             continue;
         };
         let group = if fields.has("services") && !fields.has("name") {

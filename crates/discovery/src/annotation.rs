@@ -110,7 +110,7 @@ impl Annotation {
 
         let annotation = Self::read(&mut decoder, node, place);
         match decoder.errors.into_sorted("").into_iter().next() {
-            Some(error) => Err(error.message),
+            Some(error) => Err(error.message.into()),
             None => annotation.ok_or_else(usage),
         }
     }

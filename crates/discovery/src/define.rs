@@ -207,7 +207,10 @@ impl Template {
             return Ok(definition);
         }
         let errors = std::mem::take(&mut decoder.errors).into_sorted("");
-        let messages: Vec<String> = errors.into_iter().map(|error| error.message).collect();
+        let messages: Vec<String> = errors
+            .into_iter()
+            .map(|error| error.message.into())
+            .collect();
         Err(messages.join("; "))
     }
 

@@ -55,7 +55,7 @@ impl Rule {
             "a relabeling rule must be a mapping, such as { source_labels: [a], target_label: b }",
         )?;
         if let Some(unknown) = keys.keys().find(|key| !KEYS.contains(&&***key)) {
-            return Err(unknown_key(unknown, "a relabeling rule", &KEYS, &[]));
+            return Err(unknown_key(unknown, "a relabeling rule", &KEYS, &[]).into());
         }
 
         let get = |key: &str, default: &str| match keys.get(key) {

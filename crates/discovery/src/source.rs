@@ -243,7 +243,7 @@ mod tests {
         let source = parse(&mut decoder, &mut item).filter(|_| decoder.errors.count() == 0);
         let errors = decoder.errors.into_sorted("").into_iter();
         let fetcher = source.map(|(source, refresh)| Fetcher::new(&source, refresh));
-        fetcher.ok_or_else(|| errors.map(|error| error.message).collect())
+        fetcher.ok_or_else(|| errors.map(|error| error.message.to_string()).collect())
     }
 
     #[test]

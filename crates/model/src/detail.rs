@@ -11,6 +11,7 @@ const FORBIDDEN_MATCH: &str = "the body matches ";
 const NO_LIVE_NODE: &str = "no live node in zone ";
 const REGISTERED: &str = "is registered";
 const TRACE_ID: &str = "trace id ";
+const BEFORE_ADVICE: &str = "; ";
 /// The headings of a [`ByZone`], in the order of its fields.
 const HEADINGS: [&str; 4] = [
     "down from ",
@@ -78,6 +79,18 @@ impl<'a> Detail<'a> {
         parse_id(id)
     }
 
+    /// The text of a detail that has advice after its finding.
+    #[must_use]
+    pub fn join_advice(finding: &str, advice: &str) -> String {
+        format!("{finding}{BEFORE_ADVICE}{advice}")
+    }
+
+    /// Splits a detail into its finding and the advice after it, which may be empty.
+    #[must_use]
+    pub fn split_advice(text: &str) -> (&str, &str) {
+        text.split_once(BEFORE_ADVICE).unwrap_or((text, ""))
+    }
+
     fn parse_registered(text: &'a str) -> Option<Self> {
         let (domain, rest) = text.split_once(' ')?;
         let rest = rest.strip_prefix(REGISTERED)?;
@@ -93,12 +106,6 @@ impl<'a> Detail<'a> {
             rest,
         })
     }
-}
-
-/// Splits a detail or an error into its finding and the advice after it, which may be empty.
-#[must_use]
-pub fn split_advice(text: &str) -> (&str, &str) {
-    text.split_once("; ").unwrap_or((text, ""))
 }
 
 fn parse_id(hex: &str) -> Option<u128> {
@@ -120,6 +127,47 @@ impl fmt::Display for Detail<'_> {
             Self::TraceId(id) => write!(f, "{TRACE_ID}{id:032x}"),
             Self::Other(text) => f.write_str(text),
         }
+    }
+}
+
+/// Advice in the failure of a check or a delivery that names a TLS setting. A form gives its own
+/// instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TlsAdvice {
+    /// No CA file can make the certificate valid.
+    SkipVerification,
+    /// The system does not trust the certificate's CA.
+    AddToCaFile,
+    /// The configured CA file lacks the certificate's CA.
+    NotInCaFile,
+    /// A mail server does not offer STARTTLS.
+    DisableEncryption,
+}
+
+impl TlsAdvice {
+    /// The phrase in a detail.
+    #[must_use]
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::SkipVerification => "set 'tls.verify: false' to accept any certificate",
+            Self::AddToCaFile => "to trust it, add its certificate to 'tls.ca_file'",
+            Self::NotInCaFile => "'tls.ca_file' does not contain that certificate",
+            Self::DisableEncryption => {
+                "if the connection needs no encryption, set `tls: none` in 'mail'"
+            }
+        }
+    }
+
+    /// Reads the advice of a detail, to which other text may have been appended.
+    #[must_use]
+    pub fn find_in(advice: &str) -> Option<Self> {
+        let all = [
+            Self::SkipVerification,
+            Self::AddToCaFile,
+            Self::NotInCaFile,
+            Self::DisableEncryption,
+        ];
+        all.into_iter().find(|known| advice.contains(known.text()))
     }
 }
 
@@ -254,6 +302,16 @@ mod tests {
         ] {
             assert_eq!(Detail::parse(text), Detail::Other(text));
         }
+    }
+
+    #[test]
+    fn advice_is_read_as_it_was_written() {
+        let text = Detail::join_advice("CN=a is self-signed", TlsAdvice::AddToCaFile.text());
+        let text = format!("{text}; {}", Detail::TraceId(ID));
+
+        let (finding, advice) = Detail::split_advice(&text);
+        assert_eq!(finding, "CN=a is self-signed");
+        assert_eq!(TlsAdvice::find_in(advice), Some(TlsAdvice::AddToCaFile));
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub use definition::{
     encode as encode_definition, get_source, probe_wire_version, put_source, split_zone,
     zone_check_name,
 };
-pub use detail::{ByZone, Detail, split_advice};
+pub use detail::{ByZone, Detail, TlsAdvice};
 pub use expiry::{Asset, Expiry};
 pub use file::{Cause, File, Targets};
 pub use network::Network;

@@ -15,6 +15,7 @@ use base::Duration;
 use config_reader::decode::{Decoder, Fields, one_of};
 use config_reader::error::quote;
 use config_reader::yaml::{Kind, Node};
+use config_reader::{message, term};
 use model::alerting::{Hours, Matcher, Sink, Subscriptions};
 
 use crate::SinkConfig;
@@ -60,10 +61,11 @@ pub fn sinks(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<SinkConfig> {
 pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option<SinkConfig> {
     let at = node.at;
     let before = decoder.errors.count();
-    let mut fields = decoder.fields("an entry of 'alerts'", node)?;
+    let mut fields = decoder.fields(message!("an entry of {}", term::key("alerts")), node)?;
     let name = fields.read(decoder, "name", name);
     if name.is_none() && decoder.errors.count() == before {
-        decoder.error(at, "a sink needs a 'name'");
+        let message = message!("a {} needs a {}", term::sink(), term::key("name"));
+        decoder.error(at, message);
     }
 
     let is_switch_filtered = fields.has("alive")
@@ -98,10 +100,8 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         kinds().for_each(|kind| drop(fields.take(kind)));
         fields.finish(decoder, &[]);
         if decoder.errors.count() == before {
-            decoder.error(
-                at,
-                format!("a sink needs exactly one of {}", one_of(&names)),
-            );
+            let message = message!("a {} needs exactly one of {}", term::sink(), one_of(&names));
+            decoder.error(at, message);
         }
         return None;
     };
@@ -109,10 +109,21 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
     sink.deadline = timeout.unwrap_or(kind.timeout);
     let style = style.read(decoder, kind, source);
     sink.hours = hours.and_then(|node| match kind.name {
-        "alive" => decoder.fail(node.at, "'alive' is called at all times; remove 'hours'"),
+        "alive" => decoder.fail(
+            node.at,
+            message!(
+                "{} is called at all times; remove {}",
+                term::key("alive"),
+                term::key("hours")
+            ),
+        ),
         _ if has_no_alerts => decoder.fail(
             node.at,
-            "'hours' has no effect with 'alerts: false'; remove one of them",
+            message!(
+                "{} has no effect with {}; remove one of them",
+                term::key("hours"),
+                term::setting("alerts", "false")
+            ),
         ),
         _ => hours::read(decoder, node, style.zone.clone()),
     });
@@ -136,22 +147,46 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
 
     let wants = parser.sink.subscriptions;
     if has_no_alerts && !crate::carries_bulletins(kind.name) {
-        parser.warn("only mail, chat, push services and webhooks can serve a status page; remove 'alerts: false' from");
+        parser.warn(message!(
+            "only mail, chat, push services and webhooks can serve a status page; remove {} from",
+            term::setting("alerts", "false")
+        ));
     } else if has_no_alerts && is_filtered {
-        parser.warn("filters, timing, 'message' and 'zone' have no effect with 'alerts: false'; remove them from");
+        parser.warn(message!(
+            "filters, timing, {} and {} have no effect with {}; remove them from",
+            term::key("message"),
+            term::key("zone"),
+            term::setting("alerts", "false")
+        ));
     } else if channel.as_ref().is_some_and(crate::Channel::keeps_open) && !wants.up {
-        parser.warn("incidents stay open without the recovery; add 'up' to 'states' of");
+        parser.warn(message!(
+            "incidents stay open without the recovery; add 'up' to {} of",
+            term::key("states")
+        ));
     }
     let matches_all = !parser.sink.matches_none && parser.sink.of.is_empty();
     if parser.sink.is_default && matches_all {
-        parser.warn("'default' has no effect without a filter; add 'match: none' to");
+        parser.warn(message!(
+            "{} has no effect without a filter; add {} to",
+            term::key("default"),
+            term::setting("match", "none")
+        ));
     }
     if is_switch_filtered {
-        parser.warn(
-            "'states', 'unchecked', 'match', 'after' and 'remind' have no effect on 'alive'; remove them from",
-        );
+        parser.warn(message!(
+            "{}, {}, {}, {} and {} have no effect on {}; remove them from",
+            term::key("states"),
+            term::key("unchecked"),
+            term::key("match"),
+            term::key("after"),
+            term::key("remind"),
+            term::key("alive")
+        ));
     } else if parser.sink.remind.is_some() && parser.sink.repeat.is_some() {
-        parser.warn("Alertmanager decides about reminders; remove 'remind' from");
+        parser.warn(message!(
+            "Alertmanager decides about reminders; remove {} from",
+            term::key("remind")
+        ));
     }
 
     let Parser {
@@ -215,7 +250,12 @@ pub(crate) fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Opt
     let name = decoder.expanded(key, node)?;
     let limit = Sink::NAME_MAX;
     let is_valid = Sink::is_valid_name(&name);
-    let message = || format!("'name' must have 1 to {limit} bytes and no control characters");
+    let message = || {
+        message!(
+            "{} must have 1 to {limit} bytes and no control characters",
+            term::key("name")
+        )
+    };
     decoder.value(node.at, is_valid.then(|| name.into()).ok_or_else(message))
 }
 
@@ -251,16 +291,21 @@ fn unchecked(
     listed: Option<Subscriptions>,
 ) -> Option<bool> {
     let checked = match (decoder.boolean(key, node)?, listed) {
-        (false, Some(states)) if states.unknown => Err(
-            "'unchecked: false' contradicts 'unknown' in 'states', which includes targets that cannot be \
-             checked; remove one of them",
-        ),
-        (true, Some(states)) if !states.unchecked => Err(
-            "'unchecked: true' needs 'down' or 'unknown' in 'states'; add one of them, or remove 'unchecked'",
-        ),
+        (false, Some(states)) if states.unknown => Err(message!(
+            "{} contradicts 'unknown' in {}, which includes targets that cannot be checked; \
+             remove one of them",
+            term::setting("unchecked", "false"),
+            term::key("states")
+        )),
+        (true, Some(states)) if !states.unchecked => Err(message!(
+            "{} needs 'down' or 'unknown' in {}; add one of them, or remove {}",
+            term::setting("unchecked", "true"),
+            term::key("states"),
+            term::key("unchecked")
+        )),
         (value, _) => Ok(value),
     };
-    decoder.value(node.at, checked.map_err(str::to_owned))
+    decoder.value(node.at, checked)
 }
 
 /// The values that a matcher lists.
@@ -297,7 +342,7 @@ pub fn any_of(label: &str, values: &[impl AsRef<str>]) -> Matcher {
 /// Reads `match: { group: db, team: [pay, shop] }`. Each label must have one of its values.
 pub fn matchers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Box<[Matcher]> {
     let mut matchers = Vec::new();
-    for (key, value) in decoder.pairs("'match'", node).unwrap_or_default() {
+    for (key, value) in decoder.pairs(term::key("match"), node).unwrap_or_default() {
         let items = decoder.one_or_more(&key.text, value).unwrap_or_default();
         let values = Vec::from_iter(items.iter().filter_map(|n| decoder.expanded(&key.text, n)));
         matchers.push(any_of(&key.text, &values));

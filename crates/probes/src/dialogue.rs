@@ -1,7 +1,9 @@
 //! The `dialogue` of TCP and UDP probes: data to send and patterns to expect.
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::{Check, Decoder, Fields, Node, hide_sent, is_empty, sent_text};
+use config_reader::{
+    Check, Decoder, Fields, Message, Node, hide_sent, is_empty, message, sent_text, term,
+};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use model::redact::{HIDDEN, hide};
 use net::lock;
@@ -42,7 +44,7 @@ pub(crate) fn dialogue(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<
 fn step(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Step> {
     let at = node.at;
     if is_empty(&node) {
-        return decoder.fail(at, ONE_KEY);
+        return decoder.fail(at, needs_one_key());
     }
     let mut fields = decoder.fields("a step", node)?;
     let keys = ["send", "send_hex", "expect", "expect_hex"];
@@ -50,7 +52,7 @@ fn step(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Step> {
     let step = read_step(decoder, &mut fields);
     fields.finish(decoder, &[]);
     if count != 1 {
-        decoder.error(at, ONE_KEY);
+        decoder.error(at, needs_one_key());
     }
     step
 }
@@ -64,8 +66,15 @@ fn read_step(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Step>
     send.or(expect.map(Step::Expect))
 }
 
-const ONE_KEY: &str =
-    "a step requires exactly one of 'send', 'send_hex', 'expect' and 'expect_hex'";
+fn needs_one_key() -> Message {
+    message!(
+        "a step requires exactly one of {}, {}, {} and {}",
+        term::key("send"),
+        term::key("send_hex"),
+        term::key("expect"),
+        term::key("expect_hex")
+    )
+}
 
 /// The regex that matches the specified bytes.
 fn hex_pattern(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Box<str>> {
@@ -79,7 +88,12 @@ fn hex(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Box<[u8]
     let text = decoder.expanded(key, node)?;
     let digits: Vec<u8> = text.bytes().filter(|b| !b.is_ascii_whitespace()).collect();
     let bytes = HEXLOWER_PERMISSIVE.decode(&digits).ok().map(Box::from);
-    let message = || format!("'{key}' must be pairs of hexadecimal digits, such as \"0a ff\"");
+    let message = || {
+        message!(
+            "{} must be pairs of hexadecimal digits, such as \"0a ff\"",
+            term::key(key)
+        )
+    };
     decoder.value(node.at, bytes.ok_or_else(message))
 }
 

@@ -326,7 +326,7 @@ impl Preparer<'_> {
     }
 
     /// Returns the value of `result`, or records its error.
-    pub(crate) fn value<T>(&mut self, result: Result<T, String>) -> Option<T> {
+    pub(crate) fn value<T>(&mut self, result: Result<T, impl Into<String>>) -> Option<T> {
         result.map_err(|error| self.error(error)).ok()
     }
 

@@ -13,8 +13,8 @@ use base::Duration;
 use config_reader::export::pair;
 use config_reader::yaml::{Reader, SyntaxError};
 use config_reader::{
-    ConfigError, Decoder, Fields, Node, Object, Position, duration_text, escape, one_of, put,
-    put_if, quote,
+    ConfigError, Decoder, Fields, Node, Object, Position, duration_text, escape, message, one_of,
+    put, put_if, quote, term,
 };
 use model::{Definition, DefinitionError, Locations, check_name};
 use serde_json::{Value, json};
@@ -146,8 +146,11 @@ fn from_request(decoder: &mut Decoder<'_>, node: Node<'_>, name: &str) -> Option
     {
         let inner = quote(&inner);
         let name = quote(name);
-        let message =
-            format!("'name' is {inner} but the request path specifies {name}; remove 'name'");
+        let message = message!(
+            "{} is {inner} but the request path specifies {name}; remove {}",
+            term::key("name"),
+            term::key("name")
+        );
         decoder.error(at, message);
     }
     let title = fields.read(decoder, "title", self::name);
@@ -207,7 +210,12 @@ fn names(
         return (current, title.map(|it| it.0));
     };
     if let Some((_, at)) = title {
-        decoder.error(at, "'title' conflicts with 'previous_name'; remove one");
+        let message = message!(
+            "{} conflicts with {}; remove one",
+            term::key("title"),
+            term::key("previous_name")
+        );
+        decoder.error(at, message);
     }
     (Some(previous), current.map(|it| it.0))
 }
@@ -254,10 +262,11 @@ fn definition_from(
     if let Some((true, at)) = ignore_uplink
         && is_push
     {
-        decoder.error(
-            at,
-            "'ignore_uplink' does not apply to a 'push' target; remove it",
+        let message = message!(
+            "{} does not apply to a 'push' target; remove it",
+            term::key("ignore_uplink")
         );
+        decoder.error(at, message);
     }
 
     let labels = fields.take("labels").and_then(|n| labels(decoder, n));
@@ -328,9 +337,14 @@ fn definition_from(
 fn paused(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<bool> {
     let paused = fields.read(decoder, "paused", Decoder::boolean);
     match (paused, fields.read_at(decoder, "enabled", Decoder::boolean)) {
-        (Some(_), Some((_, at))) => {
-            decoder.fail(at, "'enabled' conflicts with 'paused'; remove one")
-        }
+        (Some(_), Some((_, at))) => decoder.fail(
+            at,
+            message!(
+                "{} conflicts with {}; remove one",
+                term::key("enabled"),
+                term::key("paused")
+            ),
+        ),
         (_, enabled) => paused.or(enabled.map(|(is_enabled, _)| !is_enabled)),
     }
 }
@@ -374,9 +388,10 @@ fn probe(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Probe> {
         .filter_map(|kind| Some((kind.name, kind.parse, fields.take(kind.name)?)));
     let mut given: Vec<_> = given.collect();
     if let [(one, ..), .., (other, _, _)] = &given[..] {
-        let message = format!(
-            "a target allows only one probe, but has both '{one}' and '{other}'; split it \
-                 into two targets"
+        let message = message!(
+            "a target allows only one probe, but has both {} and {}; split it into two targets",
+            term::key(one),
+            term::key(other)
         );
         let last = given.iter().map(|(_, _, node)| node.at).max();
         return decoder.fail(last.unwrap_or(fields.at), message);
@@ -391,7 +406,7 @@ type Labels = Box<[(Arc<str>, Arc<str>)]>;
 
 fn labels(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Labels> {
     let at = node.at;
-    let pairs = decoder.pairs("'labels'", node)?;
+    let pairs = decoder.pairs(term::key("labels"), node)?;
     decoder.at_most(at, "labels", pairs.len(), "entries", Definition::LABELS_MAX)?;
     let mut labels = Vec::with_capacity(pairs.len());
     for (key, value) in pairs {

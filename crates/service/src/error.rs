@@ -4,7 +4,8 @@ use std::fmt;
 
 use agent::handle::RequestError;
 use api::ValidationError;
-use config_reader::{ConfigError, Diagnostic, Remedy};
+use config_reader::{ConfigError, Diagnostic, Message, Remedy, message};
+use health::Detail;
 
 /// What a client can do about an [`Error`]. Clients decide by this, and never by the wording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +42,7 @@ pub enum ErrorKind {
 #[derive(Clone, Debug)]
 pub struct Error {
     kind: ErrorKind,
-    detail: String,
+    detail: Message,
     remedy: Option<Remedy>,
     invalid_parts: Vec<InvalidPart>,
     unknown_target: Option<Box<str>>,
@@ -58,7 +59,7 @@ pub struct InvalidPart {
 
 impl Error {
     /// `detail` names the thing, the values and the remedy.
-    pub fn new(kind: ErrorKind, detail: impl Into<String>) -> Self {
+    pub fn new(kind: ErrorKind, detail: impl Into<Message>) -> Self {
         Self {
             kind,
             detail: detail.into(),
@@ -68,21 +69,21 @@ impl Error {
         }
     }
 
-    pub(crate) fn malformed(detail: impl Into<String>) -> Self {
+    pub(crate) fn malformed(detail: impl Into<Message>) -> Self {
         Self::new(ErrorKind::Malformed, detail)
     }
 
-    pub(crate) fn not_found(detail: impl Into<String>) -> Self {
+    pub(crate) fn not_found(detail: impl Into<Message>) -> Self {
         Self::new(ErrorKind::NotFound, detail)
     }
 
     /// An error of the kind [`ErrorKind::Conflict`].
-    pub fn conflict(detail: impl Into<String>) -> Self {
+    pub fn conflict(detail: impl Into<Message>) -> Self {
         Self::new(ErrorKind::Conflict, detail)
     }
 
     /// A config file defines the subject of the request, and overrides the API.
-    pub fn defined_in_file(detail: impl Into<String>) -> Self {
+    pub fn defined_in_file(detail: impl Into<Message>) -> Self {
         Self::conflict(detail).with_remedy(Remedy::ChangeFile)
     }
 
@@ -94,7 +95,7 @@ impl Error {
     }
 
     /// An error of the kind [`ErrorKind::Unavailable`].
-    pub fn unavailable(detail: impl Into<String>) -> Self {
+    pub fn unavailable(detail: impl Into<Message>) -> Self {
         Self::new(ErrorKind::Unavailable, detail)
     }
 
@@ -132,24 +133,28 @@ impl Error {
     /// Errors that have no position.
     #[must_use]
     pub fn refused(errors: Vec<impl Into<Diagnostic>>) -> Self {
-        let part = |Diagnostic {
-                        message, remedy, ..
-                    }| InvalidPart {
+        let errors = Vec::from_iter(errors.into_iter().map(Into::<Diagnostic>::into));
+        let part = |error: &Diagnostic| InvalidPart {
             error: ValidationError {
-                message,
+                message: error.message.to_string(),
                 ..ValidationError::default()
             },
-            remedy,
+            remedy: error.remedy,
         };
-        Self::invalid(errors.into_iter().map(Into::into).map(part))
+
+        let mut refusal = Self::invalid(errors.iter().map(part));
+        if let [only] = &errors[..] {
+            refusal.detail = with_marked_advice(&only.message);
+        }
+        refusal
     }
 
     fn invalid(parts: impl Iterator<Item = InvalidPart>) -> Self {
         let invalid_parts = Vec::from_iter(parts);
         let (detail, remedy) = match invalid_parts.as_slice() {
-            [one] => (one.error.message.clone(), one.remedy),
+            [one] => (Message::from(&one.error.message), one.remedy),
             several => (
-                format!("{} errors; nothing was changed", several.len()),
+                message!("{} errors", several.len().to_string()).with_advice("nothing was changed"),
                 None,
             ),
         };
@@ -178,6 +183,12 @@ impl Error {
         &self.detail
     }
 
+    /// Like [`Self::detail`], with its keys and its advice marked.
+    #[must_use]
+    pub const fn message(&self) -> &Message {
+        &self.detail
+    }
+
     /// The single errors, if a definition or a config is invalid.
     #[must_use]
     pub fn invalid_parts(&self) -> &[InvalidPart] {
@@ -191,13 +202,23 @@ impl Error {
     }
 }
 
+/// Marks the advice in a refusal that has none marked. The node, `net::Guard` and the parsers write
+/// theirs as text, in the form of a [`Detail`].
+fn with_marked_advice(message: &Message) -> Message {
+    let (finding, advice) = Detail::split_advice(message);
+    if advice.is_empty() || message.advice().is_some() {
+        return message.clone();
+    }
+    Message::from(finding).with_advice(advice)
+}
+
 /// An error of a config file, as the API describes it.
 pub(crate) fn located(error: &ConfigError) -> ValidationError {
     ValidationError {
         file: Some(error.file.to_string()),
         line: Some(error.line),
         column: Some(error.column),
-        message: error.message.clone(),
+        message: error.message.to_string(),
     }
 }
 
@@ -209,7 +230,7 @@ impl From<RequestError> for Error {
             }
             RequestError::Timeout => ErrorKind::Timeout,
         };
-        Self::new(kind, why.to_string())
+        Self::new(kind, why.message())
     }
 }
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use agent::handle::{NodeHandle, NodeRequest};
 use config::items::{settings_of, without_secrets};
 use config::replicated::{ALERTS, STATUS_PAGE, STATUS_PAGES};
+use config_reader::message;
 use health::section::MAINTENANCE;
 use health::{Answer, ApiItem, Audience, ItemId, Private};
 use serde_json::Value;
@@ -178,10 +179,13 @@ impl Section {
     /// Fails if the config file defines the item, because a change would have no effect.
     pub fn reject_from_file(self, handle: &NodeHandle, name: &str) -> Result<(), Error> {
         match self.get(handle, name) {
-            Ok(item) if item.source == "file" => Err(Error::defined_in_file(format!(
-                "this {} is defined in the config file, which overrides the API; change '{}' there and reload",
-                self.noun, self.key
-            ))),
+            Ok(item) if item.source == "file" => Err(Error::defined_in_file(
+                message!(
+                    "this {} is defined in the config file, which overrides the API",
+                    self.noun
+                )
+                .with_advice(format!("change '{}' there and reload", self.key)),
+            )),
             _ => Ok(()),
         }
     }
@@ -221,10 +225,11 @@ pub(crate) async fn store(
     {
         Answer::Full => Err(Error::new(
             ErrorKind::Full,
-            format!(
-                "'{section}' has too many items (limit: {}); delete one first",
-                ApiItem::COUNT_MAX
-            ),
+            message!(
+                "'{section}' has too many items (limit: {})",
+                ApiItem::COUNT_MAX.to_string()
+            )
+            .with_advice("delete one first"),
         )),
         answer => Ok(answer),
     }

@@ -1,5 +1,6 @@
 //! Strict query string parsing. An unknown parameter is rejected with a suggestion.
 
+use config_reader::message;
 use health::Audience;
 use url::form_urlencoded;
 
@@ -110,8 +111,10 @@ fn unknown(key: &str, known: &[&str], repeatable: &[&str]) -> Error {
         a.total_cmp(&b)
     });
     Error::malformed(match nearest {
-        None => format!("unknown parameter '{key}'; this route takes no parameters"),
-        Some(near) => format!("unknown parameter '{key}'; did you mean '{near}'?"),
+        None => message!("unknown parameter '{key}'").with_advice("this route takes no parameters"),
+        Some(near) => {
+            message!("unknown parameter '{key}'").with_advice(format!("did you mean '{near}'?"))
+        }
     })
 }
 

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use api::Report;
 use base::{Duration, Wall};
+use config_reader::message;
 use health::history::ledger::{Profile, Record, Span, Status, Timelines};
 use health::journal::{Incident, IncidentKind, Selection};
 use health::text::thousands;
@@ -55,8 +56,8 @@ pub async fn generate<T: Send + 'static>(
     let is_latest = default == DefaultMonth::Latest && !Request::has_period(query);
 
     let turn = tokio::time::timeout(WAIT, Arc::clone(&service.reports).acquire_owned()).await;
-    let busy = "the node is busy with other reports; try again later";
-    let turn = turn.map_err(|_| Error::unavailable(busy.to_owned()))?;
+    let busy = message!("the node is busy with other reports").with_advice("try again later");
+    let turn = turn.map_err(|_| Error::unavailable(busy))?;
     let search = Arc::clone(&service.searches).acquire_owned().await;
 
     let done = tokio::task::spawn_blocking(move || {
@@ -126,10 +127,13 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
         &mut timelines,
     )?);
     if timelines.is_full() {
-        return Err(Error::malformed(format!(
-            "this report needs more than {} records; choose a shorter range or fewer targets",
-            thousands(Timelines::RECORDS_MAX)
-        )));
+        return Err(Error::malformed(
+            message!(
+                "this report needs more than {} records",
+                thousands(Timelines::RECORDS_MAX)
+            )
+            .with_advice("choose a shorter range or fewer targets"),
+        ));
     }
 
     if range.until > now.0 {
@@ -155,10 +159,10 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
             unseen.remove(&*name);
         }
         if draft.len() > ROWS_MAX {
-            return Err(Error::malformed(format!(
-                "a report has at most {} rows; use 'by' to add up groups, or a 'group' or 'label' filter",
-                thousands(ROWS_MAX)
-            )));
+            return Err(Error::malformed(
+                message!("a report has at most {} rows", thousands(ROWS_MAX))
+                    .with_advice("use 'by' to add up groups, or a 'group' or 'label' filter"),
+            ));
         }
     }
 

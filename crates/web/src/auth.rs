@@ -16,7 +16,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use config::Role;
 use config::status_page::Access;
-use config_reader::Remedy;
+use config_reader::{Remedy, message};
 use service::access::reads;
 use service::access::tokens::Tokens;
 use service::published::public_name;
@@ -119,8 +119,10 @@ pub(super) async fn admit(
     }
 
     if is_foreign {
-        let detail = "the form was submitted from another site; if the node is behind a proxy, enter \
-                      the address in your browser as the public address on the Access page, or as api.url";
+        let detail = message!("the form was submitted from another site").with_advice(
+            "if the node is behind a proxy, enter the address in your browser as the public \
+             address on the Access page, or as api.url",
+        );
         return viewer.error(Problem::new(StatusCode::FORBIDDEN, detail));
     }
 

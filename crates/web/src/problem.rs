@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use config_reader::error::ConfigError;
-use config_reader::{Diagnostic, Remedy};
+use config_reader::{Diagnostic, Message, Remedy};
 use health::text::thousands;
 use service::{Error, ErrorKind, InvalidPart};
 
@@ -15,7 +15,8 @@ use service::{Error, ErrorKind, InvalidPart};
 #[derive(Clone, Debug)]
 pub(crate) struct Problem {
     status: StatusCode,
-    detail: String,
+    /// Boxed, so that the `Result` of a handler stays small.
+    detail: Box<Message>,
     remedy: Option<Remedy>,
     errors: Vec<InvalidPart>,
     missing: Option<Box<Missing>>,
@@ -30,10 +31,10 @@ pub(crate) struct Problem {
 pub(crate) struct ErrorText(pub(crate) String);
 
 impl Problem {
-    pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
+    pub(crate) fn new(status: StatusCode, detail: impl Into<Message>) -> Self {
         Self {
             status,
-            detail: detail.into(),
+            detail: Box::new(detail.into()),
             remedy: None,
             errors: Vec::new(),
             missing: None,
@@ -42,20 +43,20 @@ impl Problem {
         }
     }
 
-    pub(crate) fn bad_request(detail: impl Into<String>) -> Self {
+    pub(crate) fn bad_request(detail: impl Into<Message>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, detail)
     }
 
-    pub(crate) fn not_found(detail: impl Into<String>) -> Self {
+    pub(crate) fn not_found(detail: impl Into<Message>) -> Self {
         Self::new(StatusCode::NOT_FOUND, detail)
     }
 
-    pub(crate) fn conflict(detail: impl Into<String>) -> Self {
+    pub(crate) fn conflict(detail: impl Into<Message>) -> Self {
         Self::new(StatusCode::CONFLICT, detail)
     }
 
     /// The request may succeed in a moment.
-    pub(crate) fn unavailable(detail: impl Into<String>) -> Self {
+    pub(crate) fn unavailable(detail: impl Into<Message>) -> Self {
         Error::unavailable(detail).into()
     }
 
@@ -78,16 +79,17 @@ impl Problem {
         mut self,
         hint: impl Fn(Option<Remedy>) -> Option<String>,
     ) -> Option<Self> {
-        let errors = self
-            .errors
-            .iter_mut()
-            .map(|it| (&mut it.error.message, it.remedy));
         let mut has_hint = false;
-        for (message, remedy) in errors.chain([(&mut self.detail, self.remedy)]) {
-            if let Some(hint) = hint(remedy) {
-                *message += &format!("; {hint}");
+        for part in &mut self.errors {
+            if let Some(hint) = hint(part.remedy) {
+                part.error.message += &format!("; {hint}");
                 has_hint = true;
             }
+        }
+
+        if let Some(hint) = hint(self.remedy) {
+            self.detail.push(format!("; {hint}"));
+            has_hint = true;
         }
         has_hint.then_some(self)
     }
@@ -97,7 +99,7 @@ impl Problem {
     }
 
     /// The node rejected the definition.
-    pub(crate) fn refused(messages: Vec<String>) -> Self {
+    pub(crate) fn refused(messages: Vec<impl Into<Diagnostic>>) -> Self {
         Error::refused(messages).into()
     }
 
@@ -131,7 +133,7 @@ impl Problem {
     pub(crate) fn diagnostic(&self) -> Diagnostic {
         Diagnostic {
             remedy: self.remedy,
-            ..self.detail().into()
+            ..Message::clone(&self.detail).into()
         }
     }
 }
@@ -162,7 +164,7 @@ impl From<Error> for Problem {
             errors: error.invalid_parts().to_vec(),
             unknown: error.unknown_target().map(Box::from),
             header: is_temporary.then_some(("retry-after", "1")),
-            ..Self::new(status_of(error.kind()), error.detail())
+            ..Self::new(status_of(error.kind()), error.message())
         }
     }
 }
@@ -193,7 +195,7 @@ impl IntoResponse for Problem {
             r#type: "about:blank".into(),
             title: self.status.canonical_reason().unwrap_or("Error").into(),
             status: self.status.as_u16(),
-            detail: self.detail,
+            detail: self.detail.to_string(),
             errors: self.errors.into_iter().map(|it| it.error).collect(),
             missing: self.missing.map(|it| *it),
         };

@@ -98,7 +98,7 @@ impl FileRead {
     fn reason_to_refuse(&self, config: &Config) -> Option<String> {
         let view = self.handle.view_owned();
         if let Err(error) = compat::require_config(&view, config) {
-            return Some(error);
+            return Some(error.into());
         }
         if self.cause == Cause::Forced {
             return None;

@@ -27,7 +27,7 @@ impl RequestQueue for Queue {
 pub(super) enum Reply {
     Put(Sender<PutOutcome>),
     Delete(Sender<DeleteOutcome>),
-    Pause(Sender<Result<Answer, Vec<String>>>),
+    Pause(Sender<Result<Answer, config_reader::Message>>),
     Other(Sender<Answer>),
     OwnerStats(Sender<OwnerStatsResult>),
 }
@@ -52,7 +52,7 @@ impl Driver {
             }
             // A pause is refused while a member with an older release would ignore it.
             NodeRequest::Pause(selectors, pause, reply) => match self.pauses_too_new() {
-                Some(error) => drop(reply.send(Err(vec![error]))),
+                Some(error) => drop(reply.send(Err(error))),
                 None => {
                     let request = self.register_client(Reply::Pause(reply));
                     self.feed(Input::Pause(request, selectors, pause));
@@ -124,7 +124,7 @@ impl Driver {
     fn put(&mut self, definition: Arc<Definition>, reply: Sender<PutOutcome>) {
         if let Some(error) = self.targets_too_new([&definition]) {
             self.log_too_new(&error);
-            let _ = reply.send(PutOutcome::Refused(error));
+            let _ = reply.send(PutOutcome::Refused(error.into()));
             return;
         }
         let is_discovered = found_by(&definition).is_some();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use base::Duration;
 use config::replicated::ALERTS;
+use config_reader::Message;
 use health::Definition;
 
 use super::Driver;
@@ -16,16 +17,16 @@ impl Driver {
     pub(super) fn targets_too_new<'d>(
         &self,
         definitions: impl IntoIterator<Item = &'d Arc<Definition>>,
-    ) -> Option<String> {
+    ) -> Option<Message> {
         compat::require_targets(self.node.view(), definitions).err()
     }
 
     /// An error message if a member would ignore pauses and keep checking.
-    pub(super) fn pauses_too_new(&self) -> Option<String> {
+    pub(super) fn pauses_too_new(&self) -> Option<Message> {
         compat::require(self.node.view(), Feature::Pauses, "pausing").err()
     }
 
-    fn sinks_too_new(&self) -> Option<String> {
+    fn sinks_too_new(&self) -> Option<Message> {
         let running = self.handle.applied().running();
         let sinks = &running.sections.get(ALERTS)?.items;
         compat::require_sinks(self.node.view(), sinks).err()

@@ -67,7 +67,7 @@ impl StoredItem {
         let parse = || {
             let node = config::items::node_of(&settings);
             config::items::parse(&id.section, &id.name, node).map_err(|errors| {
-                Vec::from_iter(errors.into_iter().map(|it| it.message)).join("; ")
+                Vec::from_iter(errors.iter().map(|error| &*error.message)).join("; ")
             })
         };
         Self {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use config_reader::error::ConfigError;
+use config_reader::{Message, message};
 use health::alerting::{self, Silence};
 use health::notice::Change;
 use health::{Answer, Cause, Definition, Diff, Missing, OwnerStats};
@@ -28,7 +29,7 @@ pub enum NodeRequest {
     Pause(
         Vec<health::Selector>,
         Box<health::Pause>,
-        oneshot::Sender<Result<Answer, Vec<String>>>,
+        oneshot::Sender<Result<Answer, Message>>,
     ),
     /// End the pauses of the selected targets.
     Resume(Vec<health::Selector>, oneshot::Sender<Answer>),
@@ -73,17 +74,29 @@ pub trait RequestQueue: Send + Sync + std::fmt::Debug {
 
 /// Why a [`NodeRequest`] got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.message())]
 pub enum RequestError {
     /// The queue is full.
-    #[error("the node's queue is full; try again")]
     Busy,
     /// The node is stopping.
-    #[error("the node is stopping")]
     Stopping,
     /// The store file is not writable.
-    #[error("cannot write the store file (disk full?); writes are refused until the disk recovers")]
     Disk,
     /// The request timed out, so a write may or may not have been applied.
-    #[error("timed out after 5 s; the disk may be slow, and the write may still be applied")]
     Timeout,
+}
+
+impl RequestError {
+    /// The text for the user.
+    #[must_use]
+    pub fn message(self) -> Message {
+        match self {
+            Self::Busy => message!("the node's queue is full").with_advice("try again"),
+            Self::Stopping => message!("the node is stopping"),
+            Self::Disk => message!("cannot write the store file (disk full?)")
+                .with_advice("writes are refused until the disk recovers"),
+            Self::Timeout => message!("timed out after 5 s")
+                .with_advice("the disk may be slow, and the write may still be applied"),
+        }
+    }
 }

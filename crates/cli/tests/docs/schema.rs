@@ -33,7 +33,11 @@ const TYPE_ERRORS: [&str; 7] = [
 
 fn errors(config: &Value) -> BTreeSet<String> {
     let errors = config::parse_without_secrets("c", &config.to_string()).err();
-    errors.into_iter().flatten().map(|it| it.message).collect()
+    errors
+        .into_iter()
+        .flatten()
+        .map(|error| error.message.into())
+        .collect()
 }
 
 fn alternatives(schema: &'static Value) -> Vec<&'static Value> {

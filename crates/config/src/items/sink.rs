@@ -7,7 +7,7 @@ pub mod secrets;
 use config_reader::Diagnostic;
 use config_reader::expand::{Piece, Pieces};
 use config_reader::warning::BARE_VARIABLE;
-use config_reader::{ConfigError, Decoder, Key, Kind, Node, process_env, quote_key};
+use config_reader::{ConfigError, Decoder, Key, Kind, Node, message, process_env, quote_key, term};
 use model::alerting::Sink;
 use notify::SinkConfig;
 use notify::config::{Source, kinds};
@@ -18,7 +18,6 @@ use crate::tree::node_of;
 
 /// The most servers and proxies of one sink.
 const HOSTS_MAX: usize = 20;
-const REMEDY: &str = "or define the sink in the config file";
 
 /// Validates new settings, in which `***` stands for a value of the `stored` ones. Returns the sink,
 /// and the settings to store. This may take long, because it renders templates.
@@ -40,12 +39,19 @@ pub fn validate(
 
     // A password may look like a shell variable. The other warnings are about settings without effect,
     // because the sink itself carries those about its templates.
-    let warnings = Vec::from_iter(decoder.warnings.lines());
-    for warning in warnings.iter().filter(|it| !it.starts_with(BARE_VARIABLE)) {
-        let warning = warning
-            .strip_suffix(&format!(": {name}"))
-            .unwrap_or(warning);
-        decoder.error(at, format!("{warning} this sink"));
+    let warnings = std::mem::take(&mut decoder.warnings);
+    for warning in warnings.iter() {
+        if warning.message == BARE_VARIABLE {
+            continue;
+        }
+
+        let mut message = warning.message.clone();
+        // The parser uses another name if this one is invalid.
+        let names = warning.names();
+        if names != name {
+            message.push(format!(": {names}"));
+        }
+        decoder.error(at, message!("{} this {}", message, term::sink()));
     }
 
     match sink {
@@ -65,15 +71,27 @@ pub(super) fn read(
     }
     let at = node.at;
     let sink = notify::config::sink(decoder, node, source)?;
-    decoder.at_most(at, &sink.sink.name, sink.hosts.len(), "servers", HOSTS_MAX)?;
+
+    let count = sink.hosts.len();
+    if count > HOSTS_MAX {
+        let name = &sink.sink.name;
+        return decoder.fail(
+            at,
+            format!("'{name}' has {count} servers (limit: {HOSTS_MAX})"),
+        );
+    }
     Some(sink)
 }
 
 /// Reports programs, files and variables in the value of the key `parent`.
 fn restrict(decoder: &mut Decoder<'_>, parent: &str, node: &Node<'_>) {
     let forbid = |decoder: &mut Decoder<'_>, at, key: &str, what: &str| {
-        let key = quote_key(key);
-        let message = format!("{key}: a sink from the API or the web UI cannot {what}, {REMEDY}");
+        let message = message!(
+            "{}: a {} from the API or the web UI cannot {what}, or define the {} in the config file",
+            quote_key(key),
+            term::sink(),
+            term::sink()
+        );
         decoder.error(at, Diagnostic::needs_file(message));
     };
 

@@ -148,7 +148,7 @@ impl<'a> Builder<'a> {
                 column: first.column,
             };
             if let Some(cause) = encoding::find_unicode_space(self.text, at) {
-                first.message = format!("{cause} ({})", first.message);
+                first.message = format!("{cause} ({})", first.message).into();
             }
         }
         // The module file's errors follow those of the file that refers to it.

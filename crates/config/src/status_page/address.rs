@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use config_reader::quote;
+use config_reader::{Message, message, quote, term};
 use url::Url;
 
 use super::{DEFAULT, StatusPage};
@@ -23,30 +23,33 @@ pub(super) fn default_path(name: &str) -> Arc<str> {
 }
 
 /// Validates the name of a page.
-pub fn check_name(text: &str) -> Result<Arc<str>, String> {
+pub fn check_name(text: &str) -> Result<Arc<str>, Message> {
     let name = quote(text);
     if !is_segment(text) {
-        return Err(format!(
-            "'name' must have 1 to {SEGMENT_MAX} {SEGMENT}, not {name}"
+        return Err(message!(
+            "{} must have 1 to {SEGMENT_MAX} {SEGMENT}, not {name}",
+            term::key("name")
         ));
     }
     if text == DEFAULT || is_reserved(&default_path(text)) {
-        return Err(format!("the name {name} is reserved; choose another"));
+        return Err(message!("the name {name} is reserved; choose another"));
     }
     Ok(text.into())
 }
 
-pub(super) fn path(text: &str) -> Result<Arc<str>, String> {
+pub(super) fn path(text: &str) -> Result<Arc<str>, Message> {
     let path = text.strip_suffix('/').unwrap_or(text);
     let shown = quote(text);
     let rest = path.strip_prefix('/').unwrap_or_default();
     if path.len() > PATH_MAX || !rest.split('/').all(is_segment) {
-        return Err(format!(
-            "'path' must be a path such as /customers/acme, with at most {PATH_MAX} {SEGMENT}, not {shown}"
+        return Err(message!(
+            "{} must be a path such as /customers/acme, with at most {PATH_MAX} {SEGMENT}, not \
+             {shown}",
+            term::key("path")
         ));
     }
     if is_reserved(path) {
-        return Err(format!(
+        return Err(message!(
             "the path {shown} belongs to the web UI, the API or the default page; choose another"
         ));
     }
@@ -59,15 +62,17 @@ fn domain(text: &str) -> Option<String> {
     (name.len() <= HOST_MAX && name.split('.').all(is_segment)).then_some(name)
 }
 
-pub(super) fn host(text: &str) -> Result<Arc<str>, String> {
+pub(super) fn host(text: &str) -> Result<Arc<str>, Message> {
     let shown = quote(text);
     let name = domain(text).ok_or_else(|| {
-        format!(
-            "'host' must be an ASCII host name such as status.example.org, without a scheme or port, not {shown}"
+        message!(
+            "{} must be an ASCII host name such as status.example.org, without a scheme or port, \
+             not {shown}",
+            term::key("host")
         )
     })?;
     if name == "localhost" || name.parse::<std::net::Ipv4Addr>().is_ok() {
-        return Err(format!(
+        return Err(message!(
             "a page at {shown} would make the web UI and the API unreachable there; use a host name of its own"
         ));
     }
@@ -75,7 +80,7 @@ pub(super) fn host(text: &str) -> Result<Arc<str>, String> {
 }
 
 /// An origin becomes part of a header, so it is rebuilt from validated parts.
-pub(super) fn origin(text: &str) -> Result<Arc<str>, String> {
+pub(super) fn origin(text: &str) -> Result<Arc<str>, Message> {
     let parse = || {
         let (scheme, rest) = text.split_once("://")?;
         let rest = rest.strip_suffix('/').unwrap_or(rest);
@@ -90,8 +95,9 @@ pub(super) fn origin(text: &str) -> Result<Arc<str>, String> {
     };
     parse().map(Arc::from).ok_or_else(|| {
         let text = quote(text);
-        format!(
-            "'embed' must list origins such as https://www.example.org, without a path, not {text}"
+        message!(
+            "{} must list origins such as https://www.example.org, without a path, not {text}",
+            term::key("embed")
         )
     })
 }

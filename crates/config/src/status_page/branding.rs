@@ -5,7 +5,7 @@ use std::sync::Arc;
 use config_reader::secret::{SecretError, read_bounded};
 use config_reader::stand_in::PREFIX;
 use config_reader::values::zone;
-use config_reader::{Decoder, Fields, Node, escape, quote};
+use config_reader::{Decoder, Fields, Message, Node, escape, message, quote, term};
 use serde_json::Value;
 use url::Url;
 
@@ -67,7 +67,7 @@ pub(super) fn read(
     }
 
     let strings = fields.take("strings");
-    let strings = strings.and_then(|node| decoder.pairs("'strings'", node));
+    let strings = strings.and_then(|node| decoder.pairs(term::key("strings"), node));
     for (key, node) in strings.unwrap_or_default() {
         decoder.parsed(&key.text, &node, |text| page.strings.set(&key.text, text));
     }
@@ -83,9 +83,17 @@ fn file<'a>(
     let node = fields.take(file_key)?;
     let message = match (is_in_file, fields.has(key)) {
         (true, false) => return Some(node),
-        (true, true) => format!("'{file_key}' conflicts with '{key}'; remove one"),
+        (true, true) => message!(
+            "{} conflicts with {}; remove one",
+            term::key(file_key),
+            term::key(key)
+        ),
         (false, _) => {
-            format!("the API cannot read this node's files; use '{key}' instead of '{file_key}'")
+            message!(
+                "the API cannot read this node's files; use {} instead of {}",
+                term::key(key),
+                term::key(file_key)
+            )
         }
     };
     decoder.fail(node.at, message)
@@ -122,10 +130,14 @@ fn stylesheet(path: &str, bytes: Vec<u8>) -> Result<Arc<str>, String> {
 /// Reads a text of any number of lines.
 fn text(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>, limit: usize) -> Option<Arc<str>> {
     decoder.parsed(key, node, |text| match text.trim() {
-        "" => Err(format!("'{key}' is empty; set a text or remove the key")),
-        text if text.len() > limit => Err(format!(
-            "'{key}' is too long (limit: {} KiB); shorten it",
-            limit >> 10
+        "" => Err(message!(
+            "{} is empty; set a text or remove the key",
+            term::key(key)
+        )),
+        text if text.len() > limit => Err(message!(
+            "{} is too long (limit: {} KiB); shorten it",
+            term::key(key),
+            (limit >> 10).to_string()
         )),
         text => Ok(text.into()),
     })
@@ -136,7 +148,7 @@ fn value<T>(
     decoder: &mut Decoder<'_>,
     key: &str,
     node: &Node<'_>,
-    parse: impl FnOnce(&str) -> Result<T, String>,
+    parse: impl FnOnce(&str) -> Result<T, Message>,
 ) -> Option<T> {
     let text = decoder.expanded(key, node)?;
     if decoder.stand_ins().is_some() && text.contains(PREFIX) {
@@ -145,7 +157,7 @@ fn value<T>(
     decoder.value(node.at, parse(&text))
 }
 
-fn link(key: &str, text: &str) -> Result<Arc<str>, String> {
+fn link(key: &str, text: &str) -> Result<Arc<str>, Message> {
     let is_valid = |url: &Url| match url.scheme() {
         "http" | "https" => url.username().is_empty() && url.password().is_none(),
         "mailto" => url.path().contains('@'),
@@ -154,25 +166,29 @@ fn link(key: &str, text: &str) -> Result<Arc<str>, String> {
     let url = Url::parse(text).ok().filter(is_valid);
     let url = url.filter(|it| it.as_str().len() <= URL_MAX);
     url.map(|it| it.as_str().into()).ok_or_else(|| {
-        format!(
-            "'{key}' must be a URL such as https://help.example.org or mailto:help@example.org, \
-             without a login and with at most {URL_MAX} characters"
+        message!(
+            "{} must be a URL such as https://help.example.org or mailto:help@example.org, \
+             without a login and with at most {URL_MAX} characters",
+            term::key(key)
         )
     })
 }
 
-fn accent(text: &str) -> Result<[u8; 3], String> {
+fn accent(text: &str) -> Result<[u8; 3], Message> {
     let is_valid = |it: &&str| it.len() == 6 && it.bytes().all(|it| it.is_ascii_hexdigit());
     let digits = text.strip_prefix('#').filter(is_valid);
     let number = digits.and_then(|it| u32::from_str_radix(it, 16).ok());
     let [_, red, green, blue] = number.map(u32::to_be_bytes).ok_or_else(|| {
         let text = quote(text);
-        format!("'accent' must be a colour of the form #rrggbb, such as '#0a66c2', not {text}")
+        message!(
+            "{} must be a colour of the form #rrggbb, such as '#0a66c2', not {text}",
+            term::key("accent")
+        )
     })?;
     Ok([red, green, blue])
 }
 
-fn language(text: &str) -> Result<Arc<str>, String> {
+fn language(text: &str) -> Result<Arc<str>, Message> {
     let is_primary =
         |it: &str| (2..=3).contains(&it.len()) && it.bytes().all(|it| it.is_ascii_alphabetic());
     let is_subtag =
@@ -182,8 +198,9 @@ fn language(text: &str) -> Result<Arc<str>, String> {
         return Ok(text.into());
     }
     let text = quote(text);
-    Err(format!(
-        "'language' must be a language tag such as de or pt-BR, not {text}"
+    Err(message!(
+        "{} must be a language tag such as de or pt-BR, not {text}",
+        term::key("language")
     ))
 }
 

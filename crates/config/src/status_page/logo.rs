@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use config_reader::quote;
+use config_reader::{Message, message, quote, term};
 
 pub(super) const FILE_MAX: usize = 256 << 10;
 /// In base64, this leaves room for the other settings in one item of the store.
@@ -62,22 +62,26 @@ impl Logo {
     }
 }
 
-pub(super) fn from_url(key: &str, url: &str) -> Result<Logo, String> {
+pub(super) fn from_url(key: &str, url: &str) -> Result<Logo, Message> {
     let parts = url
         .strip_prefix("data:")
         .and_then(|it| it.split_once(";base64,"));
     // YAML's folded style and the `base64` program both add whitespace.
     let encoded = parts.map(|(_, text)| text.split_whitespace().collect::<String>());
     let bytes = encoded.and_then(|text| STANDARD.decode(text).ok());
-    let bytes = bytes
-        .ok_or_else(|| format!("'{key}' must be a URL that starts like data:image/png;base64,"))?;
+    let bytes = bytes.ok_or_else(|| {
+        message!(
+            "{} must be a URL that starts like data:image/png;base64,",
+            term::key(key)
+        )
+    })?;
     if bytes.len() > INLINE_MAX {
         let limit = INLINE_MAX >> 10;
-        return Err(format!(
+        return Err(message!(
             "the {key} is too large (limit: {limit} KiB); use a smaller image"
         ));
     }
-    Logo::new(&bytes).ok_or_else(|| format!("the {key} must be {FORMATS}"))
+    Logo::new(&bytes).ok_or_else(|| message!("the {key} must be {FORMATS}"))
 }
 
 pub(super) fn from_file(key: &str, path: &str, bytes: &[u8]) -> Result<Logo, String> {

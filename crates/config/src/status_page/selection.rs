@@ -1,6 +1,6 @@
 //! The key `match` of a page.
 
-use config_reader::{Decoder, Kind as Shape, Node, escape};
+use config_reader::{Decoder, Kind as Shape, Node, escape, message, term};
 use model::Definition;
 use model::alerting::{Kind, Matcher, Patterns};
 use notify::config::{listed_values, matchers};
@@ -19,13 +19,20 @@ impl Selection {
         let at = node.at;
         // Unlike a sink, a page must not select everything by accident.
         if matches!(&node.kind, Shape::Map(labels) if labels.is_empty()) {
-            return decoder.fail(at, "'match' is empty; add a label or remove the key");
+            let message = message!(
+                "{} is empty; add a label or remove the key",
+                term::key("match")
+            );
+            return decoder.fail(at, message);
         }
 
         let mut matchers = matchers(decoder, node);
         matchers.sort_by(|a, b| a.name.cmp(&b.name));
         if matchers.iter().any(|it| &*it.name == "alertname") {
-            let message = "a page selects targets, not alerts; remove 'alertname' from 'match'";
+            let message = message!(
+                "a page selects targets, not alerts; remove 'alertname' from {}",
+                term::key("match")
+            );
             return decoder.fail(at, message);
         }
 
@@ -34,9 +41,11 @@ impl Selection {
             // The values of such a matcher were invalid, which has been reported.
             let has_no_values = matcher.is_regex && matcher.value.is_empty();
             if !has_no_values && values.iter().any(String::is_empty) {
-                let message = format!(
-                    "the empty value of '{}' in 'match' would publish every target without that label; set a value",
-                    matcher.name
+                let message = message!(
+                    "the empty value of '{}' in {} would publish every target without that \
+                     label; set a value",
+                    &*matcher.name,
+                    term::key("match")
                 );
                 return decoder.fail(at, message);
             }

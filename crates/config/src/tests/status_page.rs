@@ -12,7 +12,7 @@ fn parse(section: &str, logo: &[u8]) -> Result<crate::Config, String> {
     std::fs::write(&file, logo).expect("a write");
     let env = |_: &str| file.path().to_str().map(str::to_owned);
     let config = crate::parse("f", &format!("status_page: {section}"), &env);
-    config.map_err(|errors| errors[0].message.clone())
+    config.map_err(|errors| errors[0].message.to_string())
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::io;
 use std::task::{Context, Poll};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use config_reader::{Decoder, Fields, Secret};
+use config_reader::{Decoder, Fields, Secret, message, term};
 use hyper::Uri;
 use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
@@ -27,8 +27,10 @@ pub fn route(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Route
         let at = node.at;
         let tls = parse_tls(decoder, node)?;
         if tls.allows_legacy_versions() {
-            let message =
-                "'min_version' must be 1.2 or 1.3 here; only probes support TLS 1.0 and 1.1";
+            let message = message!(
+                "{} must be 1.2 or 1.3 here; only probes support TLS 1.0 and 1.1",
+                term::key("min_version")
+            );
             decoder.error(at, message);
         }
         Some(tls)

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use model::Reason;
+use model::{Detail, Reason, TlsAdvice};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::Error as PathError;
 use x509_parser::certificate::X509Certificate;
@@ -22,8 +22,7 @@ const SUBJECT_MAX: usize = 200;
 /// A verification error, which is passed through the handshake inside a rustls error.
 #[derive(Clone, Debug)]
 pub(crate) struct CertificateProblem {
-    pub(crate) reason: Reason,
-    pub(crate) detail: String,
+    pub(crate) cause: Cause,
     pub(crate) validity: Option<Validity>,
     /// The subject of the certificate that has this validity.
     pub(crate) subject: Option<String>,
@@ -31,11 +30,45 @@ pub(crate) struct CertificateProblem {
 
 impl fmt::Display for CertificateProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.detail)
+        f.write_str(&self.cause.detail())
     }
 }
 
 impl Error for CertificateProblem {}
+
+/// What is wrong with a certificate.
+#[derive(Clone, Debug)]
+pub(crate) struct Cause {
+    pub(crate) reason: Reason,
+    pub(crate) finding: String,
+    /// A hint for whoever configured the target. The CLI gives its own.
+    advice: Option<String>,
+}
+
+impl Cause {
+    fn new(reason: Reason, finding: impl Into<String>) -> Self {
+        Self {
+            reason,
+            finding: finding.into(),
+            advice: None,
+        }
+    }
+
+    fn with_advice(self, advice: impl Into<String>) -> Self {
+        Self {
+            advice: Some(advice.into()),
+            ..self
+        }
+    }
+
+    /// The detail of the failed check.
+    pub(crate) fn detail(&self) -> String {
+        match &self.advice {
+            Some(advice) => Detail::join_advice(&self.finding, advice),
+            None => self.finding.clone(),
+        }
+    }
+}
 
 /// Explains why `leaf` has no path to `roots` or does not match the name.
 pub(crate) fn explain(
@@ -50,16 +83,12 @@ pub(crate) fn explain(
         .filter_map(|der| X509Certificate::from_der(der).ok().map(|(_, cert)| cert))
         .collect();
 
-    let (reason, detail) = match (chain.first(), X509Certificate::from_der(leaf)) {
+    let cause = match (chain.first(), X509Certificate::from_der(leaf)) {
         (Some(first), Ok(_)) => classify(error, first, &chain, roots, now),
-        _ => (
-            Reason::CertInvalid,
-            "the certificate cannot be parsed".to_owned(),
-        ),
+        _ => Cause::new(Reason::CertInvalid, "the certificate cannot be parsed"),
     };
     CertificateProblem {
-        reason,
-        detail,
+        cause,
         validity: validity_of(leaf),
         subject: subject_of(leaf),
     }
@@ -71,7 +100,7 @@ fn classify(
     chain: &[X509Certificate<'_>],
     roots: &Roots,
     now: UnixTime,
-) -> (Reason, String) {
+) -> Cause {
     let seconds = |at: &UnixTime| i64::try_from(at.as_secs()).unwrap_or(i64::MAX);
     let here = date(seconds(&now));
 
@@ -81,8 +110,8 @@ fn classify(
             let mut all = chain.iter();
             let cert = all.find(|cert| cert.validity.not_after.timestamp() == ended);
             let subject = cert.unwrap_or(leaf).subject();
-            let detail = format!("{subject} expired on {}", date(ended));
-            (Reason::CertExpired, detail)
+            let finding = format!("{subject} expired on {}", date(ended));
+            Cause::new(Reason::CertExpired, finding)
         }
         PathError::CertNotValidYet { not_before, .. } => {
             let begins = seconds(not_before);
@@ -90,26 +119,26 @@ fn classify(
             let cert = all.find(|cert| cert.validity.not_before.timestamp() == begins);
             let subject = cert.unwrap_or(leaf).subject();
             let begins = date(begins);
-            let detail =
-                format!("{subject} is not valid before {begins}; this node's time is {here}");
-            (Reason::CertNotYetValid, detail)
+            let finding = format!("{subject} is not valid before {begins}");
+            Cause::new(Reason::CertNotYetValid, finding)
+                .with_advice(format!("this node's time is {here}"))
         }
         PathError::CertNotValidForName(_) => {
-            (Reason::CertWrongHost, format!("for {}", names(leaf)))
+            Cause::new(Reason::CertWrongHost, format!("for {}", names(leaf)))
         }
         PathError::UnknownIssuer => unknown_issuer(leaf, chain, roots),
-        PathError::InvalidSignatureForPublicKey => match chain.iter().find_map(short_key) {
-            Some(detail) => (Reason::CertInvalid, detail),
-            None => unknown_issuer(leaf, chain, roots),
-        },
+        PathError::InvalidSignatureForPublicKey => {
+            let short = chain.iter().find_map(short_key);
+            short.unwrap_or_else(|| unknown_issuer(leaf, chain, roots))
+        }
         _ if leaf.subject() == leaf.issuer() => unknown_issuer(leaf, chain, roots),
         PathError::CaUsedAsEndEntity => unknown_issuer(leaf, chain, roots),
-        other => (Reason::CertInvalid, invalid(other, leaf, chain)),
+        other => invalid(other, leaf, chain),
     }
 }
 
 /// Describes certificates that roundsman rejects although some clients accept them.
-fn invalid(error: &PathError, leaf: &X509Certificate<'_>, chain: &[X509Certificate<'_>]) -> String {
+fn invalid(error: &PathError, leaf: &X509Certificate<'_>, chain: &[X509Certificate<'_>]) -> Cause {
     let subject = leaf.subject();
     let fault = match error {
         PathError::UnsupportedCertVersion => format!(
@@ -141,21 +170,19 @@ fn invalid(error: &PathError, leaf: &X509Certificate<'_>, chain: &[X509Certifica
         }
         other => format!("{subject}: {other}"),
     };
-    format!("{fault}; set 'tls.verify: false' to accept any certificate")
+    Cause::new(Reason::CertInvalid, fault).with_advice(TlsAdvice::SkipVerification.text())
 }
 
 /// Describes an RSA key that is too short.
-fn short_key(cert: &X509Certificate<'_>) -> Option<String> {
+fn short_key(cert: &X509Certificate<'_>) -> Option<Cause> {
     let Ok(PublicKey::RSA(key)) = cert.public_key().parsed() else {
         return None;
     };
     let bits = key.key_size();
     let is_short = (1..2_048).contains(&bits);
     is_short.then(|| {
-        format!(
-            "the key of {} has {bits} bits; at least 2048 are required",
-            cert.subject()
-        )
+        let finding = format!("the key of {} has {bits} bits", cert.subject());
+        Cause::new(Reason::CertInvalid, finding).with_advice("at least 2048 are required")
     })
 }
 
@@ -172,7 +199,7 @@ fn unknown_issuer(
     leaf: &X509Certificate<'_>,
     chain: &[X509Certificate<'_>],
     roots: &Roots,
-) -> (Reason, String) {
+) -> Cause {
     let mut last = leaf;
     for _ in 0..chain.len() {
         let next = chain.iter().find(|c| c.subject() == last.issuer());
@@ -183,30 +210,30 @@ fn unknown_issuer(
     }
 
     let issuer = last.issuer();
-    let remedy = if roots.are_custom {
-        "'tls.ca_file' does not contain that certificate"
+    let advice = if roots.are_custom {
+        TlsAdvice::NotInCaFile
     } else {
-        "to trust it, add its certificate to 'tls.ca_file'"
+        TlsAdvice::AddToCaFile
     };
 
     if leaf.subject() == leaf.issuer() {
-        let detail = format!("{} is self-signed; {remedy}", leaf.subject());
-        (Reason::CertUntrusted, detail)
+        let finding = format!("{} is self-signed", leaf.subject());
+        Cause::new(Reason::CertUntrusted, finding).with_advice(advice.text())
     } else if roots.know(issuer) {
         // The CA was recreated with the same name and a new key.
-        let detail =
+        let finding =
             format!("the certificate's signature does not match the trusted CA named {issuer}");
-        (Reason::CertUntrusted, detail)
+        Cause::new(Reason::CertUntrusted, finding)
     } else if last.subject() != issuer
         && has_issuer_above(last).unwrap_or(roots.are_custom && last.subject() == leaf.subject())
     {
-        let detail = format!(
+        let finding = format!(
             "the certificate chain is incomplete: the server did not send the certificate of the issuer {issuer}"
         );
-        (Reason::CertIncompleteChain, detail)
+        Cause::new(Reason::CertIncompleteChain, finding)
     } else {
-        let detail = format!("the chain ends at {issuer}, which is not trusted; {remedy}");
-        (Reason::CertUntrusted, detail)
+        let finding = format!("the chain ends at {issuer}, which is not trusted");
+        Cause::new(Reason::CertUntrusted, finding).with_advice(advice.text())
     }
 }
 

@@ -31,9 +31,8 @@ pub fn rejection(error: &io::Error) -> Option<String> {
         return None;
     };
     let problem = other.0.downcast_ref::<CertificateProblem>()?;
-    // The rest is a remedy for the config of a target.
-    let (cause, _) = model::split_advice(&problem.detail);
-    Some(match problem.reason {
+    let cause = &problem.cause.finding;
+    Some(match problem.cause.reason {
         Reason::CertUntrusted | Reason::CertIncompleteChain => format!(
             "the server's certificate is not signed by a trusted CA ({cause}); set SSL_CERT_FILE \
              to the path of the CA certificate, or of the server's own"

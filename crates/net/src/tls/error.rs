@@ -92,7 +92,10 @@ fn handshake_error(detail: impl AsRef<str>) -> ProbeError {
 
 fn rustls_failure(error: &TlsError) -> Failure {
     if let Some(fault) = certificate_problem(error) {
-        return Failure::Fatal(ProbeError::new(fault.reason, fault.detail.as_str()));
+        return Failure::Fatal(ProbeError::new(
+            fault.cause.reason,
+            fault.cause.detail().as_str(),
+        ));
     }
 
     let invalid = |detail: &str| Failure::Fatal(ProbeError::new(Reason::CertInvalid, detail));

@@ -3,7 +3,8 @@
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::secret::read_bounded;
 use config_reader::{
-    Check, Decoder, Fields, Kind, Node, Object, choice_name, put, put_if, put_some,
+    Check, Decoder, Fields, Kind, Message, Node, Object, choice_name, message, put, put_if,
+    put_some, term,
 };
 use model::codec::{put_flag, put_pair};
 use rustls::pki_types::pem::PemObject;
@@ -21,7 +22,7 @@ pub(crate) const VERSIONS: [(&str, TlsVersion); 4] = [
 
 /// Parses a `tls` mapping.
 pub fn parse_tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
-    let mut fields = decoder.fields("'tls'", node)?;
+    let mut fields = decoder.fields(term::key("tls"), node)?;
     let tls = tls_fields(decoder, &mut fields);
     fields.finish(decoder, &[]);
     Some(tls)
@@ -49,7 +50,11 @@ pub fn tls_fields(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Tls {
     if let Some((_, at)) = &ca_file
         && !verify
     {
-        let message = "'ca_file' is not used with 'verify: false'; remove one of them";
+        let message = message!(
+            "{} is not used with {}; remove one of them",
+            term::key("ca_file"),
+            term::setting("verify", "false")
+        );
         decoder.error(*at, message);
     }
     Tls {
@@ -68,8 +73,11 @@ fn client(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Box<(Box
     let cert = fields.text(decoder, "cert_file", Check::File("ca", check_ca_file));
     let key = fields.text(decoder, "key_file", Check::File("key", check_key_file));
     if has_cert != has_key {
-        let message = "a client certificate requires both 'cert_file' and 'key_file'; they may be \
-                 the same file";
+        let message = message!(
+            "a client certificate requires both {} and {}; they may be the same file",
+            term::key("cert_file"),
+            term::key("key_file")
+        );
         decoder.error(fields.at, message);
     }
     Some(Box::new((cert?, key?)))
@@ -96,14 +104,14 @@ pub fn tls_json(tls: &Tls) -> Object {
 /// The maximum size of a PEM file in bytes.
 const CA_FILE_MAX: u64 = 16 << 20;
 
-pub(crate) fn check_server_name(text: &str) -> Result<(), String> {
+pub(crate) fn check_server_name(text: &str) -> Result<(), Message> {
     match ServerName::try_from(text) {
         Ok(_) => Ok(()),
-        Err(_) => Err("the server name must be a host name or an IP address".to_owned()),
+        Err(_) => Err("the server name must be a host name or an IP address".into()),
     }
 }
 
-pub(crate) fn check_ca_file(path: &str) -> Result<(), String> {
+pub(crate) fn check_ca_file(path: &str) -> Result<(), Message> {
     let pem = read_bounded(path, CA_FILE_MAX).map_err(|error| error.to_string())?;
     let mut certificates = 0;
     for certificate in CertificateDer::pem_slice_iter(&pem) {
@@ -111,19 +119,19 @@ pub(crate) fn check_ca_file(path: &str) -> Result<(), String> {
         certificates += 1;
     }
     if certificates == 0 {
-        return Err(format!(
+        return Err(message!(
             "file '{path}' contains no PEM certificate (-----BEGIN CERTIFICATE-----)"
         ));
     }
     Ok(())
 }
 
-pub(crate) fn check_key_file(path: &str) -> Result<(), String> {
+pub(crate) fn check_key_file(path: &str) -> Result<(), Message> {
     let pem = read_bounded(path, CA_FILE_MAX).map_err(|error| error.to_string())?;
     config_reader::secret::has_read(path);
     match PrivateKeyDer::from_pem_slice(&pem) {
         Ok(_) => Ok(()),
-        Err(_) => Err(format!(
+        Err(_) => Err(message!(
             "file '{path}' contains no unencrypted PEM private key (-----BEGIN PRIVATE \
                  KEY-----)"
         )),

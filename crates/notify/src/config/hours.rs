@@ -3,8 +3,8 @@
 //! A range is compared with the local clock, so a clock change needs no rule of its own.
 
 use config_reader::decode::Decoder;
-use config_reader::quote;
 use config_reader::yaml::Node;
+use config_reader::{message, quote, term};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use model::alerting::Hours;
@@ -36,7 +36,11 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>, zone: TimeZone) ->
         texts.extend(
             decoder.parsed("hours", item, |text| match add_range(&mut week, text) {
                 Ok(()) => Ok(text.trim().to_owned()),
-                Err(why) => Err(format!("invalid range {} in 'hours': {why}", quote(text))),
+                Err(why) => Err(message!(
+                    "invalid range {} in {}: {why}",
+                    quote(text),
+                    term::key("hours")
+                )),
             }),
         );
     }

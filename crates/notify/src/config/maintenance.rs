@@ -5,9 +5,9 @@ use std::sync::Arc;
 use base::{Duration, Wall};
 use config_reader::cron::Cron;
 use config_reader::decode::{Decoder, Fields};
-use config_reader::quote;
 use config_reader::values::zone;
 use config_reader::yaml::Node;
+use config_reader::{Message, message, quote, term};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
@@ -56,7 +56,7 @@ fn window(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<MaintenanceWindow
     let at = node.at;
     let before = decoder.errors.count();
 
-    let mut fields = decoder.fields("an entry of 'maintenance'", node)?;
+    let mut fields = decoder.fields(message!("an entry of {}", term::key("maintenance")), node)?;
     let name = fields.read(decoder, "name", name);
     let zone = fields.read(decoder, "zone", zone).unwrap_or(TimeZone::UTC);
     let schedule = schedule(decoder, &mut fields, &zone);
@@ -67,8 +67,15 @@ fn window(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<MaintenanceWindow
 
     let (Some(name), Some((starts, duration))) = (name, schedule) else {
         if decoder.errors.count() == before {
-            let message = "a maintenance window needs 'name', and either 'cron' and 'for', or \
-                'start' with 'end' or 'for'";
+            let message = message!(
+                "a maintenance window needs {}, and either {} and {}, or {} with {} or {}",
+                term::key("name"),
+                term::key("cron"),
+                term::key("for"),
+                term::key("start"),
+                term::key("end"),
+                term::key("for")
+            );
             decoder.error(at, message);
         }
         return None;
@@ -109,11 +116,22 @@ fn schedule(
     match (cron, start, end, duration) {
         (Some(_), Some((_, at)), ..) | (Some(_), _, Some((_, at)), _) => decoder.fail(
             at,
-            "a window with 'cron' is recurring; remove 'start' and 'end', or remove 'cron'",
+            message!(
+                "a window with {} is recurring; remove {} and {}, or remove {}",
+                term::key("cron"),
+                term::key("start"),
+                term::key("end"),
+                term::key("cron")
+            ),
         ),
-        (_, _, Some(_), Some((_, at))) => {
-            decoder.fail(at, "'for' conflicts with 'end'; remove one")
-        }
+        (_, _, Some(_), Some((_, at))) => decoder.fail(
+            at,
+            message!(
+                "{} conflicts with {}; remove one",
+                term::key("for"),
+                term::key("end")
+            ),
+        ),
         (Some(cron), .., Some((duration, _))) => Some((Starts::Recurring(cron), duration)),
         (_, Some((start, _)), Some((end, at)), _) => {
             match u64::try_from(end.as_millisecond() - start.as_millisecond()) {
@@ -123,7 +141,13 @@ fn schedule(
         }
         (_, Some((start, _)), _, Some((duration, at))) => match start.checked_add(duration) {
             Ok(_) => Some((Starts::Once(start), duration)),
-            Err(_) => decoder.fail(at, "the window ends after the year 9999; shorten 'for'"),
+            Err(_) => decoder.fail(
+                at,
+                message!(
+                    "the window ends after the year 9999; shorten {}",
+                    term::key("for")
+                ),
+            ),
         },
         _ => None,
     }
@@ -163,12 +187,15 @@ pub(crate) fn zone_name(zone: &TimeZone) -> &str {
     zone.iana_name().unwrap_or("UTC")
 }
 
-fn public_text(text: &str) -> Result<Arc<str>, String> {
+fn public_text(text: &str) -> Result<Arc<str>, Message> {
     let text = text.trim();
     if (1..=TEXT_MAX).contains(&text.chars().count()) {
         Ok(text.into())
     } else {
-        Err(format!("'text' must have 1 to {TEXT_MAX} characters"))
+        Err(message!(
+            "{} must have 1 to {TEXT_MAX} characters",
+            term::key("text")
+        ))
     }
 }
 

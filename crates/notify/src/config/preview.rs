@@ -3,6 +3,7 @@
 use config_reader::decode::Decoder;
 use config_reader::error::ConfigError;
 use config_reader::yaml::Node;
+use config_reader::{message, term};
 
 use crate::Origin;
 use crate::config::style::StyleKeys;
@@ -52,10 +53,10 @@ fn read(
 ) -> Option<[Preview; 2]> {
     let entry = KINDS.iter().find(|it| it.name == kind);
     let Some((entry, format)) = entry.and_then(|it| Some((it, it.format?))) else {
-        return decoder.fail(settings.at, format!("'{kind}' has no preview"));
+        return decoder.fail(settings.at, message!("{} has no preview", term::key(kind)));
     };
 
-    let mut fields = decoder.fields("a sink", settings)?;
+    let mut fields = decoder.fields(message!("a {}", term::sink()), settings)?;
     let style = StyleKeys::take(&mut fields).read(decoder, entry, Source::Request);
 
     Some(outage_and_recovery(name, origin.now).map(|(message, now)| {

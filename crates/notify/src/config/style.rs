@@ -3,6 +3,7 @@
 use config_reader::decode::{Decoder, Fields};
 use config_reader::values::zone;
 use config_reader::yaml::Node;
+use config_reader::{Message, message, term};
 use jiff::tz::TimeZone;
 
 use crate::message::content::{Content, Format};
@@ -28,7 +29,14 @@ impl<'a> StyleKeys<'a> {
     /// Errors go to `decoder`.
     pub(crate) fn read(self, decoder: &mut Decoder<'_>, kind: &Entry, source: Source) -> Style {
         let zone = self.zone.and_then(|node| match kind.name {
-            "alive" => decoder.fail(node.at, "'alive' sends no times; remove 'zone'"),
+            "alive" => decoder.fail(
+                node.at,
+                message!(
+                    "{} sends no times; remove {}",
+                    term::key("alive"),
+                    term::key("zone")
+                ),
+            ),
             _ => zone(decoder, "zone", &node),
         });
         let mut style = Style::new(zone.unwrap_or(TimeZone::UTC));
@@ -37,15 +45,25 @@ impl<'a> StyleKeys<'a> {
         };
         if kind.format.is_none() {
             let remedy = match kind.name {
-                "webhook" => "write the template in 'webhook.body'",
-                _ => "remove it",
+                "webhook" => message!("write the template in {}", term::key("webhook.body")),
+                _ => "remove it".into(),
             };
-            let message = format!("'{}' does not support 'message'; {remedy}", kind.name);
+            let message = message!(
+                "{} does not support {}; {}",
+                term::key(kind.name),
+                term::key("message"),
+                remedy
+            );
             decoder.error(node.at, message);
         }
         style.read_templates(decoder, node, kind.format.unwrap_or(Format::PLAIN), source);
         style
     }
+}
+
+/// The key of the template `title` or `body`, for a message.
+fn template_key(key: &str) -> Message {
+    term::key(&format!("message.{key}"))
 }
 
 impl Style {
@@ -56,7 +74,7 @@ impl Style {
         format: Format,
         source: Source,
     ) -> Option<()> {
-        let mut fields = decoder.fields("'message'", node)?;
+        let mut fields = decoder.fields(term::key("message"), node)?;
         for key in ["title", "body"] {
             let Some(node) = fields.take(key) else {
                 continue;
@@ -65,7 +83,8 @@ impl Style {
                 continue;
             };
             if text.trim().is_empty() {
-                decoder.error(node.at, format!("'message.{key}' is empty; remove it"));
+                let message = message!("{} is empty; remove it", template_key(key));
+                decoder.error(node.at, message);
                 continue;
             }
 
@@ -91,7 +110,7 @@ impl Style {
     }
 
     /// An empty result is not an error here, because the samples lack the labels of real targets.
-    fn error_with_samples(&self, key: &str, format: Format) -> Option<String> {
+    fn error_with_samples(&self, key: &str, format: Format) -> Option<Message> {
         let mut alone = self.clone();
         if key == "body" {
             // A title that is empty for a sample would keep the body from being rendered.
@@ -99,7 +118,12 @@ impl Style {
         }
         samples::of_every_state("sink").iter().find_map(|message| {
             let (_, failure) = Content::or_default(message, &samples::origin(), &alone, format);
-            Some(failure.filter(|it| it.error.is_some())?.to_string())
+            let failure = failure?;
+            Some(message!(
+                "{}: {}",
+                template_key(failure.key),
+                failure.error?
+            ))
         })
     }
 }

@@ -4,8 +4,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use model::Detail;
 use model::alerting::{Item, Kind, Subject};
-use model::split_advice;
 use model::{Network, Reason, Scope};
 
 use crate::message::text::is_link;
@@ -109,7 +109,9 @@ fn certificate(subjects: &[&Subject]) -> Option<String> {
     }
     let reason = common_reason(subjects)?;
     // The detail identifies the certificate or its issuer. Advice follows after a semicolon.
-    let finding = common(subjects, |it| Some(split_advice(first_detail(it)?).0))?;
+    let finding = common(subjects, |it| {
+        Some(Detail::split_advice(first_detail(it)?).0)
+    })?;
     Some(format!("{reason}, {}", finding.trim()))
 }
 
@@ -220,7 +222,7 @@ fn failed_socket(subject: &Subject) -> Option<SocketAddr> {
 
 /// The connection that the reason is about. After a redirect, it differs from the definition.
 fn socket_in_detail(subject: &Subject) -> Option<SocketAddr> {
-    let (finding, _) = split_advice(first_detail(subject)?);
+    let (finding, _) = Detail::split_advice(first_detail(subject)?);
     finding
         .split(' ')
         .find_map(|word| word.trim_end_matches(':').parse().ok())

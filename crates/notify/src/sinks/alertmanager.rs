@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use base::{Duration, Wall};
 use config_reader::yaml::{Kind, Node};
+use config_reader::{message, term};
 use jiff::tz::TimeZone;
 use model::alerting::{Act, Answer, Item, alert_name, label_name};
 use net::text::rfc3339;
@@ -48,7 +49,7 @@ impl SinkKind for Alertmanager {
         };
 
         if instances.is_empty() {
-            let message = "'alertmanager' needs at least one valid URL";
+            let message = message!("{} needs at least one valid URL", term::key("alertmanager"));
             parser.decoder.error(parser.at, message);
         }
 

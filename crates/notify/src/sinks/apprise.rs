@@ -8,6 +8,7 @@ use base::Duration;
 use config_reader::decode::Decoder;
 use config_reader::secret::Secret;
 use config_reader::yaml::Node;
+use config_reader::{Message, message, term};
 use model::alerting::Answer;
 use net::http_client::{HttpClient, HttpRequest};
 use regex::Regex;
@@ -161,7 +162,7 @@ fn combined(reached: Vec<u64>, failures: Vec<(u64, Answer)>, has_several: bool) 
     }
 }
 
-fn read(keys: &mut Keys<'_, '_, '_>) -> Result<(Option<String>, Vec<Secret>), &'static str> {
+fn read(keys: &mut Keys<'_, '_, '_>) -> Result<(Option<String>, Vec<Secret>), Message> {
     let tag = keys.fields.read(keys.decoder, "tag", tag);
     let urls = keys.fields.take("urls");
     let urls = urls.map_or_else(Vec::new, |node| read_urls(keys.decoder, node));
@@ -174,8 +175,18 @@ fn read(keys: &mut Keys<'_, '_, '_>) -> Result<(Option<String>, Vec<Secret>), &'
         keys.endpoint.append_path("/notify");
     }
     match (urls.is_empty(), has_key, &tag) {
-        (false, true, _) => Err("either a key in 'url' or 'urls', because a key overrides 'urls'"),
-        (false, _, Some(_)) => Err("either 'tag' or 'urls', because 'urls' have no tags"),
+        (false, true, _) => Err(message!(
+            "either a key in {} or {}, because a key overrides {}",
+            term::key("url"),
+            term::key("urls"),
+            term::key("urls")
+        )),
+        (false, _, Some(_)) => Err(message!(
+            "either {} or {}, because {} have no tags",
+            term::key("tag"),
+            term::key("urls"),
+            term::key("urls")
+        )),
         _ => Ok((tag, urls)),
     }
 }
@@ -184,10 +195,15 @@ fn tag(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<String> 
     let name = "([0-9]+:)?[A-Za-z0-9][A-Za-z0-9_-]*(:[0-9]+)?";
     let valid = Regex::new(&format!("^{name}([ ,|&+]+{name})*$")).expect("the regex is valid");
     let text = decoder.expanded(key, node)?;
-    let message = "'tag' must be names of letters, digits, '-' and '_', separated by commas \
-        (any of them) or spaces (all of them)";
+    let message = || {
+        message!(
+            "{} must be names of letters, digits, '-' and '_', separated by commas (any of them) or \
+             spaces (all of them)",
+            term::key("tag")
+        )
+    };
     let checked = valid.is_match(&text).then_some(text);
-    decoder.value(node.at, checked.ok_or_else(|| message.to_owned()))
+    decoder.value(node.at, checked.ok_or_else(message))
 }
 
 /// As in Apprise, one string may hold several URLs, and a URL may contain commas and spaces.
@@ -202,7 +218,13 @@ fn read_urls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<Secret> {
         match start.replace_all(text.trim(), "\0$1").strip_prefix('\0') {
             Some(all) => urls.extend(all.split('\0').map(Secret::new)),
             // The value is a secret, so the error omits it.
-            None => decoder.error(item.at, "'urls' must be Apprise URLs, such as pbul://TOKEN"),
+            None => decoder.error(
+                item.at,
+                message!(
+                    "{} must be Apprise URLs, such as pbul://TOKEN",
+                    term::key("urls")
+                ),
+            ),
         }
     }
     decoder.at_most(at, "urls", urls.len(), "URLs", URLS_MAX);

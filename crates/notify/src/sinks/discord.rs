@@ -1,5 +1,6 @@
 //! Discord's webhooks.
 
+use config_reader::Message;
 use net::http_client::HttpRequest;
 use serde_json::json;
 
@@ -26,7 +27,7 @@ impl Service for Discord {
         fits: |content| utf16_len(&content.joined()) <= CONTENT_MAX,
     };
 
-    fn parse(_: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+    fn parse(_: &mut Keys<'_, '_, '_>) -> Result<Self, Message> {
         Ok(Self)
     }
 

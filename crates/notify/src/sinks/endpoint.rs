@@ -1,10 +1,10 @@
 //! An HTTP endpoint of a sink, and what its responses mean for delivery.
 
 use base::Duration;
-use config_reader::Diagnostic;
 use config_reader::decode::{Decoder, Fields};
 use config_reader::secret::Secret;
 use config_reader::yaml::{Kind, Node};
+use config_reader::{Diagnostic, Message, message, term};
 use hyper::Method;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use model::alerting::Answer;
@@ -13,7 +13,7 @@ use serde_json::Value;
 use url::Url;
 
 use crate::redact::Redactor;
-use crate::sinks::parser::{Parser, UNUSED_TLS};
+use crate::sinks::parser::{Parser, unused_tls};
 
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(15);
 
@@ -39,7 +39,7 @@ impl Parser<'_, '_> {
         self.hosts.extend(endpoint.hosts());
         if endpoint.url.scheme() == "http" && self.route.as_ref().is_some_and(|it| it.tls.is_some())
         {
-            self.warn(UNUSED_TLS);
+            self.warn(unused_tls());
         }
         let mut names = endpoint.headers.iter().map(|(name, _)| name);
         if !endpoint.url.username().is_empty()
@@ -56,7 +56,12 @@ pub(crate) fn url(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Opti
     let url = Url::parse(&decoder.expanded(key, node)?).ok();
     let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
     // The URL may be a secret, so the error omits it.
-    let message = || format!("'{key}' must be a URL that starts with http:// or https://");
+    let message = || {
+        message!(
+            "{} must be a URL that starts with http:// or https://",
+            term::key(key)
+        )
+    };
     decoder.value(node.at, url.ok_or_else(message))
 }
 
@@ -111,7 +116,7 @@ impl Endpoint {
         parser: &mut Parser<'_, '_>,
         mut node: Node<'_>,
         mut default_url: Option<Url>,
-        rest: impl FnOnce(&mut Keys<'_, '_, '_>) -> Result<T, &'static str>,
+        rest: impl FnOnce(&mut Keys<'_, '_, '_>) -> Result<T, Message>,
     ) -> Option<(Self, T)> {
         let decoder = &mut *parser.decoder;
         let kind = parser.kind;
@@ -120,31 +125,35 @@ impl Endpoint {
             node.kind = Kind::Map(Vec::new());
         }
 
-        let mut fields = decoder.fields("the sink's settings", node)?;
+        let mut fields = decoder.fields(message!("the {}'s settings", term::sink()), node)?;
         let headers = fields.take("headers");
         let url = fields.read(decoder, "url", url).or(default_url);
         let mut key = if url.is_none() { "url" } else { "" };
-        let parsed = url.ok_or("a 'url'").and_then(|url| {
-            let mut endpoint = Self::new(url, &parser.route);
-            let headers = headers.and_then(|node| decoder.pairs("'headers'", node));
-            for (key, value) in headers.unwrap_or_default() {
-                let value = Secret::new(&decoder.expanded(&key.text, &value).unwrap_or_default());
-                endpoint.headers.push((key.text.into_owned(), value));
-            }
+        let parsed = url
+            .ok_or_else(|| message!("a {}", term::key("url")))
+            .and_then(|url| {
+                let mut endpoint = Self::new(url, &parser.route);
+                let headers = headers.and_then(|node| decoder.pairs(term::key("headers"), node));
+                for (key, value) in headers.unwrap_or_default() {
+                    let value =
+                        Secret::new(&decoder.expanded(&key.text, &value).unwrap_or_default());
+                    endpoint.headers.push((key.text.into_owned(), value));
+                }
 
-            let mut keys = Keys {
-                decoder,
-                fields: &mut fields,
-                endpoint: &mut endpoint,
-                missing: "",
-            };
-            let rest = rest(&mut keys).inspect_err(|_| key = keys.missing)?;
-            Ok((endpoint, rest))
-        });
+                let mut keys = Keys {
+                    decoder,
+                    fields: &mut fields,
+                    endpoint: &mut endpoint,
+                    missing: "",
+                };
+                let rest = rest(&mut keys).inspect_err(|_| key = keys.missing)?;
+                Ok((endpoint, rest))
+            });
 
         fields.finish(decoder, &[]);
-        let parsed =
-            parsed.map_err(|missing| Diagnostic::missing(key, format!("'{kind}' needs {missing}")));
+        let parsed = parsed.map_err(|missing| {
+            Diagnostic::missing(key, message!("{} needs {}", term::key(kind), missing))
+        });
         let (endpoint, rest) = decoder.value(parser.at, parsed)?;
         decoder.value(parser.at, endpoint.check_headers())?;
 
@@ -167,11 +176,16 @@ impl Endpoint {
         urls.filter_map(|url| url.host_str().map(str::to_owned))
     }
 
-    fn check_headers(&self) -> Result<(), String> {
+    fn check_headers(&self) -> Result<(), Message> {
         self.headers.iter().try_for_each(|(name, value)| {
-            let invalid = "invalid header name in 'headers'; use letters, digits and '-'";
-            name.parse::<HeaderName>().map_err(|_| invalid)?;
-            let error = |_| format!("header '{name}' contains a line break or control character");
+            let invalid = |_| {
+                message!(
+                    "invalid header name in {}; use letters, digits and '-'",
+                    term::key("headers")
+                )
+            };
+            name.parse::<HeaderName>().map_err(invalid)?;
+            let error = |_| message!("header '{name}' contains a line break or control character");
             HeaderValue::from_str(value.expose())
                 .map(drop)
                 .map_err(error)

@@ -5,6 +5,7 @@ use std::process::Stdio;
 
 use base::Duration;
 use config_reader::yaml::{Kind, Node};
+use config_reader::{message, term};
 use model::alerting::Answer;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -35,12 +36,18 @@ impl SinkKind for Exec {
         let decoder = &mut *parser.decoder;
         let at = node.at;
         if parser.route.is_some() {
-            decoder.error(parser.at, "'exec' does not support 'proxy' or 'tls'");
+            let message = message!(
+                "{} does not support {} or {}",
+                term::key("exec"),
+                term::key("proxy"),
+                term::key("tls")
+            );
+            decoder.error(parser.at, message);
         }
 
         let node = match node.kind {
             Kind::Map(_) => {
-                let mut fields = decoder.fields("'exec'", node)?;
+                let mut fields = decoder.fields(term::key("exec"), node)?;
                 let command = fields.take("command");
                 fields.finish(decoder, &[]);
                 command
@@ -52,7 +59,11 @@ impl SinkKind for Exec {
         let items = items.into_iter().flatten();
         let command = Vec::from_iter(items.filter_map(|item| decoder.expanded("exec", &item)));
         if command.is_empty() {
-            let message = "'exec' needs a 'command': a list of the program and its arguments";
+            let message = message!(
+                "{} needs a {}: a list of the program and its arguments",
+                term::key("exec"),
+                term::key("command")
+            );
             decoder.error(at, message);
         }
 

@@ -1,5 +1,6 @@
 //! Gotify's message API.
 
+use config_reader::{Message, message, term};
 use net::http_client::HttpRequest;
 use serde_json::json;
 
@@ -13,9 +14,16 @@ pub(crate) struct Gotify;
 impl Service for Gotify {
     const NAME: &'static str = "gotify";
 
-    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, Message> {
         let token = keys.required_secret("token", "token_file");
-        let token = token.ok_or("a mapping with 'url' and 'token' (or 'token_file')")?;
+        let token = token.ok_or_else(|| {
+            message!(
+                "a mapping with {} and {} (or {})",
+                term::key("url"),
+                term::key("token"),
+                term::key("token_file")
+            )
+        })?;
         keys.endpoint.headers.push(("x-gotify-key".into(), token));
         keys.endpoint.append_path("/message");
         Ok(Self)

@@ -1,6 +1,6 @@
 //! Finds the placeholders in a sink's settings that nothing expands, and likely mistakes in templates.
 
-use config_reader::warning::{BARE_VARIABLE, TEMPLATE, foreign_placeholder};
+use config_reader::warning::{self, BARE_VARIABLE, TEMPLATE, foreign_placeholder};
 use config_reader::yaml::{Kind, Node};
 
 use crate::sinks::parser::Parser;
@@ -73,6 +73,8 @@ pub(crate) fn placeholders(parser: &mut Parser<'_, '_>, node: &Node<'_>, is_temp
 fn warn(parser: &mut Parser<'_, '_>, message: &'static str, is_template: bool) {
     if is_template {
         parser.warn_about_template(message);
+    } else if message == TEMPLATE {
+        parser.warn(warning::template());
     } else {
         parser.warn(message);
     }

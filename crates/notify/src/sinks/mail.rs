@@ -11,6 +11,7 @@ use config_reader::error::quote;
 use config_reader::secret::Secret;
 use config_reader::values::secret;
 use config_reader::yaml::Node;
+use config_reader::{message, term};
 use lettre::message::header::{ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0};
 use lettre::message::{Mailbox, Mailboxes};
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
@@ -18,6 +19,7 @@ use lettre::transport::smtp::client::AsyncSmtpConnection;
 use lettre::transport::smtp::extension::{ClientId, Extension, MailParameter};
 use lettre::transport::smtp::{Error, commands};
 use model::alerting::{Act, Answer, Message};
+use model::{Detail, TlsAdvice};
 use net::Alpn;
 use net::http_client::{HttpClient, Proxy, Stream, start_tls};
 use tokio::net::TcpStream;
@@ -27,7 +29,7 @@ use crate::message::content::{Content, Format, Layout};
 use crate::message::text::shortened;
 use crate::redact::Redactor;
 use crate::sinks::kind::{Delivery, SinkKind};
-use crate::sinks::parser::{Parser, Source, UNUSED_TLS};
+use crate::sinks::parser::{Parser, Source, unused_tls};
 use transport::Transport;
 
 #[derive(Clone, PartialEq, Eq)]
@@ -71,10 +73,15 @@ impl SinkKind for Mail {
         let at = node.at;
         let route = parser.route.take().unwrap_or_default();
         if route.proxy != Proxy::FromEnvironment {
-            decoder.error(parser.at, "'mail' does not support 'proxy'");
+            let message = message!(
+                "{} does not support {}",
+                term::key("mail"),
+                term::key("proxy")
+            );
+            decoder.error(parser.at, message);
         }
 
-        let mut fields = decoder.fields("'mail'", node)?;
+        let mut fields = decoder.fields(term::key("mail"), node)?;
         let server = fields.read(decoder, "server", Decoder::expanded);
         const MODES: [(&str, Encryption); 3] = [
             ("tls", Encryption::Tls),
@@ -86,7 +93,12 @@ impl SinkKind for Mail {
         let user = fields.read(decoder, "user", Decoder::expanded);
         let password = secret(decoder, &mut fields, ("password", "password_file"));
         if user.is_some() != password.is_some() {
-            decoder.error(at, "'user' and 'password' must be set together");
+            let message = message!(
+                "{} and {} must be set together",
+                term::key("user"),
+                term::key("password")
+            );
+            decoder.error(at, message);
         }
 
         let before = decoder.errors.count();
@@ -106,7 +118,14 @@ impl SinkKind for Mail {
 
         let (Some(server), Some(from), false) = (server, from, to.is_empty()) else {
             if decoder.errors.count() == before {
-                decoder.error(at, "'mail' needs 'server', 'from' and 'to'");
+                let message = message!(
+                    "{} needs {}, {} and {}",
+                    term::key("mail"),
+                    term::key("server"),
+                    term::key("from"),
+                    term::key("to")
+                );
+                decoder.error(at, message);
             }
             return None;
         };
@@ -125,12 +144,16 @@ impl SinkKind for Mail {
         };
 
         if encryption == Some(Encryption::None) && route.tls.is_some() {
-            parser.warn(UNUSED_TLS);
+            parser.warn(unused_tls());
         }
         // Connection errors name the host.
         if parser.source != Source::File && host.contains(['@', '/']) {
-            let message =
-                "'server' must be HOST or HOST:PORT; put credentials in 'user' and 'password'";
+            let message = message!(
+                "{} must be HOST or HOST:PORT; put credentials in {} and {}",
+                term::key("server"),
+                term::key("user"),
+                term::key("password")
+            );
             parser.decoder.error(at, message);
         }
 
@@ -266,10 +289,9 @@ impl Mail {
             .greet(Transport::new(Box::new(copy.map_err(refused)?)), name)
             .await?;
         if !plain.server_info().supports_feature(Extension::StartTls) {
-            return Err(refused(
-                "STARTTLS is not supported on this server; if the connection needs no encryption, \
-                 set `tls: none` in 'mail'",
-            ));
+            let finding = "STARTTLS is not supported on this server";
+            let advice = TlsAdvice::DisableEncryption.text();
+            return Err(refused(Detail::join_advice(finding, advice)));
         }
         let response = plain.command(commands::Starttls).await;
         response.map_err(|error| self.failure(&error))?;

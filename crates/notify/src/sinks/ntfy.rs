@@ -1,6 +1,7 @@
 //! ntfy's JSON publishing. Text is plain unless Markdown is requested.
 
 use config_reader::secret::Secret;
+use config_reader::{Message, message, term};
 use net::http_client::HttpRequest;
 use serde_json::{Value, json};
 
@@ -26,7 +27,7 @@ impl Service for Ntfy {
     };
     const DEFAULT_URL: Option<&'static str> = Some("https://ntfy.sh/");
 
-    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, Message> {
         let topic = keys.text("topic");
         if let Some(token) = keys.secret("token", "token_file") {
             let value = Secret::new(&format!("Bearer {}", token.expose()));
@@ -41,9 +42,10 @@ impl Service for Ntfy {
         }
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
         if !(1..=TOPIC_MAX).contains(&topic.len()) || !topic.chars().all(is_allowed) {
-            return Err(
-                "a 'topic' of 1 to 64 letters, digits, '-' or '_', as in https://ntfy.sh/TOPIC",
-            );
+            return Err(message!(
+                "a {} of 1 to 64 letters, digits, '-' or '_', as in https://ntfy.sh/TOPIC",
+                term::key("topic")
+            ));
         }
         // The topic is the only credential on a public server.
         keys.endpoint.redacted.push(Secret::new(&topic));

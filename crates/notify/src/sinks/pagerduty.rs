@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use config_reader::secret::Secret;
+use config_reader::{Message, message, term};
 use net::http_client::HttpRequest;
 use net::text::rfc3339;
 use serde_json::{Value, json};
@@ -37,9 +38,15 @@ impl Service for PagerDuty {
     const KEEPS_OPEN: bool = true;
     const TAKES_ACKNOWLEDGEMENTS: bool = true;
 
-    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, Message> {
         let key = keys.required_secret("key", "key_file").map(Self);
-        key.ok_or("a routing key, or a mapping with 'key' or 'key_file'")
+        key.ok_or_else(|| {
+            message!(
+                "a routing key, or a mapping with {} or {}",
+                term::key("key"),
+                term::key("key_file")
+            )
+        })
     }
 
     /// A recovery that leaves part of its incident open is not sent. The sink is keyed, so

@@ -5,13 +5,19 @@ use std::collections::BTreeSet;
 use base::Duration;
 use config_reader::decode::Decoder;
 use config_reader::error::Position;
+use config_reader::{Message, message, term};
 use model::alerting::{Sink, Subscriptions};
 use net::http_client::Route;
 
 use crate::message::style::Style;
 
-pub(crate) const UNUSED_TLS: &str =
-    "'tls' has no effect on an unencrypted connection; remove it from";
+/// The warning for `tls` on a connection without TLS.
+pub(crate) fn unused_tls() -> Message {
+    message!(
+        "{} has no effect on an unencrypted connection; remove it from",
+        term::key("tls")
+    )
+}
 
 pub(crate) const NO_STATES: Subscriptions = Subscriptions {
     down: false,
@@ -49,7 +55,7 @@ pub(crate) struct Parser<'a, 'e> {
 
 impl Parser<'_, '_> {
     /// Reports a setting of the sink that has no effect.
-    pub(crate) fn warn(&mut self, message: &'static str) {
+    pub(crate) fn warn(&mut self, message: impl Into<Message>) {
         self.decoder.warnings.add(message, &self.sink.name);
     }
 

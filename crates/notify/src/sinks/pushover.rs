@@ -2,6 +2,7 @@
 
 use base::Duration;
 use config_reader::secret::Secret;
+use config_reader::{Message, message, term};
 use net::http_client::HttpRequest;
 use serde_json::json;
 
@@ -29,10 +30,16 @@ impl Service for Pushover {
     const DEFAULT_URL: Option<&'static str> = Some("https://api.pushover.net/1/messages.json");
     const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(5);
 
-    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, Message> {
         let token = keys.secret("token", "token_file");
         let both = token.zip(keys.secret("user", "user_file"));
-        let (token, user) = both.ok_or("a mapping with 'token' and 'user'")?;
+        let (token, user) = both.ok_or_else(|| {
+            message!(
+                "a mapping with {} and {}",
+                term::key("token"),
+                term::key("user")
+            )
+        })?;
         Ok(Self { token, user })
     }
 

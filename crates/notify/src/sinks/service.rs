@@ -1,6 +1,7 @@
 //! The interface of a chat, push or paging service, and the code that all services share.
 
 use base::Duration;
+use config_reader::Message;
 use config_reader::secret::Secret;
 use config_reader::yaml::{self, Node};
 use model::alerting::{Act, Answer};
@@ -29,7 +30,7 @@ pub(crate) trait Service: Sized {
     const PAUSE_AFTER_ERROR: Duration = Duration::ZERO;
 
     /// Reads the keys besides `url` and `headers`. The error completes "'NAME' needs …".
-    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str>;
+    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, Message>;
 
     /// Builds the request, or returns `None` if the service needs none for this notification.
     fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest>;

@@ -1,5 +1,6 @@
 //! Slack's incoming webhooks.
 
+use config_reader::Message;
 use net::http_client::HttpRequest;
 use serde_json::json;
 
@@ -24,7 +25,7 @@ impl Service for Slack {
         ..Format::PLAIN
     };
 
-    fn parse(_: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+    fn parse(_: &mut Keys<'_, '_, '_>) -> Result<Self, Message> {
         Ok(Self)
     }
 

@@ -1,5 +1,6 @@
 //! Microsoft Teams' workflow and connector webhooks.
 
+use config_reader::Message;
 use net::http_client::HttpRequest;
 use serde_json::{Value, json};
 
@@ -24,7 +25,7 @@ impl Service for Teams {
         ..Format::PLAIN
     };
 
-    fn parse(_: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+    fn parse(_: &mut Keys<'_, '_, '_>) -> Result<Self, Message> {
         Ok(Self)
     }
 

@@ -1,5 +1,6 @@
 //! Telegram's `sendMessage`. Text is plain without a `parse_mode`.
 
+use config_reader::{Message, message, term};
 use net::http_client::HttpRequest;
 use serde_json::json;
 
@@ -30,12 +31,18 @@ impl Service for Telegram {
     };
     const DEFAULT_URL: Option<&'static str> = Some("https://api.telegram.org/");
 
-    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, Message> {
         let topic = keys.fields.read(keys.decoder, "topic", |r, k, n| {
             r.integer(k, n, 1..=TOPIC_MAX)
         });
         let both = keys.secret("token", "token_file").zip(keys.text("chat"));
-        let (token, chat) = both.ok_or("a mapping with 'token' and 'chat'")?;
+        let (token, chat) = both.ok_or_else(|| {
+            message!(
+                "a mapping with {} and {}",
+                term::key("token"),
+                term::key("chat")
+            )
+        })?;
         let path = format!("/bot{}/sendMessage", token.expose());
         keys.endpoint.append_path(&path);
         Ok(Self { chat, topic })

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use config_reader::decode::is_empty;
 use config_reader::yaml::{Kind, Node};
+use config_reader::{message, term};
 use model::alerting::Answer;
 use serde_json::Value;
 
@@ -61,7 +62,11 @@ impl SinkKind for Webhook {
         crate::sinks::lint::template(parser, &body);
 
         if !has_body && endpoint.url.host_str() == Some("discord.com") {
-            parser.warn("Discord rejects the default body; replace 'webhook' with 'discord' in");
+            parser.warn(message!(
+                "Discord rejects the default body; replace {} with {} in",
+                term::key("webhook"),
+                term::key("discord")
+            ));
         }
         Some(Self(endpoint, body))
     }

@@ -11,7 +11,8 @@ use std::str::FromStr;
 
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{
-    Check, Decoder, Kind, Node, Object, choice_name, put, put_if, put_object, put_some, quote,
+    Check, Decoder, Kind, Message, Node, Object, choice_name, message, put, put_if, put_object,
+    put_some, quote, term,
 };
 use hickory_proto::rr::RecordType;
 use model::codec::put_flag;
@@ -119,7 +120,7 @@ impl ProbeKind for Dns {
             return Some(Self::query(&name));
         }
 
-        let mut fields = decoder.fields("'dns'", node)?;
+        let mut fields = decoder.fields(term::key("dns"), node)?;
         let name = fields.required_text(decoder, "name", Check::Text(dns_name));
         let mut dns = Self::query(name.as_deref().unwrap_or_default());
         if let Some(kind) = fields.read(decoder, "type", kind) {
@@ -133,14 +134,22 @@ impl ProbeKind for Dns {
         if let Some((transport, at)) = transport {
             dns.transport = transport;
             if transport == Transport::Tls && dns.server.is_none() {
-                let message = "'transport: tls' requires a 'server', because system name servers rarely \
-                 support TLS";
+                let message = message!(
+                    "{} requires a {}, because system name servers rarely support TLS",
+                    term::setting("transport", "tls"),
+                    term::key("server")
+                );
                 decoder.error(at, message);
             }
         }
         if let Some(node) = tls {
             if dns.transport != Transport::Tls {
-                decoder.error(node.at, "'tls' requires 'transport: tls'");
+                let message = message!(
+                    "{} requires {}",
+                    term::key("tls"),
+                    term::setting("transport", "tls")
+                );
+                decoder.error(node.at, message);
             }
             dns.tls = parse_tls(decoder, node).unwrap_or_default();
         }
@@ -280,14 +289,17 @@ fn kind(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Box<str
     let text = decoder.expanded(key, node)?.to_ascii_uppercase();
     let known = records::type_named(&text).ok_or_else(|| {
         let text = quote(&text);
-        format!("'{key}' must be a record type such as A, AAAA, MX or TXT, not {text}")
+        message!(
+            "{} must be a record type such as A, AAAA, MX or TXT, not {text}",
+            term::key(key)
+        )
     });
     decoder.value(node.at, known)?;
     Some(text.into())
 }
 
 fn expect(decoder: &mut Decoder<'_>, node: Node<'_>, dns: &mut Dns) -> Option<()> {
-    let mut fields = decoder.fields("'expect'", node)?;
+    let mut fields = decoder.fields(term::key("expect"), node)?;
     let code = fields.read(decoder, "code", |r, k, n| r.choice(k, n, &CODES));
     let absent = fields.read_at(decoder, "absent", Decoder::boolean);
     dns.code = code.unwrap_or(0);
@@ -299,26 +311,30 @@ fn expect(decoder: &mut Decoder<'_>, node: Node<'_>, dns: &mut Dns) -> Option<()
         dns.absent = true;
         let others = [&dns.records, &dns.matches, &dns.not_matches];
         if code.is_some() || others.iter().any(|list| !list.is_empty()) {
-            decoder.error(
-                at,
-                "'absent' cannot be combined with 'code', 'records', 'matches' or \
-                     'not_matches'",
+            let message = message!(
+                "{} cannot be combined with {}, {}, {} or {}",
+                term::key("absent"),
+                term::key("code"),
+                term::key("records"),
+                term::key("matches"),
+                term::key("not_matches")
             );
+            decoder.error(at, message);
         }
     }
     Some(())
 }
 
 /// Validates a domain name.
-pub fn dns_name(text: &str) -> Result<(), String> {
+pub fn dns_name(text: &str) -> Result<(), Message> {
     let example = "use a fully qualified name, such as shop.example";
     if text.contains(['/', ':']) {
-        return Err(format!(
+        return Err(message!(
             "a domain name must not have a scheme or port; {example}"
         ));
     }
     match hickory_proto::rr::Name::from_utf8(text) {
         Ok(_) if !text.is_empty() => Ok(()),
-        _ => Err(format!("invalid domain name; {example}")),
+        _ => Err(message!("invalid domain name; {example}")),
     }
 }

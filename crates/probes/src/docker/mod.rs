@@ -16,7 +16,9 @@ use std::cell::RefCell;
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::{Check, Decoder, Kind, Node, Object, duration_text, put, put_if, quote};
+use config_reader::{
+    Check, Decoder, Kind, Node, Object, duration_text, message, put, put_if, quote, term,
+};
 use model::InconclusiveReason;
 use model::codec::{get_span, put_flag, put_span};
 use model::container::{Events, Inspection, Presence, Report, Rules};
@@ -86,11 +88,11 @@ impl ProbeKind for Docker {
 
     /// A name, or a mapping.
     fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        const CONTAINER: Check = Check::Text(|name| container_name(name).map(drop));
+        const CONTAINER: Check = Check::Text(|name| Ok(container_name(name).map(drop)?));
         if matches!(node.kind, Kind::Scalar { .. }) {
             return Some(Self::named(&decoder.text("docker", &node, CONTAINER)?));
         }
-        let mut fields = decoder.fields("'docker'", node)?;
+        let mut fields = decoder.fields(term::key("docker"), node)?;
         let container = fields.required_text(decoder, "container", CONTAINER);
         let daemon = fields.read(decoder, "daemon", read_daemon);
         let grace = fields.read(decoder, "grace", read_grace);
@@ -222,7 +224,7 @@ pub fn read_daemon(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Opt
 /// Reads the key `grace` of a probe or a discovery source.
 pub fn read_grace(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Duration> {
     let grace = decoder.duration_or_off(key, node)?;
-    let message = || format!("'{key}' must be at most 24h");
+    let message = || message!("{} must be at most 24h", term::key(key));
     decoder.value(
         node.at,
         (grace <= GRACE_MAX).then_some(grace).ok_or_else(message),

@@ -15,7 +15,7 @@ mod server;
 mod tests;
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::{Check, Decoder, Kind, Node, Object, put, put_if};
+use config_reader::{Check, Decoder, Kind, Message, Node, Object, message, put, put_if, term};
 use model::ProbeSpec;
 use model::codec::put_flag;
 use net::{ConnectOptions, ProbeError, parse_tls};
@@ -28,8 +28,8 @@ use crate::{Discovered, Preparer, ProbeKind, Run};
 pub use name::public_domain;
 
 const IANA_BOOTSTRAP: &str = "https://data.iana.org/rdap/dns.json";
-const NAME: Check = Check::Text(|text| name::Name::parse(text).map(drop));
-const DATE: Check = Check::Text(|text| manual::parse_date(text).map(drop));
+const NAME: Check = Check::Text(|text| Ok(name::Name::parse(text).map(drop)?));
+const DATE: Check = Check::Text(|text| Ok(manual::parse_date(text).map(drop)?));
 const URL: Check = Check::Text(check_url);
 
 /// The registration of a domain.
@@ -56,10 +56,10 @@ impl Domain {
     }
 }
 
-fn check_url(text: &str) -> Result<(), String> {
+fn check_url(text: &str) -> Result<(), Message> {
     Check::URL.run(&config_reader::escape(text), &|_| None)?;
     if text.contains(['@', '?', '#']) {
-        Err("the URL must not have credentials, a query or a fragment".to_owned())
+        Err("the URL must not have credentials, a query or a fragment".into())
     } else {
         Ok(())
     }
@@ -84,16 +84,23 @@ impl ProbeKind for Domain {
             return Some(Self::named(&decoder.text("domain", &node, NAME)?));
         }
 
-        let mut fields = decoder.fields("'domain'", node)?;
+        let mut fields = decoder.fields(term::key("domain"), node)?;
         let has_server = fields.has("server");
         if has_server && fields.has("bootstrap") {
-            let message = "'server' replaces 'bootstrap'; remove one of them";
+            let message = message!(
+                "{} replaces {}; remove one of them",
+                term::key("server"),
+                term::key("bootstrap")
+            );
             decoder.error(fields.at, message);
         }
         for key in ["server", "bootstrap", "proxy", "tls"] {
             if fields.has("expires") && fields.has(key) {
-                let message =
-                    format!("'expires' replaces the lookup that uses '{key}'; remove one of them");
+                let message = message!(
+                    "{} replaces the lookup that uses {}; remove one of them",
+                    term::key("expires"),
+                    term::key(key)
+                );
                 decoder.error(fields.at, message);
             }
         }

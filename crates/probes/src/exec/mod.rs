@@ -5,7 +5,7 @@ pub(crate) mod run;
 mod tests;
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::{Check, Decoder, Kind, Node, Object, put, put_if};
+use config_reader::{Check, Decoder, Kind, Node, Object, message, put, put_if, term};
 use model::codec::put_flag;
 use model::redact::{self, HIDDEN, hide};
 use net::{ConnectOptions, ProbeError};
@@ -59,7 +59,7 @@ impl ProbeKind for Exec {
                 fail_on_warning: false,
             });
         }
-        let mut fields = decoder.fields("'exec'", node)?;
+        let mut fields = decoder.fields(term::key("exec"), node)?;
         let command = fields
             .require(decoder, "command")
             .take("command")
@@ -173,7 +173,8 @@ fn command(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[Box<str>]>>
         .first()
         .is_none_or(|program| program.trim().is_empty())
     {
-        return decoder.fail(at, "'command' must start with a program");
+        let message = message!("{} must start with a program", term::key("command"));
+        return decoder.fail(at, message);
     }
     let arguments = texts[0].split_once(' ').map(|(_, arguments)| arguments);
     if arguments == Some(HIDDEN) || texts.iter().any(|part| **part == *HIDDEN) {

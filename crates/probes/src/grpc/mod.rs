@@ -6,7 +6,7 @@ pub(crate) mod tests;
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::{Check, Decoder, Kind, Node, Object, choice_name, put, put_if};
+use config_reader::{Check, Decoder, Kind, Node, Object, choice_name, put, put_if, term};
 use model::codec::{get_span, put_span};
 use net::{
     Alpn, ConnectOptions, FAMILIES, Family, ProbeError, Tls, choice_number, get_family, get_tls,
@@ -68,7 +68,7 @@ impl ProbeKind for Grpc {
             return Some(Self::check(&address));
         }
 
-        let mut fields = decoder.fields("'grpc'", node)?;
+        let mut fields = decoder.fields(term::key("grpc"), node)?;
         let check = if fields.has("tls") {
             Check::ANY_PORT
         } else {

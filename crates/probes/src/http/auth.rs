@@ -2,7 +2,7 @@
 
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::Diagnostic;
-use config_reader::{Check, Decoder, Node, values};
+use config_reader::{Check, Decoder, Node, message, term, values};
 use model::redact::hide;
 use model::{SecretSource, get_source, put_source};
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ pub enum Auth {
 
 /// Reads the value of `auth`.
 pub fn auth(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
-    let mut fields = decoder.fields("'auth'", node)?;
+    let mut fields = decoder.fields(term::key("auth"), node)?;
     let basic_node = fields.take("basic");
     let bearer_node = fields.take("bearer");
     let at = fields.at;
@@ -29,7 +29,12 @@ pub fn auth(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
         (Some(node), None) => basic(decoder, node),
         (None, Some(node)) => bearer(decoder, node),
         (Some(_), Some(_)) | (None, None) => {
-            let message = "'auth' requires exactly one of 'basic' and 'bearer'";
+            let message = message!(
+                "{} requires exactly one of {} and {}",
+                term::key("auth"),
+                term::key("basic"),
+                term::key("bearer")
+            );
             decoder.fail(at, Diagnostic::conflict("auth", message))
         }
     }
@@ -40,7 +45,7 @@ pub(super) fn auth_or_oauth2(
     decoder: &mut Decoder<'_>,
     node: Node<'_>,
 ) -> Option<(Option<Auth>, Option<Box<OAuth2>>)> {
-    let mut fields = decoder.fields("'auth'", node)?;
+    let mut fields = decoder.fields(term::key("auth"), node)?;
     let nodes = ["basic", "bearer", "oauth2"].map(|key| fields.take(key));
     let at = fields.at;
     fields.finish(decoder, &[]);
@@ -49,7 +54,13 @@ pub(super) fn auth_or_oauth2(
         [None, Some(node), None] => Some((bearer(decoder, node), None)),
         [None, None, Some(node)] => Some((None, OAuth2::parse(decoder, node).map(Box::new))),
         _ => {
-            let message = "'auth' requires exactly one of 'basic', 'bearer' and 'oauth2'";
+            let message = message!(
+                "{} requires exactly one of {}, {} and {}",
+                term::key("auth"),
+                term::key("basic"),
+                term::key("bearer"),
+                term::key("oauth2")
+            );
             decoder.fail(at, Diagnostic::conflict("auth", message))
         }
     }
@@ -57,7 +68,7 @@ pub(super) fn auth_or_oauth2(
 
 /// Reads `username` and either `password` or `password_file`.
 pub fn basic(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
-    let mut fields = decoder.fields("'basic'", node)?;
+    let mut fields = decoder.fields(term::key("basic"), node)?;
     let at = fields.at;
     let missing = if fields.has("username") {
         (!fields.has("password") && !fields.has("password_file")).then_some("basic.password")
@@ -68,20 +79,31 @@ pub fn basic(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
     let password = values::secret_source(decoder, &mut fields, "password", "password_file");
     fields.finish(decoder, &[]);
     if let Some(key) = missing {
-        let message = "'basic' requires 'username' and either 'password' or 'password_file'";
+        let message = message!(
+            "{} requires {} and either {} or {}",
+            term::key("basic"),
+            term::key("username"),
+            term::key("password"),
+            term::key("password_file")
+        );
         decoder.error(at, Diagnostic::missing(key, message));
     }
     Some(Auth::Basic(username?, password?.0))
 }
 
 fn bearer(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
-    let mut fields = decoder.fields("'bearer'", node)?;
+    let mut fields = decoder.fields(term::key("bearer"), node)?;
     let at = fields.at;
     let complete = fields.has("token") || fields.has("token_file");
     let token = values::secret_source(decoder, &mut fields, "token", "token_file");
     fields.finish(decoder, &[]);
     if !complete {
-        let message = "'bearer' requires 'token' or 'token_file'";
+        let message = message!(
+            "{} requires {} or {}",
+            term::key("bearer"),
+            term::key("token"),
+            term::key("token_file")
+        );
         decoder.error(at, Diagnostic::missing("bearer.token", message));
     }
     Some(Auth::Bearer(token?.0))

@@ -5,8 +5,8 @@ pub(crate) mod expect;
 use config_reader::check::PLACEHOLDER_ERROR;
 use config_reader::host::check_address;
 use config_reader::{
-    Check, Decoder, Fields, Kind, Node, Position, is_token, narrow, quantity, quote, quote_key,
-    sent_text,
+    Check, Decoder, Fields, Kind, Message, Node, Position, is_token, message, narrow, quantity,
+    quote, quote_key, sent_text, term,
 };
 use model::redact::HIDDEN;
 use net::{options, parse_tls};
@@ -31,7 +31,7 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Http> {
         let url = decoder.text("http", &node, Check::URL)?;
         return Some(Http::get(&url));
     }
-    let fields = decoder.fields("'http'", node)?;
+    let fields = decoder.fields(term::key("http"), node)?;
     request(decoder, fields, false)
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn request(
     }
     let http2 = fields.read(decoder, "http2", Decoder::boolean);
     let proxy = fields.text(decoder, "proxy", Check::Text(check_proxy));
-    let resolver = Check::Text(|text| options::resolver(text).map(drop));
+    let resolver = Check::Text(|text| Ok(options::resolver(text).map(drop)?));
     let resolver = fields.text(decoder, "resolver", resolver);
     let family = options::family(decoder, &mut fields);
     let close = options::close(decoder, &mut fields);
@@ -76,7 +76,11 @@ pub(crate) fn request(
     if let Some((true, at)) = stream
         && !expect.body.is_empty()
     {
-        let message = "'expect.body' needs a body that ends; remove it or 'stream: true'";
+        let message = message!(
+            "{} needs a body that ends; remove it or {}",
+            term::key("expect.body"),
+            term::setting("stream", "true")
+        );
         decoder.error(at, message);
     }
     let url = url?;
@@ -116,8 +120,10 @@ pub(crate) fn request(
 pub(crate) fn one_traceparent(decoder: &mut Decoder<'_>, at: Position, http: &Http) {
     let mut headers = http.headers.iter().chain(&http.header_files);
     if headers.any(|(name, _)| name.eq_ignore_ascii_case("traceparent")) {
-        let message =
-            "'traceparent: true' and the 'traceparent' header are mutually exclusive; remove one";
+        let message = message!(
+            "{} and the 'traceparent' header are mutually exclusive; remove one",
+            term::setting("traceparent", "true")
+        );
         decoder.error(at, message);
     }
 }
@@ -125,9 +131,9 @@ pub(crate) fn one_traceparent(decoder: &mut Decoder<'_>, at: Position, http: &Ht
 /// An `http://` URL can reach TLS only through a redirect.
 fn needs_https(decoder: &mut Decoder<'_>, at: Option<Position>, key: &str) {
     if let Some(at) = at {
-        let message = format!(
-            "'{key}' has no effect on an http:// URL without redirects; remove it or use \
-                 https://"
+        let message = message!(
+            "{} has no effect on an http:// URL without redirects; remove it or use https://",
+            term::key(key)
         );
         decoder.error(at, message);
     }
@@ -139,8 +145,11 @@ fn redirects(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> u8 {
     let limit = fields.read_at(decoder, "max_redirects", |r, k, n| r.integer(k, n, 1..=50));
     match (follow, limit) {
         (Some(false), Some((_, at))) => {
-            let message =
-                "'max_redirects' has no effect with 'follow_redirects: false'; remove one";
+            let message = message!(
+                "{} has no effect with {}; remove one",
+                term::key("max_redirects"),
+                term::setting("follow_redirects", "false")
+            );
             decoder.error(at, message);
             0
         }
@@ -155,7 +164,10 @@ fn max_body(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<u32
     let size = quantity::size(&text).filter(|size| (1..=BODY_MAX).contains(size));
     let message = || {
         let text = quote(&text);
-        format!("'{key}' must be from 1 byte to 1024MiB, such as 65536, 64KiB or 10MiB, not {text}")
+        message!(
+            "{} must be from 1 byte to 1024MiB, such as 65536, 64KiB or 10MiB, not {text}",
+            term::key(key)
+        )
     };
     decoder.value(node.at, size.ok_or_else(message)).map(narrow)
 }
@@ -164,7 +176,7 @@ fn max_body(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<u32
 /// sorted by name.
 pub fn headers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(Pairs, Pairs)> {
     let at = node.at;
-    let pairs = decoder.pairs("'headers'", node)?;
+    let pairs = decoder.pairs(term::key("headers"), node)?;
     decoder.at_most(at, "headers", pairs.len(), "entries", HEADERS_MAX)?;
 
     let mut headers: Vec<(Box<str>, Box<str>)> = Vec::with_capacity(pairs.len());
@@ -225,9 +237,9 @@ pub fn is_reserved_header(name: &str) -> bool {
 
 fn not_framing(decoder: &mut Decoder<'_>, name: &str, at: Position) {
     if is_reserved_header(name) {
-        let message = format!(
-            "header '{name}' is set by the probe; remove it (see 'keep_alive' for \
-                 connection reuse)"
+        let message = message!(
+            "header '{name}' is set by the probe; remove it (see {} for connection reuse)",
+            term::key("keep_alive")
         );
         decoder.error(at, message);
     }
@@ -249,30 +261,33 @@ pub(crate) fn one_authorization<'h>(
 ) {
     let both = headers.any(|(name, _)| name.eq_ignore_ascii_case("authorization"));
     if both {
-        let message = "'auth' and the 'Authorization' header are mutually exclusive; remove one";
+        let message = message!(
+            "{} and the 'Authorization' header are mutually exclusive; remove one",
+            term::key("auth")
+        );
         decoder.error(at, message);
     }
 }
 
-pub(crate) fn check_method(text: &str) -> Result<(), String> {
+pub(crate) fn check_method(text: &str) -> Result<(), Message> {
     const KNOWN: [&str; 8] = [
         "GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH", "TRACE",
     ];
     if !is_token(text) {
-        return Err("invalid HTTP method; use one such as GET, HEAD or POST".to_owned());
+        return Err("invalid HTTP method; use one such as GET, HEAD or POST".into());
     }
     match KNOWN.iter().find(|known| known.eq_ignore_ascii_case(text)) {
-        Some(known) if *known != text => Err(format!(
+        Some(known) if *known != text => Err(message!(
             "the method must be upper case; did you mean {known}?"
         )),
         _ if text.eq_ignore_ascii_case("CONNECT") => {
-            Err("the CONNECT method is not supported; use a 'tcp' probe".to_owned())
+            Err("the CONNECT method is not supported; use a 'tcp' probe".into())
         }
         _ => Ok(()),
     }
 }
 
-pub(crate) fn check_proxy(text: &str) -> Result<(), String> {
+pub(crate) fn check_proxy(text: &str) -> Result<(), Message> {
     let example = "invalid proxy URL; use http://HOST:PORT or socks5://HOST:PORT";
     let known = ["http://", "socks5://", "socks5h://"];
     let rest = known.iter().find_map(|scheme| text.strip_prefix(scheme));
@@ -280,9 +295,7 @@ pub(crate) fn check_proxy(text: &str) -> Result<(), String> {
     let rest = rest.strip_suffix('/').unwrap_or(rest);
     let (login, place) = rest.rsplit_once('@').unwrap_or(("", rest));
     if login.split(':').any(|part| part == HIDDEN) {
-        return Err(
-            "'***' is the placeholder for hidden credentials; use the real values".to_owned(),
-        );
+        return Err("'***' is the placeholder for hidden credentials; use the real values".into());
     }
-    check_address(place).map_err(|_| example.to_owned())
+    check_address(place).map_err(|_| example.into())
 }

@@ -8,7 +8,8 @@ use base::wire::{DecodeError, Reader, Writer};
 use config_reader::Diagnostic;
 use config_reader::export::pair;
 use config_reader::{
-    Check, Decoder, Node, Object, escape, put, put_object, quote, sent_text, values,
+    Check, Decoder, Message, Node, Object, escape, message, put, put_object, quote, sent_text,
+    term, values,
 };
 use model::codec::put_pair;
 use model::redact::{self, hide};
@@ -53,7 +54,7 @@ fn is_public_parameter(name: &str) -> bool {
 
 impl OAuth2 {
     pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        let mut fields = decoder.fields("'oauth2'", node)?;
+        let mut fields = decoder.fields(term::key("oauth2"), node)?;
         let at = fields.at;
         let token_url = fields.required_text(decoder, "token_url", Check::Text(check_url));
         let client_id = fields.required_text(decoder, "client_id", Check::Text(check_id));
@@ -71,14 +72,22 @@ impl OAuth2 {
         if let Some((at, _)) = tls
             && !decoder.may_start_with(&token_url, "https://")
         {
-            let message =
-                "'tls' has no effect on an http:// 'token_url'; remove it or use https://";
+            let message = message!(
+                "{} has no effect on an http:// {}; remove it or use https://",
+                term::key("tls"),
+                term::key("token_url")
+            );
             decoder.error(at, message);
         }
         let tls = tls.and_then(|(_, tls)| tls).unwrap_or_default();
         if !has_secret && tls.client.is_none() {
-            let message = "'oauth2' requires 'client_secret', 'client_secret_file' or a client \
-                 certificate in 'tls'";
+            let message = message!(
+                "{} requires {}, {} or a client certificate in {}",
+                term::key("oauth2"),
+                term::key("client_secret"),
+                term::key("client_secret_file"),
+                term::key("tls")
+            );
             decoder.error(at, Diagnostic::missing("oauth2.client_secret", message));
         }
         Some(Self {
@@ -165,20 +174,25 @@ impl OAuth2 {
     }
 }
 
-fn check_url(url: &str) -> Result<(), String> {
+fn check_url(url: &str) -> Result<(), Message> {
     Check::URL.run(&escape(url), &|_| None)?;
     match redact::split_userinfo(url) {
-        Some(_) => Err(
-            "'token_url' must not contain credentials; use 'client_id' and 'client_secret'"
-                .to_owned(),
-        ),
+        Some(_) => Err(message!(
+            "{} must not contain credentials; use {} and {}",
+            term::key("token_url"),
+            term::key("client_id"),
+            term::key("client_secret")
+        )),
         None => Ok(()),
     }
 }
 
-fn check_id(id: &str) -> Result<(), String> {
+fn check_id(id: &str) -> Result<(), Message> {
     if id.is_empty() || id.contains(char::is_control) {
-        Err("'client_id' must not be empty or contain control characters".to_owned())
+        Err(message!(
+            "{} must not be empty or contain control characters",
+            term::key("client_id")
+        ))
     } else {
         Ok(())
     }
@@ -194,14 +208,17 @@ fn scopes(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[Box<str>]>> 
 
 fn parameters(decoder: &mut Decoder<'_>, node: Node<'_>, has_scopes: bool) -> Option<Pairs> {
     let at = node.at;
-    let pairs = decoder.pairs("'endpoint_params'", node)?;
+    let pairs = decoder.pairs(term::key("endpoint_params"), node)?;
     decoder.at_most(at, "endpoint_params", pairs.len(), "entries", ITEMS_MAX)?;
     let mut parameters: Vec<(Box<str>, Box<str>)> = Vec::new();
     for (key, value) in pairs {
         if matches!(&*key.text, "client_id" | "client_secret") || has_scopes && key.text == "scope"
         {
             let name = quote(&key.text);
-            let message = format!("the parameter {name} is already set by 'oauth2'; remove it");
+            let message = message!(
+                "the parameter {name} is already set by {}; remove it",
+                term::key("oauth2")
+            );
             decoder.error(key.at, message);
         }
         let value = sent_text(decoder, &key.text, &value);

@@ -2,7 +2,8 @@
 
 use config_reader::expand::expand;
 use config_reader::{
-    Check, Decoder, Kind, Node, Object, escape, is_token, put, put_if, put_object, put_some, quote,
+    Check, Decoder, Kind, Node, Object, escape, is_token, message, put, put_if, put_object,
+    put_some, quote, term,
 };
 use serde_json::Value;
 
@@ -21,14 +22,18 @@ const NAME_MAX: usize = 64;
 pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<HttpSteps> {
     let (list, traceparent) = match node.kind {
         Kind::Map(_) => {
-            let mut fields = decoder.fields("'http_steps'", node)?;
+            let mut fields = decoder.fields(term::key("http_steps"), node)?;
             let list = fields.require(decoder, "steps").take("steps");
             let traceparent = fields.read(decoder, "traceparent", Decoder::boolean);
             fields.finish(decoder, &[]);
             (list?, traceparent.unwrap_or(false))
         }
         Kind::Scalar { .. } => {
-            let message = "'http_steps' must be a list of steps, or a mapping with 'steps'";
+            let message = message!(
+                "{} must be a list of steps, or a mapping with {}",
+                term::key("http_steps"),
+                term::key("steps")
+            );
             return decoder.fail(node.at, message);
         }
         Kind::List(_) | Kind::Refused => (node, false),
@@ -37,7 +42,8 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<HttpSte
     let at = list.at;
     let items = decoder.list("steps", list)?;
     if items.is_empty() {
-        return decoder.fail(at, "'http_steps' requires at least one step");
+        let message = message!("{} requires at least one step", term::key("http_steps"));
+        return decoder.fail(at, message);
     }
     decoder.at_most(at, "http_steps", items.len(), "steps", STEPS_MAX)?;
 
@@ -81,7 +87,11 @@ fn step(decoder: &mut Decoder<'_>, node: Node<'_>, captured: &mut Vec<String>) -
         && http.redirects > 0
         && !decoder.may_start_with(&http.url, "https://")
     {
-        decoder.error(at, "'cert_valid_for' in a step requires an https:// URL");
+        let message = message!(
+            "{} in a step requires an https:// URL",
+            term::key("cert_valid_for")
+        );
+        decoder.error(at, message);
     }
     let mut sources = captures.iter().flatten();
     if &*http.method == "HEAD" && sources.any(|it| it.header.is_none()) {
@@ -111,7 +121,7 @@ fn captures(
     captured: &mut Vec<String>,
 ) -> Option<Box<[Capture]>> {
     let at = node.at;
-    let mut pairs = decoder.pairs("'capture'", node)?;
+    let mut pairs = decoder.pairs(term::key("capture"), node)?;
     decoder.at_most(at, "capture", pairs.len(), "entries", CAPTURES_MAX)?;
     pairs.sort_by(|(a, _), (b, _)| a.text.cmp(&b.text));
     let mut captures = Vec::new();
@@ -134,11 +144,22 @@ fn capture(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Option<Capt
     let mut fields = decoder.fields("a capture", node)?;
     let at = fields.at;
     match ["json", "header", "regex"].map(|key| fields.has(key)) {
-        [false, false, false] => {
-            decoder.error(at, "a capture requires 'json', 'header' or 'regex'")
-        }
+        [false, false, false] => decoder.error(
+            at,
+            message!(
+                "a capture requires {}, {} or {}",
+                term::key("json"),
+                term::key("header"),
+                term::key("regex")
+            ),
+        ),
         [true, true, _] => {
-            decoder.error(at, "'json' and 'header' are mutually exclusive; remove one");
+            let message = message!(
+                "{} and {} are mutually exclusive; remove one",
+                term::key("json"),
+                term::key("header")
+            );
+            decoder.error(at, message);
         }
         _ => {}
     }
@@ -147,7 +168,7 @@ fn capture(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Option<Capt
         if is_token(name) {
             Ok(())
         } else {
-            Err("invalid header name; use letters, digits and '-'".to_owned())
+            Err("invalid header name; use letters, digits and '-'".into())
         }
     });
     let capture = Capture {

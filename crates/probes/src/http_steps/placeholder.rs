@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use config_reader::{Object, quote};
+use config_reader::{Message, Object, message, quote, term};
 use model::{InconclusiveReason, Reason, SecretSource};
 use net::ProbeError;
 use net::text::encode_segment;
@@ -40,7 +40,7 @@ pub(super) fn check_names(
     text: &str,
     is_supported: bool,
     captured: &[String],
-) -> Result<(), String> {
+) -> Result<(), Message> {
     let is_captured = |name: &str| captured.iter().any(|known| known == name);
     for found in PLACEHOLDER.captures_iter(text) {
         let name = &found[2];
@@ -48,14 +48,19 @@ pub(super) fn check_names(
             continue;
         }
         return Err(if is_supported {
-            format!(
-                "no earlier step captures {}; add it to 'capture', or write ((!name)) for the \
-                 literal text ((name))",
-                quote(name)
+            message!(
+                "no earlier step captures {}; add it to {}, or write ((!name)) for the literal \
+                 text ((name))",
+                quote(name),
+                term::key("capture")
             )
         } else {
-            format!(
-                "(({name})) is supported only in 'url', 'headers', 'body' and 'auth.bearer.token'"
+            message!(
+                "(({name})) is supported only in {}, {}, {} and {}",
+                term::key("url"),
+                term::key("headers"),
+                term::key("body"),
+                term::key("auth.bearer.token")
             )
         });
     }
@@ -63,7 +68,7 @@ pub(super) fn check_names(
     // Other tools use this syntax, which would be sent unchanged.
     let is_foreign = |name: &&String| text.contains(&format!("{{{{{name}}}}}"));
     match captured.iter().find(is_foreign) {
-        Some(name) if is_supported => Err(format!("write (({name})) to insert a captured value")),
+        Some(name) if is_supported => Err(message!("write (({name})) to insert a captured value")),
         _ => Ok(()),
     }
 }
@@ -72,18 +77,21 @@ pub(super) fn check_names(
 pub(super) fn check_host(
     http: &Http,
     expand: impl Fn(&str) -> Option<String>,
-) -> Result<(), &'static str> {
+) -> Result<(), Message> {
     let http = marked(http, "\0");
     let url = expand(&http.url).unwrap_or_default();
     let rest = url.split_once("://").map_or(&*url, |(_, rest)| rest);
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
     let fragment = rest.split_once('#').unwrap_or_default().1;
     if authority.contains('\0') || fragment.contains('\0') {
-        return Err("a captured value is allowed only in the path and the query of 'url'");
+        return Err(message!(
+            "a captured value is allowed only in the path and the query of {}",
+            term::key("url")
+        ));
     }
     let mut headers = http.headers.iter();
     if headers.any(|(name, value)| name.eq_ignore_ascii_case("host") && value.contains('\0')) {
-        Err("a captured value is not allowed in the 'Host' header")
+        Err("a captured value is not allowed in the 'Host' header".into())
     } else {
         Ok(())
     }

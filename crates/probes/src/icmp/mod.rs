@@ -8,7 +8,8 @@ use std::net::IpAddr;
 
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{
-    Check, Decoder, Kind, Node, Object, choice_name, narrow, put, put_if, put_some,
+    Check, Decoder, Kind, Message, Node, Object, choice_name, message, narrow, put, put_if,
+    put_some, term,
 };
 use net::{
     ConnectOptions, FAMILIES, Family, Local, ProbeError, choice_number, get_family, options,
@@ -49,9 +50,13 @@ impl Icmp {
     }
 }
 
-fn source_address(text: &str) -> Result<IpAddr, String> {
-    let error = "'source' must be an IP address of the node, without a port";
-    text.parse().map_err(|_| error.to_owned())
+fn source_address(text: &str) -> Result<IpAddr, Message> {
+    text.parse().map_err(|_| {
+        message!(
+            "{} must be an IP address of the node, without a port",
+            term::key("source")
+        )
+    })
 }
 
 impl ProbeKind for Icmp {
@@ -71,7 +76,7 @@ impl ProbeKind for Icmp {
             let address = decoder.text("icmp", &node, Check::HOST)?;
             return Some(Self::ping(&address));
         }
-        let mut fields = decoder.fields("'icmp'", node)?;
+        let mut fields = decoder.fields(term::key("icmp"), node)?;
         let address = fields.required_text(decoder, "address", Check::HOST);
         let packets = fields.read(decoder, "packets", |r, k, n| r.integer(k, n, 1..=100));
         let max_loss = fields.read(decoder, "max_loss", |r, k, n| r.integer(k, n, 0..=99));

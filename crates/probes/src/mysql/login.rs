@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use config_reader::{Message, message, term};
 use model::Reason;
 use mysql_common::auth::plugins::{AuthProc, ChallengeResponsePlugin, Context, Response};
 use mysql_common::collations::CollationId;
@@ -49,11 +50,12 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    pub(super) fn new(user: &str, database: Option<&str>) -> Result<Self, String> {
+    pub(super) fn new(user: &str, database: Option<&str>) -> Result<Self, Message> {
         for (key, name) in [("user", user), ("database", database.unwrap_or_default())] {
             if name.chars().count() > NAME_CHARS_MAX {
-                return Err(format!(
-                    "'{key}' must have at most {NAME_CHARS_MAX} characters"
+                return Err(message!(
+                    "{} must have at most {NAME_CHARS_MAX} characters",
+                    term::key(key)
                 ));
             }
         }

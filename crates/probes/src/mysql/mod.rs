@@ -8,6 +8,7 @@ mod run;
 #[cfg(test)]
 mod tests;
 
+use config_reader::Message;
 use net::ProbeError;
 
 use crate::Run;
@@ -43,7 +44,7 @@ impl Dialect for MySql {
         &self.0
     }
 
-    fn session(user: &str, given: &Parameters) -> Result<Account, String> {
+    fn session(user: &str, given: &Parameters) -> Result<Account, Message> {
         Account::new(user, given.get("dbname"))
     }
 

@@ -5,6 +5,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+use config_reader::Message;
 use net::ProbeError;
 use tokio_postgres::Config;
 use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
@@ -54,7 +55,7 @@ impl Dialect for Postgres {
         &self.0
     }
 
-    fn session(user: &str, given: &Parameters) -> Result<Config, String> {
+    fn session(user: &str, given: &Parameters) -> Result<Config, Message> {
         let binding = given.choice("channel_binding", &CHANNEL_BINDINGS)?;
         let mut session = Config::new();
         session

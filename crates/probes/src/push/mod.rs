@@ -4,7 +4,9 @@ use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::Diagnostic;
 use config_reader::cron::Cron;
-use config_reader::{Decoder, Fields, Kind, Node, Object, duration_text, put, values};
+use config_reader::{
+    Decoder, Fields, Kind, Node, Object, duration_text, message, put, term, values,
+};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use model::redact::hide;
@@ -36,10 +38,14 @@ impl ProbeKind for Push {
             return Some(Self::every(every));
         }
 
-        let mut fields = decoder.fields("'push'", node)?;
+        let mut fields = decoder.fields(term::key("push"), node)?;
         if fields.has("every") == fields.has("cron") {
-            let message = "'push' requires exactly one of 'every' (such as 1d) and 'cron' (such as \"0 \
-                 3 * * 1-5\")";
+            let message = message!(
+                "{} requires exactly one of {} (such as 1d) and {} (such as \"0 3 * * 1-5\")",
+                term::key("push"),
+                term::key("every"),
+                term::key("cron")
+            );
             decoder.error(fields.at, Diagnostic::conflict("push.every", message));
         }
 
@@ -117,8 +123,9 @@ fn every(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Durati
     let every = decoder.duration(key, node)?;
     let is_valid = (EVERY.0..=EVERY.1).contains(&every);
     let message = || {
-        format!(
-            "'{key}' must be from 1s to 400d, not {}",
+        message!(
+            "{} must be from 1s to 400d, not {}",
+            term::key(key),
             duration_text(every)
         )
     };
@@ -138,7 +145,10 @@ fn schedule(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<(Sched
         if let Some((_, at)) = zone {
             decoder.error(
                 at,
-                Diagnostic::missing("push.cron", "'zone' requires 'cron'"),
+                Diagnostic::missing(
+                    "push.cron",
+                    message!("{} requires {}", term::key("zone"), term::key("cron")),
+                ),
             );
         }
         return None;

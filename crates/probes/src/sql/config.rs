@@ -3,7 +3,8 @@
 use config_reader::expand::expand;
 use config_reader::values::secret_source;
 use config_reader::{
-    Check, Decoder, Kind, Node, Object, choice_name, put, put_if, put_object, put_some,
+    Check, Decoder, Kind, Node, Object, choice_name, message, put, put_if, put_object, put_some,
+    term,
 };
 use model::SecretSource;
 use model::redact::{self, hide};
@@ -20,7 +21,10 @@ const fn url_check<D: Dialect>() -> Check {
 
 const QUERY: Check = Check::Text(|query| {
     if query.trim().is_empty() || query.contains('\0') {
-        return Err("'query' must not be empty or contain a NUL character".to_owned());
+        return Err(message!(
+            "{} must not be empty or contain a NUL character",
+            term::key("query")
+        ));
     }
     Ok(())
 });
@@ -44,10 +48,15 @@ pub(crate) fn parse<D: Dialect>(decoder: &mut Decoder<'_>, node: Node<'_>) -> Op
 }
 
 fn mapping<D: Dialect>(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Settings> {
-    let mut fields = decoder.fields(format!("'{}'", D::NAME), node)?;
+    let mut fields = decoder.fields(term::key(D::NAME), node)?;
     let is_url = fields.has("url");
     if is_url == fields.has("address") {
-        let message = format!("'{}' requires exactly one of 'url' and 'address'", D::NAME);
+        let message = message!(
+            "{} requires exactly one of {} and {}",
+            term::key(D::NAME),
+            term::key("url"),
+            term::key("address")
+        );
         decoder.error(fields.at, message);
     }
 
@@ -87,7 +96,11 @@ fn tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
             if decoder.boolean("tls", &node)? {
                 Some(Tls::default())
             } else {
-                decoder.fail(node.at, "to connect without TLS, use 'sslmode: disable'")
+                let message = message!(
+                    "to connect without TLS, use {}",
+                    term::setting("sslmode", "disable")
+                );
+                decoder.fail(node.at, message)
             }
         }
         _ => parse_tls(decoder, node),

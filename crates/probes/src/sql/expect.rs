@@ -1,6 +1,6 @@
 //! Conditions on the result of a query.
 
-use config_reader::{Check, Decoder, Node, Object, put, put_some};
+use config_reader::{Check, Decoder, Node, Object, message, put, put_some, term};
 use model::Reason;
 use net::ProbeError;
 
@@ -40,7 +40,7 @@ pub(crate) struct Expect<P = Box<str>> {
 
 impl Expect {
     pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        let mut fields = decoder.fields("'expect'", node)?;
+        let mut fields = decoder.fields(term::key("expect"), node)?;
         let expect = Self {
             value: fields.text(decoder, "value", Check::ANY),
             matches: fields.text(decoder, "matches", Check::PATTERN),
@@ -48,11 +48,20 @@ impl Expect {
             min_rows: fields.read(decoder, "min_rows", |d, k, n| d.integer(k, n, 1..=ROWS_MAX)),
         };
         if expect.rows.is_some() && expect.min_rows.is_some() {
-            let message = "'rows' and 'min_rows' are mutually exclusive; remove one";
+            let message = message!(
+                "{} and {} are mutually exclusive; remove one",
+                term::key("rows"),
+                term::key("min_rows")
+            );
             decoder.error(fields.at, message);
         }
         if expect.rows == Some(0) && (expect.value.is_some() || expect.matches.is_some()) {
-            let message = "'value' and 'matches' require a row; remove 'rows: 0'";
+            let message = message!(
+                "{} and {} require a row; remove {}",
+                term::key("value"),
+                term::key("matches"),
+                term::setting("rows", "0")
+            );
             decoder.error(fields.at, message);
         }
         fields.finish(decoder, &[]);

@@ -1,7 +1,7 @@
 //! Combines a connection URL and the keys next to it into the parameters of a session.
 
 use config_reader::check::PLACEHOLDER_ERROR;
-use config_reader::{choice_name, one_of};
+use config_reader::{Message, choice_name, message, one_of, term};
 use model::redact::HIDDEN;
 use net::{Endpoint, Host, NameRule, Tls, parse_address};
 use percent_encoding::percent_decode_str;
@@ -41,7 +41,7 @@ pub(super) struct Login<D: Dialect> {
 
 impl<D: Dialect> Login<D> {
     /// Errors never quote a value, because a misplaced password may be part of any of them.
-    pub(super) fn of(probe: &Settings, expand: Expand<'_>) -> Result<Self, String> {
+    pub(super) fn of(probe: &Settings, expand: Expand<'_>) -> Result<Self, Message> {
         let server = expand(&probe.server)?;
         let (endpoint, mut given) = if probe.is_url {
             parse_url::<D>(&server)?
@@ -63,9 +63,10 @@ impl<D: Dialect> Login<D> {
 
         let (sslmode, tls) = encryption(probe, given.choice("sslmode", &SSL_MODES)?)?;
         let user = given.get("user").ok_or_else(|| {
-            format!(
-                "a user is required; use {}://USER@HOST or set 'user'",
-                D::NAME
+            message!(
+                "a user is required; use {}://USER@HOST or set {}",
+                D::NAME,
+                term::key("user")
             )
         })?;
         Ok(Self {
@@ -88,7 +89,7 @@ impl<D: Dialect> Login<D> {
     }
 }
 
-fn encryption(probe: &Settings, mode: Option<SslMode>) -> Result<(SslMode, Option<Tls>), String> {
+fn encryption(probe: &Settings, mode: Option<SslMode>) -> Result<(SslMode, Option<Tls>), Message> {
     let needs_tls = probe.tls.is_some() || probe.cert_valid_for.is_some();
     let mode = mode.unwrap_or(if needs_tls {
         SslMode::Require
@@ -98,8 +99,10 @@ fn encryption(probe: &Settings, mode: Option<SslMode>) -> Result<(SslMode, Optio
 
     let name = choice_name(&SSL_MODES, mode);
     if needs_tls && mode < SslMode::Require {
-        return Err(format!(
-            "'tls' and 'cert_valid_for' require TLS; remove sslmode '{name}'"
+        return Err(message!(
+            "{} and {} require TLS; remove sslmode '{name}'",
+            term::key("tls"),
+            term::key("cert_valid_for")
         ));
     }
 
@@ -109,8 +112,9 @@ fn encryption(probe: &Settings, mode: Option<SslMode>) -> Result<(SslMode, Optio
         ..Tls::default()
     });
     if verify && !tls.verify {
-        return Err(format!(
-            "'verify: false' contradicts sslmode '{name}'; remove one of them"
+        return Err(message!(
+            "{} contradicts sslmode '{name}'; remove one of them",
+            term::setting("verify", "false")
         ));
     }
     Ok((mode, (mode != SslMode::Disable).then_some(tls)))
@@ -131,20 +135,20 @@ fn endpoint<D: Dialect>(address: &str) -> Result<Endpoint, String> {
 }
 
 /// Parses a connection URL. Unlike a form, it does not use `+` for a space.
-pub(super) fn parse_url<D: Dialect>(text: &str) -> Result<(Endpoint, Parameters), String> {
+pub(super) fn parse_url<D: Dialect>(text: &str) -> Result<(Endpoint, Parameters), Message> {
     let is_known = |scheme: &str| D::SCHEMES.iter().any(|it| it.name == scheme);
     let Some((_, rest)) = text
         .split_once("://")
         .filter(|(scheme, _)| is_known(scheme))
     else {
         let starts = Vec::from_iter(D::SCHEMES.iter().map(|it| format!("{}://", it.name)));
-        return Err(format!("the URL must start with {}", starts.join(" or ")));
+        return Err(message!("the URL must start with {}", starts.join(" or ")));
     };
 
     let tail = rest.find(['/', '?']).map_or("", |at| &rest[at..]);
     if tail.contains('@') || rest.contains(|c: char| c == '#' || c.is_control()) {
         let remedy = "percent-encode '/', '?', '#' and '@' in the URL's password and parameters";
-        return Err(remedy.to_owned());
+        return Err(remedy.into());
     }
 
     let url = Url::parse(text).map_err(|error| format!("invalid URL: {error}"))?;
@@ -162,7 +166,7 @@ pub(super) fn parse_url<D: Dialect>(text: &str) -> Result<(Endpoint, Parameters)
     let mut given = Parameters::default();
     for (name, value) in parts.into_iter().chain(query) {
         if value == HIDDEN {
-            return Err(PLACEHOLDER_ERROR.to_owned());
+            return Err(PLACEHOLDER_ERROR.into());
         }
         let value = percent_decode_str(value).decode_utf8();
         let value = value.map_err(|_| "the URL is not percent-encoded UTF-8")?;
@@ -171,9 +175,12 @@ pub(super) fn parse_url<D: Dialect>(text: &str) -> Result<(Endpoint, Parameters)
     Ok((endpoint, given))
 }
 
-fn duplicate(name: &str) -> String {
+fn duplicate(name: &str) -> Message {
     let name = if name == "dbname" { "database" } else { name };
-    format!("'{name}' is specified twice; remove it from the URL")
+    message!(
+        "{} is specified twice; remove it from the URL",
+        term::key(name)
+    )
 }
 
 /// Connection parameters under libpq's names.
@@ -181,20 +188,25 @@ fn duplicate(name: &str) -> String {
 pub(crate) struct Parameters(Vec<(&'static str, String)>);
 
 impl Parameters {
-    fn add<D: Dialect>(&mut self, name: &str, value: String) -> Result<(), String> {
+    fn add<D: Dialect>(&mut self, name: &str, value: String) -> Result<(), Message> {
         if value.is_empty() {
             return Ok(());
         }
         let Some(name) = D::PARAMETERS.iter().copied().find(|known| *known == name) else {
             let is_name = name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
             let name = if is_name { name } else { HIDDEN };
-            return Err(format!(
-                "unsupported URL parameter '{name}'; use {}, or the keys 'tls' and 'timeout'",
-                one_of(D::PARAMETERS)
+            return Err(message!(
+                "unsupported URL parameter '{name}'; use {}, or the keys {} and {}",
+                one_of(D::PARAMETERS),
+                term::key("tls"),
+                term::key("timeout")
             ));
         };
         if value.contains('\0') {
-            return Err(format!("'{name}' must not contain a NUL character"));
+            return Err(message!(
+                "{} must not contain a NUL character",
+                term::key(name)
+            ));
         }
         if self.get(name).is_some() {
             return Err(duplicate(name));
@@ -212,13 +224,13 @@ impl Parameters {
         &self,
         name: &str,
         choices: &[(&str, T)],
-    ) -> Result<Option<T>, String> {
+    ) -> Result<Option<T>, Message> {
         let Some(text) = self.get(name) else {
             return Ok(None);
         };
         let found = choices.iter().find(|(known, _)| *known == text);
         let names: Vec<&str> = choices.iter().map(|&(known, _)| known).collect();
-        let error = || format!("'{name}' must be {}", one_of(&names));
+        let error = || message!("{} must be {}", term::key(name), one_of(&names));
         Ok(Some(found.ok_or_else(error)?.1))
     }
 }

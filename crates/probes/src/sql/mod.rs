@@ -10,7 +10,7 @@ mod login;
 use std::sync::Arc;
 
 use base::Duration;
-use config_reader::escape;
+use config_reader::{Message, escape};
 use model::{Reason, SecretSource};
 use net::{Alpn, Close, ConnectOptions, Family, ProbeError, Tls, TlsOptions};
 
@@ -62,7 +62,7 @@ pub(crate) trait Dialect: Sized {
     fn settings(&self) -> &Settings;
 
     /// Errors must not quote a value, because a misplaced password may be part of it.
-    fn session(user: &str, given: &Parameters) -> Result<Self::Session, String>;
+    fn session(user: &str, given: &Parameters) -> Result<Self::Session, Message>;
 
     /// Performs one check. The caller enforces the timeout.
     async fn check(run: &Run<'_>, prepared: &Prepared<Self>) -> Result<(), ProbeError>;

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use config_reader::yaml::Kind;
-use config_reader::{Decoder, Fields, Object, escape, put, put_duration, put_object};
+use config_reader::{
+    Decoder, Fields, Object, escape, message, put, put_duration, put_object, term,
+};
 use model::alerting::Sink;
 use model::{Alerting, check_name};
 
@@ -20,7 +22,7 @@ pub(crate) fn read(
     };
 
     if let Some(node) = fields.take("warn")
-        && let Some(mut warn) = decoder.fields("'warn'", node)
+        && let Some(mut warn) = decoder.fields(term::key("warn"), node)
     {
         alerting.latency = warn.read(decoder, "latency", Decoder::duration);
         alerting.cert_valid_for = warn.read(decoder, "cert_valid_for", Decoder::duration_or_off);
@@ -62,15 +64,22 @@ pub(super) fn notify(
         Kind::List(items) => items,
         _ => decoder.one_or_more("notify", node)?,
     };
-    decoder.at_most(at, "notify", items.len(), "sinks", Alerting::NOTIFY_MAX)?;
+    decoder.at_most(
+        at,
+        "notify",
+        items.len(),
+        message!("{}s", term::sink()),
+        Alerting::NOTIFY_MAX,
+    )?;
 
     let mut names = BTreeSet::new();
     for item in items {
         let name = decoder.expanded("notify", &item)?;
         if !Sink::is_valid_name(&name) {
             let limit = Sink::NAME_MAX;
-            let message = format!(
-                "each name in 'notify' must have 1 to {limit} bytes and no control characters"
+            let message = message!(
+                "each name in {} must have 1 to {limit} bytes and no control characters",
+                term::key("notify")
             );
             return decoder.fail(item.at, message);
         }

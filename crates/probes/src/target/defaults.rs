@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::Duration;
-use config_reader::{Decoder, Fields, Node, Position, narrow, quantity, quote};
+use config_reader::{Decoder, Fields, Node, Position, message, narrow, quantity, quote, term};
 use model::{Definition, Locations, Rule, Zones};
 
 use super::{alerting, locations};
@@ -100,7 +100,7 @@ impl Defaults {
 pub fn defaults(decoder: &mut Decoder<'_>, node: Node<'_>) -> Defaults {
     let mut defaults = Defaults::built_in();
     let before = decoder.errors.count();
-    let Some(mut fields) = decoder.fields("'defaults'", node) else {
+    let Some(mut fields) = decoder.fields(term::key("defaults"), node) else {
         return defaults;
     };
     let timing = Timing::read(decoder, &mut fields);
@@ -162,7 +162,10 @@ fn interval(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Dur
     let bounds = Definition::INTERVAL_MIN..=Definition::INTERVAL_MAX;
     let message = || {
         let interval = quantity::duration_text(interval);
-        format!("'interval' must be from 100ms to 24h, not {interval}")
+        message!(
+            "{} must be from 100ms to 24h, not {interval}",
+            term::key("interval")
+        )
     };
     let inside = bounds.contains(&interval).then_some(interval);
     decoder.value(node.at, inside.ok_or_else(message))
@@ -172,14 +175,19 @@ fn fall(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<(u16, u
     let text = decoder.expanded(key, node)?;
     let Some((fall, of)) = quantity::fall(&text) else {
         let text = quote(&text);
-        let message =
-            format!("'fall' must be an integer or a ratio such as \"3 of 5\", not {text}");
+        let message = message!(
+            "{} must be an integer or a ratio such as \"3 of 5\", not {text}",
+            term::key("fall")
+        );
         return decoder.fail(node.at, message);
     };
     let message = if fall == 0 {
-        "'fall' must be at least 1".to_owned()
+        message!("{} must be at least 1", term::key("fall"))
     } else if of < fall || (of > fall && of > Rule::WINDOW_MAX) {
-        format!("invalid 'fall: {fall} of {of}'; the second number must be from {fall} to 64")
+        message!(
+            "invalid {}; the second number must be from {fall} to 64",
+            term::setting("fall", &format!("{fall} of {of}"))
+        )
     } else {
         return Some((fall, of));
     };

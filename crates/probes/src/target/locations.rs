@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use config_reader::values::check_node_name;
-use config_reader::{Decoder, Fields, Kind, Node, Position, escape, quote};
+use config_reader::{Decoder, Fields, Kind, Node, Position, escape, message, quote, term};
 use model::{DownIf, Locations, Zones};
 use serde_json::{Value, json};
 
@@ -24,7 +24,12 @@ pub(crate) fn read(
     if fields.has("down_if")
         && let Some(node) = fields.take("down_if")
     {
-        let message = "'down_if' belongs inside 'from', as in `from: { each: all, down_if: any }`";
+        let message = message!(
+            "{} belongs inside {}, as in {}",
+            term::key("down_if"),
+            term::key("from"),
+            term::example("from", "{ each: all, down_if: any }")
+        );
         decoder.error(node.at, message);
     }
     from.and_then(|(at, from)| Some((from?, at)))
@@ -32,7 +37,7 @@ pub(crate) fn read(
 
 fn locations(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Option<Locations>> {
     if matches!(node.kind, Kind::Map(_)) {
-        let fields = decoder.fields("'from'", node)?;
+        let fields = decoder.fields(term::key("from"), node)?;
         let from = if fields.has("node") {
             on_node(decoder, fields)
         } else {
@@ -44,8 +49,13 @@ fn locations(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Option<Locatio
         ANY => Some(None),
         ALL => decoder.fail(
             node.at,
-            "'from: all' is ambiguous; use `from: { each: all }` to check from every zone, or \
-             `from: any` to check from any one node",
+            message!(
+                "{} is ambiguous; use {} to check from every zone, or {} to check from any one \
+                 node",
+                term::setting("from", "all"),
+                term::example("from", "{ each: all }"),
+                term::example("from", "any")
+            ),
         ),
         _ => zones(decoder, "from", node).map(|zones| Some(Locations::Only(zones))),
     }
@@ -56,10 +66,12 @@ fn on_node(decoder: &mut Decoder<'_>, mut fields: Fields<'_>) -> Option<Location
     let from = fields.read(decoder, "node", |r, k, n| r.parsed(k, n, node));
     for key in ["each", "down_if"] {
         if let Some(other) = fields.take(key) {
-            decoder.error(
-                other.at,
-                format!("'{key}' conflicts with 'node'; remove one"),
+            let message = message!(
+                "{} conflicts with {}; remove one",
+                term::key(key),
+                term::key("node")
             );
+            decoder.error(other.at, message);
         }
     }
     fields.finish(decoder, &[]);
@@ -77,12 +89,23 @@ fn each(decoder: &mut Decoder<'_>, mut fields: Fields<'_>) -> Option<Locations> 
 
     let Some(node) = each else {
         return match down_if {
-            Some((_, at)) => {
-                decoder.fail(at, "'down_if' requires 'each', such as `each: [eu, us]`")
-            }
+            Some((_, at)) => decoder.fail(
+                at,
+                message!(
+                    "{} requires {}, such as {}",
+                    term::key("down_if"),
+                    term::key("each"),
+                    term::example("each", "[eu, us]")
+                ),
+            ),
             None => decoder.fail(
                 at,
-                "'from' must be a zone, a list of zones, or a mapping with 'each' or 'node'",
+                message!(
+                    "{} must be a zone, a list of zones, or a mapping with {} or {}",
+                    term::key("from"),
+                    term::key("each"),
+                    term::key("node")
+                ),
             ),
         };
     };
@@ -90,10 +113,11 @@ fn each(decoder: &mut Decoder<'_>, mut fields: Fields<'_>) -> Option<Locations> 
     let zones = match keyword(decoder, "each", &node)?.as_str() {
         ALL => None,
         ANY => {
-            return decoder.fail(
-                node.at,
-                "'each' must be 'all' or a list of zones, not 'any'",
+            let message = message!(
+                "{} must be 'all' or a list of zones, not 'any'",
+                term::key("each")
             );
+            return decoder.fail(node.at, message);
         }
         _ => Some(zones(decoder, "each", node)?),
     };

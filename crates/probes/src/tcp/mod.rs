@@ -8,7 +8,8 @@ mod tests;
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{
-    Check, Decoder, Fields, Kind, Node, Object, choice_name, put, put_duration, put_some,
+    Check, Decoder, Fields, Kind, Node, Object, choice_name, message, put, put_duration, put_some,
+    term,
 };
 use model::codec::{get_span, put_flag, put_span};
 use net::{
@@ -106,7 +107,7 @@ impl ProbeKind for Tcp {
             return Some(Self::connect(&address));
         }
 
-        let mut fields = decoder.fields("'tcp'", node)?;
+        let mut fields = decoder.fields(term::key("tcp"), node)?;
         let address = fields.required_text(decoder, "address", Check::ADDRESS);
         let is_disabled =
             |node: &Node<'_>| matches!(&node.kind, Kind::Scalar { text, .. } if text == "false");
@@ -124,9 +125,14 @@ impl ProbeKind for Tcp {
         fields.finish(decoder, &[]);
 
         let tls = match tls {
-            Some((at, true, _)) if starttls.is_some() => {
-                decoder.fail(at, "'starttls' conflicts with 'tls: false'; remove one")
-            }
+            Some((at, true, _)) if starttls.is_some() => decoder.fail(
+                at,
+                message!(
+                    "{} conflicts with {}; remove one",
+                    term::key("starttls"),
+                    term::setting("tls", "false")
+                ),
+            ),
             Some((_, _, tls)) => tls,
             None => None,
         };
@@ -253,7 +259,12 @@ pub(crate) fn cert_valid_for(
 ) -> Option<Duration> {
     let (valid_for, at) = fields.read_at(decoder, "cert_valid_for", Decoder::duration)?;
     if !has_tls {
-        decoder.error(at, "'cert_valid_for' requires 'tls: true'");
+        let message = message!(
+            "{} requires {}",
+            term::key("cert_valid_for"),
+            term::setting("tls", "true")
+        );
+        decoder.error(at, message);
     }
     Some(valid_for)
 }

@@ -47,7 +47,7 @@ pub(crate) fn parsed(yaml: &str) -> Probe {
 /// Parses a target as the API does, and returns the first error.
 pub(crate) fn parse_request(yaml: &str) -> Result<Definition, String> {
     let parsed = target::parse_target("t", yaml, &|_| Some("p".to_owned()));
-    parsed.map_err(|errors| errors[0].message.clone())
+    parsed.map_err(|errors| errors[0].message.to_string())
 }
 
 /// Asserts that a probe exports the `settings` that it was parsed from, and has this stored form.

@@ -1,7 +1,9 @@
 //! The `tls` probe: a handshake that checks the certificate.
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::{Check, Decoder, Kind, Node, Object, choice_name, put, put_duration, put_some};
+use config_reader::{
+    Check, Decoder, Kind, Node, Object, choice_name, put, put_duration, put_some, term,
+};
 use net::options::{close, family};
 use net::tls::options::tls_fields;
 use net::{ConnectOptions, ProbeError, Tls, put_connection, tls_json};
@@ -34,7 +36,7 @@ impl ProbeKind for TlsProbe {
             tcp.tls = Some(Tls::default());
             return Some(Self(tcp));
         }
-        let mut fields = decoder.fields("'tls'", node)?;
+        let mut fields = decoder.fields(term::key("tls"), node)?;
         let address = fields.required_text(decoder, "address", Check::ANY_PORT);
         let tls = tls_fields(decoder, &mut fields);
         let tcp = Tcp {

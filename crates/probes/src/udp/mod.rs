@@ -6,7 +6,7 @@ mod tests;
 
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::Diagnostic;
-use config_reader::{Check, Decoder, Node, Object, choice_name, put, put_if};
+use config_reader::{Check, Decoder, Node, Object, choice_name, message, put, put_if, term};
 use net::{ConnectOptions, FAMILIES, Family, ProbeError, choice_number, get_family, options};
 
 use crate::dialogue::{PreparedStep, Step, dialogue, dialogue_json, get_step, put_dialogue};
@@ -39,7 +39,7 @@ impl ProbeKind for Udp {
 
     /// There is no short form, because the probe needs a payload.
     fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        let mut fields = decoder.fields("'udp'", node)?;
+        let mut fields = decoder.fields(term::key("udp"), node)?;
         let address = fields.required_text(decoder, "address", Check::ADDRESS);
         let at = fields.at;
         let steps = fields.require(decoder, "dialogue").take("dialogue");
@@ -49,7 +49,12 @@ impl ProbeKind for Udp {
         let sends_first =
             |steps: &[Step]| matches!(steps.first(), Some(Step::Send(_) | Step::Bytes(_)));
         if steps.as_deref().is_some_and(|steps| !sends_first(steps)) {
-            let message = "'udp.dialogue' must start with 'send' or 'send_hex'";
+            let message = message!(
+                "{} must start with {} or {}",
+                term::key("udp.dialogue"),
+                term::key("send"),
+                term::key("send_hex")
+            );
             decoder.error(at, Diagnostic::conflict("dialogue", message));
         }
         Some(Self {

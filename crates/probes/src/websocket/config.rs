@@ -6,6 +6,7 @@ use config_reader::expand::escape;
 use config_reader::export::{Object, put_duration};
 use config_reader::values::sent_text;
 use config_reader::yaml::{Kind, Node};
+use config_reader::{Message, message, term};
 use net::options;
 use net::tls::options::parse_tls;
 use serde_json::Value;
@@ -26,7 +27,7 @@ const RESERVED: [&str; 5] = [
     "sec-websocket-extensions",
 ];
 
-pub(super) fn check_url(url: &str) -> Result<(), String> {
+pub(super) fn check_url(url: &str) -> Result<(), Message> {
     Check::URL
         .run(&escape(&http_url(url)?), &|_| None)
         .map(drop)
@@ -38,7 +39,7 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<WebSock
         let url = decoder.text("websocket", &node, Check::Text(check_url))?;
         return Some(WebSocket::open(&url));
     }
-    let mut fields = decoder.fields("'websocket'", node)?;
+    let mut fields = decoder.fields(term::key("websocket"), node)?;
     let at = fields.at;
     let url = fields.required_text(decoder, "url", Check::Text(check_url));
     let uses_tls = fields.has("tls") || fields.has("cert_valid_for");
@@ -66,7 +67,12 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<WebSock
     }
     let url = url?;
     if uses_tls && !decoder.may_start_with(&url, "wss://") {
-        decoder.error(at, "'tls' and 'cert_valid_for' require a wss:// URL");
+        let message = message!(
+            "{} and {} require a wss:// URL",
+            term::key("tls"),
+            term::key("cert_valid_for")
+        );
+        decoder.error(at, message);
     }
     let steps = send.map(Step::Send).into_iter();
     Some(WebSocket {

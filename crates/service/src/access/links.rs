@@ -11,6 +11,7 @@ use base::Wall;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config::Token;
+use config_reader::message;
 use net::text::encode_segment;
 use tokio::task::JoinSet;
 
@@ -116,8 +117,9 @@ impl Link {
     /// Checks a code without using it. The status of the error is 410 if the code was valid once.
     pub fn verify(handle: &NodeHandle, kind: Kind, code: &str) -> Result<Self, Error> {
         if handle.is_catching_up() {
-            let detail = "the node is catching up with its peers; try again in a few seconds";
-            return Err(Error::unavailable(detail.to_owned()));
+            let detail = message!("the node is catching up with its peers")
+                .with_advice("try again in a few seconds");
+            return Err(Error::unavailable(detail));
         }
         let link = Self::signed(&Tokens::of(handle), kind, code)
             .ok_or_else(|| Error::malformed("this link is incomplete or was revoked"))?;
@@ -176,9 +178,10 @@ impl Link {
             >= USED_LINKS.limit
         {
             let limit = USED_LINKS.limit;
-            let detail = format!(
-                "too many links of the token '{name}' were used recently (limit: {limit}); try again later"
-            );
+            let detail = message!(
+                "too many links of the token '{name}' were used recently (limit: {limit})"
+            )
+            .with_advice("try again later");
             return Err(Error::new(ErrorKind::Busy, detail));
         }
 

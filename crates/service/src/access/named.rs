@@ -3,7 +3,7 @@
 use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use config::{Role, Token};
-use config_reader::Secret;
+use config_reader::{Secret, message};
 use tokio::sync::Mutex;
 
 use super::credentials::allow_owner;
@@ -102,14 +102,15 @@ pub async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Err
     }
     let local = list(handle).into_iter().find(|it| it.name == name);
     if local.ok_or_else(|| not_found(name))?.source == "generated" {
-        return Err(Error::conflict(format!(
-            "the token '{name}' is defined in the data directory; delete the file 'token' there, \
-             restart the node and revoke 'owner'"
-        )));
+        return Err(Error::conflict(
+            message!("the token '{name}' is defined in the data directory")
+                .with_advice("delete the file 'token' there, restart the node and revoke 'owner'"),
+        ));
     }
-    Err(Error::defined_in_file(format!(
-        "the token '{name}' is defined in the config file; remove it there and reload"
-    )))
+    Err(Error::defined_in_file(
+        message!("the token '{name}' is defined in the config file")
+            .with_advice("remove it there and reload"),
+    ))
 }
 
 /// The error for a token that does not exist.

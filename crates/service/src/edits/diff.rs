@@ -83,7 +83,9 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     let config = &new.config;
     let view = handle.view_owned();
     let mut errors = Vec::new();
-    let mut refusal = compat::require_config(&view, config).err();
+    let mut refusal = compat::require_config(&view, config)
+        .err()
+        .map(String::from);
     if is_for_another_member(&running, &view, config) {
         report.0.notes.push(format!(
             "the file belongs to node '{}', so only the cluster-wide sections were compared",

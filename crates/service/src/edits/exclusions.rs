@@ -2,6 +2,7 @@
 
 use agent::compat::Feature;
 use api::Incident;
+use config_reader::{message, term};
 use serde_json::{Value, json};
 
 use super::Editor;
@@ -21,19 +22,22 @@ impl Editor {
         let reason = reason.trim();
         if !(1..=REASON_MAX).contains(&reason.chars().count()) || reason.contains(char::is_control)
         {
-            return Err(Error::refused(vec![format!(
-                "'reason' must be one line of 1 to {REASON_MAX} characters"
+            return Err(Error::refused(vec![message!(
+                "{} must be one line of 1 to {REASON_MAX} characters",
+                term::key("reason")
             )]));
         }
 
         let span = downtime(incident).ok_or_else(|| {
             Error::conflict(
-                "this incident is no downtime; only the outage of a whole target counts",
+                message!("this incident is no downtime")
+                    .with_advice("only the outage of a whole target counts"),
             )
         })?;
         if incident.ended_at.is_none() {
             return Err(Error::conflict(
-                "this outage has not ended; correct or pause the target first",
+                message!("this outage has not ended")
+                    .with_advice("correct or pause the target first"),
             ));
         }
         compat::require(handle, Feature::Exclusions, "excluding an outage")?;
@@ -42,10 +46,9 @@ impl Editor {
         let items = handle.items_owned();
         let old = stored(&items, incident).pop();
         if old.is_none() && EXCLUSIONS.items(&items).count() >= EXCLUSIONS.limit {
-            let detail = format!(
-                "too many outages are excluded (limit: {}); count some of them again",
-                EXCLUSIONS.limit
-            );
+            let limit = EXCLUSIONS.limit;
+            let detail = message!("too many outages are excluded (limit: {limit})")
+                .with_advice("count some of them again");
             return Err(Error::new(ErrorKind::Full, detail));
         }
 

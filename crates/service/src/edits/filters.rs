@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent::handle::{NodeHandle, found_by};
-use config_reader::escape;
+use config_reader::{escape, message};
 use health::alerting::Matcher;
 use health::{Definition, Row, Source, View};
 use notify::config::listed_values;
@@ -177,7 +177,8 @@ impl Editor {
             return silences::set_matchers(self.handle(), &silence.id, matchers).await;
         }
 
-        let gone = || Error::conflict(format!("{filter} no longer exists; try again"));
+        let gone =
+            || Error::conflict(message!("{filter} no longer exists").with_advice("try again"));
         let (section, name) = filter.item().ok_or_else(gone)?;
         let stored = self.handle().items().get(section.key, name).cloned();
         let mut settings = stored.ok_or_else(gone)?.settings.clone();

@@ -25,7 +25,7 @@ use api::{ImportItem, ImportRequest};
 use base::Duration;
 use config::items::node_of;
 use config::replicated::{Resolved, STATUS_PAGE};
-use config_reader::Diagnostic;
+use config_reader::{Diagnostic, message};
 use health::ApiItem;
 use serde_json::Value;
 use tokio::runtime::Handle;
@@ -57,7 +57,7 @@ pub type Turn = Arc<OwnedSemaphorePermit>;
 pub async fn turn(service: &Service) -> Result<Turn, Error> {
     let permit =
         tokio::time::timeout(TURN_WAIT, Arc::clone(&service.imports).acquire_owned()).await;
-    let busy = "another import is running; try again when it has ended";
+    let busy = message!("another import is running").with_advice("try again when it has ended");
     let permit = permit.ok().and_then(Result::ok).map(Arc::new);
     permit.ok_or_else(|| Error::new(ErrorKind::Busy, busy))
 }
@@ -71,9 +71,8 @@ pub async fn import(
     author: Author,
 ) -> Result<Outcomes, Error> {
     if request.items.len() > ITEMS_MAX {
-        let detail = format!(
-            "too many items (limit: {ITEMS_MAX}); split the file, or convert it to a config file with `roundsman import`"
-        );
+        let detail = message!("too many items (limit: {ITEMS_MAX})")
+            .with_advice("split the file, or convert it to a config file with `roundsman import`");
         return Err(Error::new(ErrorKind::TooLarge, detail));
     }
 
@@ -104,8 +103,12 @@ pub async fn import(
         };
         Handle::current().block_on(run.steps(&service, request))
     });
-    task.await
-        .map_err(|_| Error::new(ErrorKind::Internal, "the import was interrupted; repeat it"))
+    task.await.map_err(|_| {
+        Error::new(
+            ErrorKind::Internal,
+            message!("the import was interrupted").with_advice("repeat it"),
+        )
+    })
 }
 
 fn names_sinks(item: &ImportItem) -> bool {

@@ -2,6 +2,7 @@
 
 use config::items::{node_of, parse};
 use config::replicated::Resolved;
+use config_reader::message;
 use health::Answer;
 use serde_json::Value;
 
@@ -55,7 +56,8 @@ impl Editor {
             .filter(|(other, _)| ***other != *name);
         if others.count() >= section.limit {
             let Section { noun, limit, .. } = section;
-            let detail = format!("too many {noun}s (limit: {limit}); delete one first");
+            let detail =
+                message!("too many {noun}s (limit: {limit})").with_advice("delete one first");
             return Err(Error::new(ErrorKind::Full, detail));
         }
 

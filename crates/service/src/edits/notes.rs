@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use api::Incident;
+use config_reader::message;
 use health::text::thousands;
 
 use super::Editor;
@@ -22,7 +23,8 @@ impl Editor {
         let text = text.trim();
         if text.chars().count() > CHARACTERS_MAX {
             let limit = thousands(CHARACTERS_MAX);
-            let detail = format!("the note is too long (limit: {limit} characters); shorten it");
+            let detail = message!("the note is too long (limit: {limit} characters)")
+                .with_advice("shorten it");
             return Err(Error::new(ErrorKind::Invalid, detail));
         }
 

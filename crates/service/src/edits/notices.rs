@@ -10,7 +10,7 @@ use agent::handle::{NodeHandle, NodeRequest};
 use api::NoticeDraft;
 use base::Duration;
 use config::status_page::DEFAULT;
-use config_reader::{one_of, quote};
+use config_reader::{Message, message, one_of, quote, term};
 use health::Answer;
 use health::notice::{Change, Impact, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
 use net::text::rfc3339;
@@ -30,7 +30,7 @@ const TEXT_MAX: usize = 16 << 10;
 const SERVICES_MAX: usize = 50;
 
 /// The invalid fields of a [`NoticeDraft`], each with its error.
-pub type FieldErrors = Vec<(&'static str, String)>;
+pub type FieldErrors = Vec<(&'static str, Message)>;
 
 /// Returns the next update of `notice`, or the first update of a new one.
 pub fn validate(
@@ -45,15 +45,22 @@ pub fn validate(
         (1..=TITLE_MAX).contains(&title.chars().count()) && !title.contains(['\r', '\n'])
     };
     if !title.map_or(notice.is_some(), is_title) {
-        let error = format!("'title' must be one line of 1 to {TITLE_MAX} characters");
+        let error = message!(
+            "{} must be one line of 1 to {TITLE_MAX} characters",
+            term::key("title")
+        );
         errors.push(("title", error));
     }
 
     let text = draft.text.trim().replace("\r\n", "\n").replace('\r', "\n");
     if text.is_empty() {
-        errors.push(("text", "'text' must not be empty".to_owned()));
+        errors.push(("text", message!("{} must not be empty", term::key("text"))));
     } else if text.len() > TEXT_MAX {
-        let error = format!("'text' has {} bytes (limit: {TEXT_MAX})", text.len());
+        let error = message!(
+            "{} has {} bytes (limit: {TEXT_MAX})",
+            term::key("text"),
+            text.len().to_string()
+        );
         errors.push(("text", error));
     }
 
@@ -63,7 +70,7 @@ pub fn validate(
     };
     if progress.is_none() {
         let states = one_of(&Progress::ALL.map(Progress::name));
-        errors.push(("state", format!("'state' must be {states}")));
+        errors.push(("state", message!("{} must be {states}", term::key("state"))));
     }
 
     let impact = draft.impact.as_ref().and_then(|name| {
@@ -71,8 +78,9 @@ pub fn validate(
         let error = || {
             (
                 "impact",
-                format!(
-                    "'impact' must be {}",
+                message!(
+                    "{} must be {}",
+                    term::key("impact"),
                     one_of(&Impact::ALL.map(Impact::name))
                 ),
             )
@@ -133,7 +141,7 @@ fn pages<'a>(
     draft: &'a NoticeDraft,
     handle: &NodeHandle,
     notice: Option<&'a Notice>,
-) -> Result<Vec<&'a str>, String> {
+) -> Result<Vec<&'a str>, Message> {
     let current = notice.map_or(vec![DEFAULT], pages_of);
     let Some(names) = &draft.pages else {
         return Ok(current);
@@ -143,9 +151,15 @@ fn pages<'a>(
     let known = Vec::from_iter(pages.iter().map(|it| it.id()));
     match names.iter().find(|name| !known.contains(name)) {
         _ if notice.is_some() && names == current => Ok(names),
-        _ if notice.is_some() => Err("'pages' cannot be changed; post a new notice".to_owned()),
-        _ if names.is_empty() => Err("'pages' must name at least one page".to_owned()),
-        Some(name) => Err(format!(
+        _ if notice.is_some() => Err(message!(
+            "{} cannot be changed; post a new notice",
+            term::key("pages")
+        )),
+        _ if names.is_empty() => Err(message!(
+            "{} must name at least one page",
+            term::key("pages")
+        )),
+        Some(name) => Err(message!(
             "there is no status page {}; use {}",
             quote(name),
             one_of(&known)
@@ -160,11 +174,12 @@ fn services_error(
     notice: Option<&Notice>,
     pages: &[&str],
     names: &BTreeSet<&str>,
-) -> Option<String> {
+) -> Option<Message> {
     if names.len() > SERVICES_MAX {
         let count = names.len();
-        return Some(format!(
-            "'services' has {count} names (limit: {SERVICES_MAX})"
+        return Some(message!(
+            "{} has {count} names (limit: {SERVICES_MAX})",
+            term::key("services")
         ));
     }
 
@@ -187,7 +202,7 @@ fn services_error(
         [DEFAULT] => "/status",
         _ => "one of the notice's pages",
     };
-    Some(format!(
+    Some(message!(
         "there is no public service {name}; use a name that {place} shows"
     ))
 }
@@ -204,9 +219,10 @@ fn not_found(id: &str) -> Error {
 }
 
 fn too_many_open() -> Error {
-    Error::conflict(format!(
-        "too many open notices (limit: {OPEN_MAX}); resolve or delete one first"
-    ))
+    Error::conflict(
+        message!("too many open notices (limit: {OPEN_MAX})")
+            .with_advice("resolve or delete one first"),
+    )
 }
 
 /// Makes the roster know the names that a notice uses, so that it recognizes even an immediate rename.
@@ -255,9 +271,10 @@ pub async fn post(
     match handle.call(request).await? {
         Answer::NotFound => Err(not_found(&id)),
         Answer::Full if find(handle, &id).is_ok_and(|n| n.updates().len() >= UPDATES_MAX) => {
-            Err(Error::conflict(format!(
-                "the notice has too many updates (limit: {UPDATES_MAX}); resolve it and post a new one"
-            )))
+            Err(Error::conflict(
+                message!("the notice has too many updates (limit: {UPDATES_MAX})")
+                    .with_advice("resolve it and post a new one"),
+            ))
         }
         Answer::Full => Err(too_many_open()),
         _ => {

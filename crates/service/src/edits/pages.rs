@@ -114,7 +114,7 @@ pub(super) async fn restore_places(editor: &Editor, places: &[&Place]) -> Vec<St
                 .await
                 .err()
                 .map(|it| it.detail().to_owned()),
-            Err(errors) => errors.into_iter().next().map(|it| it.message),
+            Err(errors) => errors.first().map(|error| error.message.to_string()),
         };
         warnings
             .extend(error.map(|why| format!("the status page '{name}' was not updated: {why}")));

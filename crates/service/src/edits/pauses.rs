@@ -7,6 +7,7 @@ use agent::handle::{NodeHandle, NodeRequest, Wait, found_by};
 use api::PauseResult;
 use base::{Duration, Version, Wall};
 use config::Role;
+use config_reader::{Message, message};
 use health::{Answer, Definition, Pause, Pauses, Row, Selector, Source, View};
 use net::text::rfc3339;
 use serde_json::json;
@@ -74,12 +75,13 @@ pub async fn pause(
 
     let request = |reply| NodeRequest::Pause(selectors.clone(), pause, reply);
     let answer = handle.call(request).await?;
-    let Answer::Replaced(version) = answer.map_err(|why| Error::conflict(why.join("; ")))? else {
+    let Answer::Replaced(version) = answer.map_err(Error::conflict)? else {
         let all = Pauses::MAX;
         let by_label = Pauses::BY_LABEL_MAX;
         return Err(Error::new(
             ErrorKind::Full,
-            format!("too many pauses (limit: {all}, of which {by_label} by label); resume some"),
+            message!("too many pauses (limit: {all}, of which {by_label} by label)")
+                .with_advice("resume some"),
         ));
     };
 
@@ -103,16 +105,22 @@ pub async fn pause(
 
 /// Why a user with `role` cannot resume a target that has `paused: true`.
 #[must_use]
-pub fn obstacle(row: &Row, role: Role) -> Option<&'static str> {
+pub fn obstacle(row: &Row, role: Role) -> Option<Message> {
     let definition = row.definition();
     if !definition.paused {
         None
     } else if row.source == Source::File {
-        Some("paused in the target's configuration; remove 'paused: true' from the config file")
+        Some(
+            message!("paused in the target's configuration")
+                .with_advice("remove 'paused: true' from the config file"),
+        )
     } else if found_by(&definition).is_some() {
-        Some("paused in the target's configuration; change it in its discovery source")
+        Some(
+            message!("paused in the target's configuration")
+                .with_advice("change it in its discovery source"),
+        )
     } else if role < Role::Admin {
-        Some("paused in the target's configuration, which only the role admin may change")
+        Some("paused in the target's configuration, which only the role admin may change".into())
     } else {
         None
     }
@@ -161,7 +169,7 @@ impl Editor {
         let cleared = self.clear_paused(to_clear, role).await?;
         let Some(version) = cleared.or(ended) else {
             let cause = still_paused(&view, selectors, role).next();
-            let none = || format!("no pause applies to {}", describe(selectors));
+            let none = || message!("no pause applies to {}", describe(selectors));
             return Err(Error::conflict(cause.unwrap_or_else(none)));
         };
 
@@ -173,6 +181,7 @@ impl Editor {
         result.still_paused = Some(
             still_paused(&view, selectors, role)
                 .take(LISTED_MAX)
+                .map(String::from)
                 .collect(),
         );
         Ok(result)
@@ -226,11 +235,13 @@ async fn end_pauses(
             change_log::pause(handle, (selectors, describe_one), None, by).await;
             Ok(Some(version))
         }
-        Answer::Full => Err(Error::conflict(format!(
-            "too many targets were resumed from one pause by label (limit: {}); resume the \
-             label, and pause fewer targets",
-            Pause::EXCEPTIONS_MAX
-        ))),
+        Answer::Full => Err(Error::conflict(
+            message!(
+                "too many targets were resumed from one pause by label (limit: {})",
+                Pause::EXCEPTIONS_MAX.to_string()
+            )
+            .with_advice("resume the label, and pause fewer targets"),
+        )),
         _ => Ok(None),
     }
 }
@@ -283,17 +294,15 @@ fn still_paused<'a>(
     view: &'a View,
     selectors: &'a [Selector],
     role: Role,
-) -> impl Iterator<Item = String> {
+) -> impl Iterator<Item = Message> {
     let paused = selected(view, selectors).filter(|row| row.is_paused());
     paused.map(move |row| {
         let title = row.title();
         match obstacle(row, role) {
-            Some(why) => format!("'{title}' is {why}"),
-            None if row.definition().paused => format!(
-                "'{title}' is paused {}; remove 'paused: true', or choose Resume on its page",
-                cause(view, row)
-            ),
-            None => format!("'{title}' is paused {}", cause(view, row)),
+            Some(why) => message!("'{title}' is {}", why),
+            None if row.definition().paused => message!("'{title}' is paused {}", cause(view, row))
+                .with_advice("remove 'paused: true', or choose Resume on its page"),
+            None => message!("'{title}' is paused {}", cause(view, row)),
         }
     })
 }

@@ -6,6 +6,7 @@ use agent::handle::changes::{Subject, action_of};
 use agent::handle::{NodeHandle, deleted_pages};
 use api::LoggedChange;
 use base::Duration;
+use config_reader::message;
 use health::Selector;
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -79,9 +80,10 @@ pub async fn one(
     let items = editor.handle.items_owned();
     let entry = items.change(id).map(|it| read(&items, it));
     let entry = entry.filter(|it| caller.may(reader(it))).ok_or_else(|| {
-        Error::not_found(format!(
-            "there is no change '{id}'; it may have been dropped from the log"
-        ))
+        Error::not_found(
+            message!("there is no change '{id}'")
+                .with_advice("it may have been dropped from the log"),
+        )
     })?;
     let (mut errors, warnings) = all(editor, caller, std::slice::from_ref(&entry)).await;
     errors.pop().map_or(Ok((entry, warnings)), Err)
@@ -150,8 +152,10 @@ fn version(handle: &NodeHandle, caller: &Principal, entry: &LoggedChange) -> Res
     let version = items.version(&entry.id).filter(|_| is_known);
     let Some(mut version) = version.and_then(|it| serde_json::from_str::<Value>(it).ok()) else {
         return Err(Error::conflict(
-            "this change has no earlier version; only edits and deletions of targets, sinks, windows, pages and \
-             settings outside a config file can be restored",
+            message!("this change has no earlier version").with_advice(
+                "only edits and deletions of targets, sinks, windows, pages and settings \
+                 outside a config file can be restored",
+            ),
         ));
     };
 
@@ -160,7 +164,8 @@ fn version(handle: &NodeHandle, caller: &Principal, entry: &LoggedChange) -> Res
         return Err(Error::new(ErrorKind::Forbidden, detail));
     }
     if exists(handle, entry) {
-        let detail = format!("'{name}' exists again; delete it first to restore the deleted one");
+        let detail = message!("'{name}' exists again")
+            .with_advice("delete it first to restore the deleted one");
         return if is_deletion {
             Err(Error::conflict(detail))
         } else {
@@ -215,10 +220,13 @@ async fn target(
         probes::target::parse_target(name, settings, &|_| None).map_err(Error::refused)?;
     // The usual advice, to choose another name, does not apply here.
     titles::admit(&handle.view(), &definition).map_err(|_| {
-        Error::conflict(format!(
-            "another target now has the name of '{}'; rename or delete that one first",
-            definition.title()
-        ))
+        Error::conflict(
+            message!(
+                "another target now has the name of '{}'",
+                definition.title()
+            )
+            .with_advice("rename or delete that one first"),
+        )
     })?;
 
     let gone = definition

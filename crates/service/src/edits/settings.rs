@@ -7,6 +7,7 @@ use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use agent::handle::access::NAME;
 use config::public_paths::base_url;
+use config_reader::message;
 use serde_json::{Map, Value};
 use url::{Host, Url};
 
@@ -60,9 +61,10 @@ pub(super) fn admit(handle: &NodeHandle, settings: &Value) -> Result<Value, Erro
         let is_changed = after.get(key) != before.get(key) && after.contains_key(key);
         let is_opened = key == READ && settings[READ] == "open" && handle.are_reads_closed();
         if (is_changed || is_opened) && is_in_file(handle, key) {
-            return Err(Error::defined_in_file(format!(
-                "'api.{key}' is set in the config file, which overrides the API; change it there and reload"
-            )));
+            return Err(Error::defined_in_file(
+                message!("'api.{key}' is set in the config file, which overrides the API")
+                    .with_advice("change it there and reload"),
+            ));
         }
     }
 

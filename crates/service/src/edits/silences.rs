@@ -5,6 +5,7 @@ use std::sync::Arc;
 use agent::handle::{NodeHandle, NodeRequest, Wait};
 use api::{PostedSilence, SilenceId};
 use base::{Duration, Wall};
+use config_reader::message;
 use health::alerting::{Kind, Matcher, Patterns, Quieting, Scope, Silence};
 use net::text::parse_rfc3339;
 use notify::patterns::{self, PATTERNS_MAX};
@@ -290,9 +291,10 @@ fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Error>
         .filter(|m| m.is_regex)
         .count();
     if count > PATTERNS_MAX && of.iter().any(|m| m.is_regex) {
-        return Err(Error::malformed(format!(
-            "silences would contain {count} regular expressions (limit: {PATTERNS_MAX}); end some first"
-        )));
+        return Err(Error::malformed(
+            message!("silences would contain {count} regular expressions (limit: {PATTERNS_MAX})")
+                .with_advice("end some first"),
+        ));
     }
 
     Ok(Silence {

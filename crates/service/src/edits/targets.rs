@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent::handle::{DeleteOutcome, NodeHandle, PutOutcome, found_by};
 use base::Version;
-use config_reader::Diagnostic;
+use config_reader::{Diagnostic, message};
 use discovery::config::FOUND_BY;
 use health::{Definition, Locations, Row, Source, View};
 use serde_json::Value;
@@ -170,9 +170,10 @@ pub(super) fn unknown_sink(name: &str) -> Error {
 pub fn reject_reserved_label(definition: &Definition) -> Result<(), Error> {
     match found_by(definition) {
         None => Ok(()),
-        Some(_) => Err(Error::malformed(format!(
-            "the label '{FOUND_BY}' is reserved for discovered targets; remove it"
-        ))),
+        Some(_) => Err(Error::malformed(
+            message!("the label '{FOUND_BY}' is reserved for discovered targets")
+                .with_advice("remove it"),
+        )),
     }
 }
 
@@ -181,9 +182,10 @@ pub fn reject_discovered(handle: &NodeHandle, name: &str) -> Result<(), Error> {
     let definition = handle.view().get(name).map(Row::definition);
     match definition.as_deref().and_then(found_by) {
         None => Ok(()),
-        Some(list) => Err(Error::conflict(format!(
-            "'{name}' was found by the discovery source '{list}'; change it there"
-        ))),
+        Some(list) => Err(Error::conflict(
+            message!("'{name}' was found by the discovery source '{list}'")
+                .with_advice("change it there"),
+        )),
     }
 }
 
@@ -226,16 +228,16 @@ impl Editor {
 
 /// The error for a change to a target of the config file.
 pub fn from_file(name: &str) -> Error {
-    Error::defined_in_file(format!(
-        "'{name}' is defined in the config file, which overrides the API; change it \
-                 there and reload"
-    ))
+    Error::defined_in_file(
+        message!("'{name}' is defined in the config file, which overrides the API")
+            .with_advice("change it there and reload"),
+    )
 }
 
 fn full() -> Error {
     Error::new(
         ErrorKind::Full,
-        "the node has reached its target limit; remove some targets first",
+        message!("the node has reached its target limit").with_advice("remove some targets first"),
     )
 }
 

@@ -2,7 +2,7 @@
 
 use config::replicated::{STATUS_PAGE, STATUS_PAGES};
 use config::status_page::StatusPage;
-use config_reader::escape;
+use config_reader::{escape, message};
 use health::{Definition, Row, View};
 use serde_json::Value;
 
@@ -13,13 +13,16 @@ use crate::published::former_name;
 pub fn reject_taken(view: &View, text: &str, own: Option<&str>) -> Result<(), Error> {
     match view.resolve(text).filter(|it| Some(it.name()) != own) {
         None => Ok(()),
-        Some(other) if other.title() == text => Err(Error::conflict(format!(
-            "a target named '{text}' already exists; choose another name"
-        ))),
-        Some(other) => Err(Error::conflict(format!(
-            "'{text}' is the permanent name of the target '{}'; choose another name",
-            other.title()
-        ))),
+        Some(other) if other.title() == text => Err(Error::conflict(
+            message!("a target named '{text}' already exists").with_advice("choose another name"),
+        )),
+        Some(other) => Err(Error::conflict(
+            message!(
+                "'{text}' is the permanent name of the target '{}'",
+                other.title()
+            )
+            .with_advice("choose another name"),
+        )),
     }
 }
 

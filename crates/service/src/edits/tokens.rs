@@ -2,7 +2,7 @@
 
 use agent::compat::Feature;
 use config::{Role, Token};
-use config_reader::Secret;
+use config_reader::{Secret, message};
 
 use super::Editor;
 use crate::access::named::{self, OWNER};
@@ -21,17 +21,20 @@ impl Editor {
         let handle = self.handle();
         let tokens = Tokens::of(handle);
         if [OWNER, Token::DEFAULT_NAME].contains(&name) {
-            let detail = format!("the name '{name}' is reserved; choose another name");
+            let detail =
+                message!("the name '{name}' is reserved").with_advice("choose another name");
             return Err(Error::conflict(detail));
         }
         let is_stored = TOKENS.has(&tokens.items, name);
         if is_stored || tokens.signers().any(|it| *it.name == *name) {
-            let detail = format!("a token named '{name}' already exists; choose another name");
+            let detail = message!("a token named '{name}' already exists")
+                .with_advice("choose another name");
             return Err(Error::conflict(detail));
         }
         if TOKENS.items(&tokens.items).count() >= TOKENS.limit {
             let limit = TOKENS.limit;
-            let detail = format!("too many tokens (limit: {limit}); revoke one first");
+            let detail =
+                message!("too many tokens (limit: {limit})").with_advice("revoke one first");
             return Err(Error::new(ErrorKind::Full, detail));
         }
         compat::require(handle, Feature::Items, "this token")?;

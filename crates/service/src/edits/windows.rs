@@ -6,6 +6,7 @@ use agent::handle::NodeHandle;
 use agent::handle::items::StoredItem;
 use base::{Duration, Wall};
 use config::replicated::Resolved;
+use config_reader::message;
 use health::section::MAINTENANCE;
 use net::text::rfc3339;
 use notify::MaintenanceWindow;
@@ -73,11 +74,15 @@ impl Editor {
             let period = window_of(item).and_then(MaintenanceWindow::once);
             source == "api" && period.is_some_and(|(from, until)| from < now && now < until)
         };
-        let item = stored.get(MAINTENANCE, name).filter(is_in_progress).ok_or_else(|| {
-        Error::conflict(format!(
-            "'{name}' is not a one-time window from the API that is in progress; reload the list"
-        ))
-    })?;
+        let item = stored
+            .get(MAINTENANCE, name)
+            .filter(is_in_progress)
+            .ok_or_else(|| {
+                Error::conflict(
+                    message!("'{name}' is not a one-time window from the API that is in progress")
+                        .with_advice("reload the list"),
+                )
+            })?;
 
         let mut settings = item.settings.clone();
         settings.as_object_mut().and_then(|it| it.remove("for"));

@@ -3,7 +3,7 @@
 //! Only values that are known to be harmless are shown. Unlike in a config file, no path of a URL is
 //! harmless, because a user cannot move it to a variable.
 
-use config_reader::{Decoder, Kind, Node, Position, quote_key};
+use config_reader::{Decoder, Kind, Message, Node, Position, message, quote_key};
 use model::redact::HIDDEN;
 use notify::config::kinds;
 use serde_json::Value;
@@ -75,10 +75,11 @@ pub(super) fn restore(decoder: &mut Decoder<'_>, root: &mut Node<'_>, stored: Op
     let new = long_form(&root.clone().into_value());
     // Beside another password, the restored user name would be shown.
     if is_user_secret(&real) && !is_user_secret(&new) {
-        let user = quote_key("user").to_string();
+        let user = quote_key("user");
         for (at, key) in restored.iter().filter(|it| it.1 == user) {
-            let message = format!(
-                "{key}: the password was changed; enter the user name in place of {HIDDEN}"
+            let message = message!(
+                "{}: the password was changed; enter the user name in place of {HIDDEN}",
+                key
             );
             decoder.error(*at, message);
         }
@@ -86,9 +87,10 @@ pub(super) fn restore(decoder: &mut Decoder<'_>, root: &mut Node<'_>, stored: Op
 
     if destination(&new) != destination(&real) {
         for (at, key) in restored {
-            let message = format!(
-                "{key}: the destination was changed, and a stored secret is not sent to a new one; \
-                 enter it again in place of {HIDDEN}"
+            let message = message!(
+                "{}: the destination was changed, and a stored secret is not sent to a new one; \
+                 enter it again in place of {HIDDEN}",
+                key
             );
             decoder.error(at, message);
         }
@@ -115,7 +117,7 @@ fn destination(settings: &Value) -> Vec<&Value> {
 struct Restorer<'a, 'e> {
     decoder: &'a mut Decoder<'e>,
     /// The position and quoted key of each restored value.
-    restored: &'a mut Vec<(Position, String)>,
+    restored: &'a mut Vec<(Position, Message)>,
 }
 
 impl Restorer<'_, '_> {
@@ -144,13 +146,14 @@ impl Restorer<'_, '_> {
                 if !is_bare && (is_template || !text.contains(HIDDEN)) {
                     return;
                 }
-                let name = quote_key(key).to_string();
+                let name = quote_key(key);
                 if real.is_string() && *shown == **text || is_bare && !real.is_null() {
                     node.kind = node_of(real).kind;
                     self.restored.push((node.at, name));
                 } else {
-                    let message = format!(
-                        "{name}: no stored secret matches this value with {HIDDEN}; enter the whole value"
+                    let message = message!(
+                        "{}: no stored secret matches this value with {HIDDEN}; enter the whole value",
+                        name
                     );
                     self.decoder.error(node.at, message);
                 }

@@ -26,7 +26,7 @@ fn source(keys: &str) -> Result<Discovery, String> {
     let mut reader = Reader::open(&text).unwrap().unwrap();
     let node = reader.node(&mut decoder.errors).unwrap();
     let source = config::read(&mut decoder, node, &Defaults::built_in(), &[]).pop();
-    source.ok_or_else(|| decoder.errors.into_sorted("").remove(0).message)
+    source.ok_or_else(|| decoder.errors.into_sorted("").remove(0).message.into())
 }
 
 /// The address of the host in Docker's default network.

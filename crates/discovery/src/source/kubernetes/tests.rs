@@ -19,7 +19,7 @@ fn source(keys: &str) -> Result<Discovery, String> {
     let node = reader.node(&mut decoder.errors).unwrap();
     let mut all = crate::config::read(&mut decoder, node, &Defaults::built_in(), &[]);
     match decoder.errors.into_sorted("").into_iter().next() {
-        Some(error) => Err(error.message),
+        Some(error) => Err(error.message.into()),
         None => Ok(all.pop().unwrap()),
     }
 }

@@ -1,8 +1,6 @@
 //! A mapping of a module file that is being read, and the file's errors and warnings.
 
-use std::borrow::Cow;
-
-use config_reader::{Decoder, Diagnostic, Fields, Node, Position};
+use config_reader::{Decoder, Diagnostic, Fields, Message, Node, Position};
 
 use super::is_bare;
 
@@ -16,7 +14,7 @@ impl Parser {
     /// `place` names the mapping in errors.
     pub(super) fn open<'a>(
         &'a mut self,
-        place: impl Into<Cow<'static, str>>,
+        place: impl Into<Message>,
         node: Node<'a>,
     ) -> Option<Section<'a>> {
         Some(Section {

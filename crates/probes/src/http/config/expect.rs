@@ -3,7 +3,9 @@
 //! Rules have a canonical order: `matches`, `not_matches`, `json`, and headers by name.
 
 use config_reader::decode::is_null;
-use config_reader::{Check, Decoder, Fields, Kind, Node, Position, one_of, quantity, quote};
+use config_reader::{
+    Check, Decoder, Fields, Kind, Node, Position, message, one_of, quantity, quote, term,
+};
 use serde_json::{Map, Value};
 
 use super::header_name;
@@ -28,7 +30,7 @@ pub(crate) fn expect(
     decoder: &mut Decoder<'_>,
     node: Node<'_>,
 ) -> Option<(Expect, Option<Position>)> {
-    let mut fields = decoder.fields("'expect'", node)?;
+    let mut fields = decoder.fields(term::key("expect"), node)?;
     let status = fields.take("status").and_then(|n| statuses(decoder, n));
     let body = fields.take("body").and_then(|n| body(decoder, n));
     let headers = fields.take("headers").and_then(|n| headers(decoder, n));
@@ -66,13 +68,16 @@ fn status(decoder: &mut Decoder<'_>, node: &Node<'_>) -> Option<(u16, u16)> {
     let valid = range.filter(|&(low, high)| 100 <= low && low <= high && high <= 999);
     let message = || {
         let text = quote(&text);
-        format!("'status' must be a code from 100 to 999 or a range such as 200-299, not {text}")
+        message!(
+            "{} must be a code from 100 to 999 or a range such as 200-299, not {text}",
+            term::key("status")
+        )
     };
     decoder.value(node.at, valid.ok_or_else(message))
 }
 
 fn body(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[BodyRule]>> {
-    let mut fields = decoder.fields("'body'", node)?;
+    let mut fields = decoder.fields(term::key("body"), node)?;
     let matches = patterns(decoder, &mut fields, "matches");
     let not_matches = patterns(decoder, &mut fields, "not_matches");
     let json = fields.take("json");
@@ -112,7 +117,7 @@ pub(crate) fn texts(
 }
 
 fn json_rule(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<JsonRule> {
-    let mut fields = decoder.fields("'json'", node)?;
+    let mut fields = decoder.fields(term::key("json"), node)?;
     let path = fields.required_text(decoder, "path", JSON_PATH);
     let any = fields.read_at(decoder, "any", Decoder::boolean);
     let at = fields.at;
@@ -123,18 +128,30 @@ fn json_rule(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<JsonRule> {
     fields.finish(decoder, &[]);
 
     if given.len() > 1 {
-        let message = "a 'json' rule allows only one comparison; use a list of rules";
+        let message = message!(
+            "a {} rule allows only one comparison; use a list of rules",
+            term::key("json")
+        );
         return decoder.fail(at, message);
     }
     let Some((name, compare, node)) = given.pop() else {
         let names = COMPARES.map(|(name, _)| name);
-        let message = format!("'json' requires a comparison: {}", one_of(&names));
+        let message = message!(
+            "{} requires a comparison: {}",
+            term::key("json"),
+            one_of(&names)
+        );
         return decoder.fail(at, message);
     };
 
     let is_about_values = !matches!(compare, Compare::Exists | Compare::Absent);
     if let Some((true, at)) = any.filter(|_| !is_about_values) {
-        decoder.error(at, format!("'any' has no effect with '{name}'; remove it"));
+        let message = message!(
+            "{} has no effect with {}; remove it",
+            term::key("any"),
+            term::key(name)
+        );
+        decoder.error(at, message);
     }
 
     let value = compared(decoder, name, compare, &node)?;
@@ -157,7 +174,11 @@ fn compared(
         let holds = decoder.boolean(name, node)?;
         if !holds {
             let other = if name == "exists" { "absent" } else { "exists" };
-            let message = format!("'{name}: false' is not supported; use '{other}: true'");
+            let message = message!(
+                "{} is not supported; use {}",
+                term::setting(name, "false"),
+                term::setting(other, "true")
+            );
             return decoder.fail(node.at, message);
         }
         return Some("".into());
@@ -166,7 +187,7 @@ fn compared(
     if compare == Compare::Matches {
         let is_text = matches!(node.kind, Kind::Scalar { .. });
         let pattern = is_text.then(|| decoder.text(name, node, Check::PATTERN));
-        let pattern = pattern.ok_or_else(|| format!("'{name}' must be a regex"));
+        let pattern = pattern.ok_or_else(|| message!("{} must be a regex", term::key(name)));
         let pattern = decoder.value(node.at, pattern)??;
         return Some(Value::from(&*pattern).to_string().into());
     }
@@ -177,7 +198,8 @@ fn compared(
         Compare::Less | Compare::AtMost | Compare::Greater | Compare::AtLeast
     );
     if is_ordering && !(value.is_number() || value.is_string()) {
-        return decoder.fail(node.at, format!("'{name}' must be a number or a string"));
+        let message = message!("{} must be a number or a string", term::key(name));
+        return decoder.fail(node.at, message);
     }
     Some(value.to_string().into())
 }
@@ -219,7 +241,7 @@ fn plain_value(text: &str) -> Value {
 }
 
 fn headers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[HeaderRule]>> {
-    let mut pairs = decoder.pairs("'headers'", node)?;
+    let mut pairs = decoder.pairs(term::key("headers"), node)?;
     pairs.sort_by(|(a, _), (b, _)| a.text.cmp(&b.text));
     let mut rules = Vec::new();
     for (key, node) in pairs {
@@ -264,19 +286,30 @@ fn conditions(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Vec<Head
     if let Some((false, at)) = present
         && !(matches.is_empty() && not_matches.is_empty())
     {
-        let message = "'present: false' cannot be combined with 'matches' or 'not_matches'";
+        let message = message!(
+            "{} cannot be combined with {} or {}",
+            term::setting("present", "false"),
+            term::key("matches"),
+            term::key("not_matches")
+        );
         decoder.error(at, message);
     }
     all.extend(matches.into_iter().map(HeaderCondition::Matches));
     all.extend(not_matches.into_iter().map(HeaderCondition::NotMatches));
 
     if all.is_empty() && decoder.errors.count() == before {
-        let message = "a header rule requires 'present', 'matches' or 'not_matches'";
+        let message = message!(
+            "a header rule requires {}, {} or {}",
+            term::key("present"),
+            term::key("matches"),
+            term::key("not_matches")
+        );
         decoder.error(at, message);
     }
     all
 }
 
 pub(crate) const JSON_PATH: Check = Check::Compiled("JSON path", |text| {
-    Path::parse(text).map(|path| path.cost << 11)
+    let path = Path::parse(text)?;
+    Ok(path.cost << 11)
 });

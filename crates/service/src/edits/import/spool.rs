@@ -7,6 +7,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use agent::handle::NodeHandle;
+use config_reader::message;
 use tempfile::NamedTempFile;
 
 use crate::error::{Error, ErrorKind};
@@ -38,7 +39,12 @@ pub struct Spool {
 impl Spool {
     /// Fails at once if there is no room for the `announced` number of bytes.
     pub fn create(handle: &NodeHandle, announced: u64) -> Result<Self, Error> {
-        let starting = || Error::new(ErrorKind::Unavailable, "the node is starting; try again");
+        let starting = || {
+            Error::new(
+                ErrorKind::Unavailable,
+                message!("the node is starting").with_advice("try again"),
+            )
+        };
         let directory = handle.upload_dir().ok_or_else(starting)?;
         let file = NamedTempFile::with_prefix_in(PREFIX, directory).map_err(|it| failure(&it))?;
         let spool = Self { file, length: 0 };
@@ -89,8 +95,10 @@ fn failure(error: &io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::new(
             ErrorKind::Full,
-            "the node's disk has too little free space for this file; free some, or run \
-             `roundsman import kuma kuma.db --apply`, which sends only the settings",
+            message!("the node's disk has too little free space for this file").with_advice(
+                "free some, or run `roundsman import kuma kuma.db --apply`, which sends only \
+                 the settings",
+            ),
         ),
         _ => Error::new(
             ErrorKind::Internal,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use agent::handle::{NodeHandle, NodeRequest};
 use api::{NoticeCorrection, NoticeDraft};
-use config_reader::quote;
+use config_reader::{message, quote, term};
 use health::Answer;
 use health::notice::{Change, Notice, Progress, Update};
 use serde_json::json;
@@ -60,7 +60,7 @@ pub fn validate(
     (notice, old): (&Notice, &Update),
 ) -> Result<Update, FieldErrors> {
     let unset = |field: &'static str| {
-        let error = format!("the update does not set the {field}; correct the last one that does");
+        let error = message!("the update does not set the {field}; correct the last one that does");
         Err(vec![(field, error)])
     };
     if correction.title.is_some() && old.title.is_none() {
@@ -76,7 +76,10 @@ pub fn validate(
     let overridden = |field: &'static str| {
         Err(vec![(
             field,
-            format!("a later update decides '{field}'; correct that one"),
+            message!(
+                "a later update decides {}; correct that one",
+                term::key(field)
+            ),
         )])
     };
     if correction.started_at.is_some() && !decides_start(notice, old) {

@@ -2,7 +2,7 @@
 
 use api::{NoticeDraft, Time};
 use base::Wall;
-use config_reader::quote;
+use config_reader::{Message, message, quote, term};
 use health::notice::Notice;
 use jiff::Timestamp;
 
@@ -31,7 +31,10 @@ pub(super) fn validate(
     let started = read("started_at", &draft.started_at);
     let ended = read("ended_at", &draft.ended_at);
     if ended.is_some() && !is_resolved {
-        errors.push(("ended_at", "'ended_at' needs the state resolved".to_owned()));
+        errors.push((
+            "ended_at",
+            message!("{} needs the state resolved", term::key("ended_at")),
+        ));
     }
 
     let start = started.or(notice.map(Notice::started));
@@ -41,23 +44,32 @@ pub(super) fn validate(
     match (start, end) {
         (None, Some(_)) => errors.push((
             "started_at",
-            "'started_at' is required with an end".to_owned(),
+            message!("{} is required with an end", term::key("started_at")),
         )),
         // A write-up of a past incident would otherwise last until today.
         (Some(_), None) if is_resolved && notice.is_none() => errors.push((
             "ended_at",
-            "'ended_at' is required in a resolved notice with a start".to_owned(),
+            message!(
+                "{} is required in a resolved notice with a start",
+                term::key("ended_at")
+            ),
         )),
         (Some(start), Some(end)) if end < start && ended.is_some() => {
             errors.push((
                 "ended_at",
-                "'ended_at' must not be before the start; correct one of them".to_owned(),
+                message!(
+                    "{} must not be before the start; correct one of them",
+                    term::key("ended_at")
+                ),
             ));
         }
         (Some(start), Some(end)) if end < start && started.is_some() => {
             errors.push((
                 "started_at",
-                "'started_at' must not be after the end; correct one of them".to_owned(),
+                message!(
+                    "{} must not be after the end; correct one of them",
+                    term::key("started_at")
+                ),
             ));
         }
         _ => {}
@@ -66,19 +78,21 @@ pub(super) fn validate(
     Times { started, ended }
 }
 
-fn parse(key: &str, text: &str, now: Wall) -> Result<Wall, String> {
+fn parse(key: &str, text: &str, now: Wall) -> Result<Wall, Message> {
     let at = text
         .parse::<Timestamp>()
         .ok()
         .map(Timestamp::as_millisecond)
         .filter(|at| *at >= 0);
     match at {
-        None => Err(format!(
-            "'{key}' must be a time such as 2026-11-30T14:05:00+01:00, not {}",
+        None => Err(message!(
+            "{} must be a time such as 2026-11-30T14:05:00+01:00, not {}",
+            term::key(key),
             quote(text)
         )),
-        Some(at) if at > now.0 + AHEAD_MAX => Err(format!(
-            "'{key}' must not be in the future; check the time zone"
+        Some(at) if at > now.0 + AHEAD_MAX => Err(message!(
+            "{} must not be in the future; check the time zone",
+            term::key(key)
         )),
         Some(at) => Ok(Wall(at.min(now.0))),
     }

@@ -4,7 +4,7 @@ use agent::compat::{self, Feature};
 use agent::handle::NodeHandle;
 use config::status_page::Access;
 use health::MemberState;
-use health::{Audience, ClusterView, Private, View, split_advice};
+use health::{Audience, ClusterView, Detail, Private, View};
 use maud::{Markup, html};
 use service::edits::settings::{READ, stored};
 
@@ -105,7 +105,7 @@ fn sinks(handle: &NodeHandle, audience: Audience) -> Markup {
     html! {
         @for (sink, failure) in failing.iter().take(NAMED) {
             // The linked page has the advice, in the words of the sink's form.
-            @let (finding, _) = split_advice(failure.why.show_error(audience));
+            @let (finding, _) = Detail::split_advice(failure.why.show_error(audience));
             (banner("down", &html! {
                 b { "Notifications to " (sink.name) " are failing" } " since " (parts::moment(failure.since)) ": " (finding.trim_end_matches('.')) "."
             }, link))

@@ -8,7 +8,7 @@ use config_reader::error::Errors;
 use config_reader::expand::expand;
 use config_reader::yaml::Reader;
 use config_reader::{
-    ConfigError, Diagnostic, ErrorKind, Key, Kind, Node, Position, escape, is_empty,
+    ConfigError, Diagnostic, ErrorKind, Key, Kind, Node, Position, escape, is_empty, message, term,
 };
 use maud::Markup;
 use serde_json::Value;
@@ -216,11 +216,11 @@ impl Document {
     pub(crate) fn set(&mut self, form: &mut Form, field: Field, keys: &[&str], value: &Value) {
         let value = self.node_at(field, value);
         if insert(&mut self.root, keys, value).is_none() {
-            let message = format!(
-                "'{}' conflicts with another value in this form; remove one",
-                keys.join(".")
+            let message = message!(
+                "{} conflicts with another value in this form; remove one",
+                term::key(&keys.join("."))
             );
-            form.fail(field.name, self.labels.reword(field.name, "", &message));
+            form.fail(field.name, self.labels.reword(field.name, &message));
         }
     }
 
@@ -268,17 +268,16 @@ impl Document {
     /// Records an error at the field that `line` belongs to.
     pub(crate) fn fail(&self, form: &mut Form, line: u32, error: impl Into<Diagnostic>) {
         let error = without_files(error.into());
-        let message = error.message.as_str();
+        let message = &error.message;
         let (name, message) = match line.checked_sub(FIELD_LINES) {
             Some(index) => {
                 let name = self.fields[index as usize];
-                let message = message.trim_start_matches(&format!("'{name}': "));
-                (name, self.labels.reword(name, form.raw(name), message))
+                (name, self.labels.reword(name, message))
             }
             // An error of the whole document is usually a consequence of the field errors.
             None if line == 0 && !form.is_valid() => return,
-            None if line == 0 => ("", self.labels.reword("", "", message)),
-            None => (self.yaml.name, format!("line {line}: {message}")),
+            None if line == 0 => ("", self.labels.reword("", message)),
+            None => (self.yaml.name, format!("line {line}: {message}").into()),
         };
         form.fail(name, error.reworded(message));
     }
@@ -291,7 +290,7 @@ fn without_files(error: Diagnostic) -> Diagnostic {
     match error.kind {
         ErrorKind::UnsetVariable => Diagnostic::needs_file(NO_VARIABLES),
         ErrorKind::Missing if !error.key.is_empty() => {
-            error.reworded(format!("'{}' is required", error.key))
+            error.reworded(message!("{} is required", term::key(error.key)))
         }
         _ => error,
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{FromRequest, Request};
 use axum::http::StatusCode;
-use config_reader::Diagnostic;
+use config_reader::{Diagnostic, Message, Term};
 use maud::{Markup, html};
 use url::form_urlencoded;
 
@@ -297,15 +297,9 @@ impl Form {
     }
 
     pub(crate) fn notes(&self, field: Field) -> Markup {
-        // The API's messages quote the name of the value, which is that of the field.
-        let key = format!("'{}'", field.name);
-        let labelled = |message: &str| match message.strip_prefix(&key) {
-            Some(rest) => format!("'{}'{rest}", field.label),
-            None => message.to_owned(),
-        };
         html! {
             div id={ (field.name) "-notes" } {
-                @for error in self.errors_of(field.name) { p.invalid { (sentence(&labelled(&error.message))) (self.steps(error)) } }
+                @for error in self.errors_of(field.name) { p.invalid { (sentence(&with_label(&error.message, field))) (self.steps(error)) } }
                 @if !field.hint.is_empty() { p.hint { (field.hint) } }
             }
         }
@@ -331,4 +325,17 @@ impl Form {
     fn has_first_error(&self, name: &str) -> bool {
         self.errors.first().map_or(self.focused, |error| error.0) == name
     }
+}
+
+/// The text of a message at `field`. If it begins with the key that has the field's name, the label
+/// takes the place of that key.
+fn with_label(message: &Message, field: Field) -> String {
+    if let Some(subject) = message.segments().first()
+        && let Some(Term::Key { path, value: None }) = subject.term
+        && path == field.name
+    {
+        let rest = &message[subject.text.len()..];
+        return format!("'{}'{rest}", field.label);
+    }
+    message.to_string()
 }

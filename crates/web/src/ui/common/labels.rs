@@ -1,11 +1,10 @@
-//! Rewrites a message that was written for a config file, so that it names the fields of a form.
+//! Renders a message that was written for a config file, so that it names the fields of a form.
+
+use config_reader::{Message, Segment, Term, message, term};
+use health::{Detail, TlsAdvice};
 
 use super::document::{Control, Setting};
 use super::form::Field;
-use health::split_advice;
-
-/// The advice on a certificate names these keys. A form cannot read a file, so it offers only the first.
-const CERTIFICATE_KEYS: [&str; 2] = ["tls.verify", "tls.ca_file"];
 
 /// The settings of one form.
 #[derive(Debug, Default)]
@@ -31,145 +30,169 @@ impl Labels {
         });
     }
 
-    /// The message with labels in place of keys. It is shown at the field `own`, whose keys come first.
-    /// A quotation of a value in `typed` is the user's own text, even if it looks like a key.
-    pub(crate) fn reword(&self, own: &str, typed: &str, message: &str) -> String {
-        let is_typed = |text: &str| {
-            typed
-                .split([',', ':', '=', '\n'])
-                .any(|it| it.trim() == text)
-        };
+    /// The message with labels in place of keys. It is shown at the field `own`, whose keys come
+    /// first. A key without a field stays a key.
+    pub(crate) fn reword(&self, own: &str, message: &Message) -> Message {
+        let mut segments = message.segments();
 
-        let mut done = String::new();
-        let mut rest = message;
-        while let Some(quotation) = Quotation::first_of(rest) {
-            done += &without_sinks(quotation.before);
-            rest = quotation.after;
-            let is_subject = done.is_empty();
-            let setting = self.find(own, quotation.key());
-            match setting.filter(|_| is_subject || !is_typed(quotation.inner())) {
-                // The position of the message already names its own field.
-                Some(it) if it.field.name == own && is_subject && rest.starts_with(": ") => {
-                    rest = &rest[2..];
-                }
-                Some(setting) => done += &labelled(setting, quotation.value()),
-                // A form does not show how its keys are nested.
-                None if self.is_section(quotation.key()) && done.ends_with(" in ") => {
-                    done.truncate(done.len() - " in ".len());
-                }
-                None => done += quotation.text,
-            }
+        // In "'timeout': too long", the position of the message already names its own field.
+        if let [subject, next, ..] = &mut segments[..]
+            && self.is_own_key(own, subject)
+            && let Some(rest) = next.text.strip_prefix(": ")
+        {
+            next.text = rest;
+            segments.remove(0);
         }
-        done + &without_sinks(rest)
+
+        let mut reworded = Message::default();
+        for segment in segments {
+            reworded.push(self.render(own, segment));
+        }
+        reworded
     }
 
-    /// The failure of a test. If its advice names a setting, the form gives its own advice. The rest may quote
-    /// the response, which must stay as it is.
-    pub(crate) fn advise(&self, failure: &str) -> String {
-        let (finding, advice) = split_advice(failure);
-        let first = Quotation::first_of(advice);
-        let mut quotations = std::iter::successors(first, |it| Quotation::first_of(it.after));
-        let is_about_tls =
-            |it: &Quotation<'_>| it.key() == "tls" || CERTIFICATE_KEYS.contains(&it.key());
-        match quotations.find(is_about_tls).map(|it| it.key()) {
-            None => failure.to_owned(),
-            Some("tls") => format!("{finding}; {}", self.reword("", "", advice)),
-            Some(_) => match self.find("", CERTIFICATE_KEYS[0]) {
-                Some(setting) => {
-                    format!("{finding}; to accept it, select {}", labelled(setting, ""))
-                }
-                None => {
-                    format!("{finding}; to accept it, set 'tls.verify: false' in the YAML field")
-                }
+    fn render(&self, own: &str, segment: Segment<'_>) -> Message {
+        match segment.term {
+            Some(Term::Key { path, value }) => match self.find(own, path) {
+                Some(setting) => labelled(setting, value.as_deref()).into(),
+                None => segment.into(),
             },
+            Some(Term::Place { path }) => match self.find(own, path) {
+                Some(setting) => message!(" in {}", labelled(setting, None)),
+                // A form does not show how its keys are nested.
+                None if self.is_section(path) => Message::default(),
+                None => segment.into(),
+            },
+            Some(Term::Sink) => "notification".into(),
+            Some(Term::AdviceSeparator) | None => segment.into(),
         }
+    }
+
+    /// The failure of a check or a delivery. If its advice names a setting, the form gives its own
+    /// advice. The rest may quote the response, which must stay as it is.
+    pub(crate) fn advise(&self, failure: &str) -> String {
+        let (finding, advice) = Detail::split_advice(failure);
+        match TlsAdvice::find_in(advice) {
+            None => failure.to_owned(),
+            Some(original @ TlsAdvice::DisableEncryption) => {
+                let own = message!(
+                    "if the connection needs no encryption, set {}",
+                    term::setting("tls", "none")
+                );
+                failure.replace(original.text(), &self.reword("", &own))
+            }
+            // A form cannot read a CA file, so it offers only to skip the verification.
+            Some(TlsAdvice::SkipVerification | TlsAdvice::AddToCaFile | TlsAdvice::NotInCaFile) => {
+                let step = match self.find("", "tls.verify") {
+                    Some(setting) => format!("select {}", labelled(setting, None)),
+                    None => "set 'tls.verify: false' in the YAML field".to_owned(),
+                };
+                format!("{finding}; to accept it, {step}")
+            }
+        }
+    }
+
+    fn is_own_key(&self, own: &str, segment: &Segment<'_>) -> bool {
+        let Some(Term::Key { path, .. }) = segment.term else {
+            return false;
+        };
+        let setting = self.find(own, path);
+        path == own || setting.is_some_and(|setting| setting.field.name == own)
     }
 
     fn is_section(&self, key: &str) -> bool {
-        self.0.iter().any(|it| it.keys[0] == key)
+        self.0.iter().any(|setting| setting.keys[0] == key)
     }
 
+    /// The setting that `key` refers to in a message at the field `own`.
     fn find(&self, own: &str, key: &str) -> Option<&Setting> {
         let path = Vec::from_iter(key.split('.'));
-        let ending = || self.0.iter().filter(|it| it.keys.ends_with(&path));
-        let is_own = |it: &&Setting| it.field.name == own;
+        let is_own = |setting: &&Setting| setting.field.name == own;
+        let ends_with_path = |setting: &&Setting| setting.keys.ends_with(&path);
+        let contains_path = |setting: &&Setting| {
+            let mut parts = setting.keys.windows(path.len());
+            parts.any(|part| *part == *path)
+        };
+
+        let exact = self.0.iter().filter(ends_with_path);
+        let outermost = exact.clone().min_by_key(|setting| setting.keys.len());
+        if let Some(setting) = exact.clone().find(is_own).or(outermost) {
+            return Some(setting);
+        }
+
         // A short form, such as `slack: URL`, names the value by an outer key.
-        let has_path = |it: &&Setting| it.keys.windows(path.len()).any(|part| *part == *path);
-        (ending().find(is_own))
-            .or_else(|| ending().min_by_key(|it| it.keys.len()))
-            .or_else(|| self.0.iter().filter(is_own).find(has_path))
-            .or_else(|| {
-                let mut all = self.0.iter().filter(has_path);
-                let first = all.next()?;
-                all.all(|it| it.field.name == first.field.name)
-                    .then_some(first)
-            })
+        let mut inner = self.0.iter().filter(contains_path);
+        if let Some(setting) = inner.clone().find(is_own) {
+            return Some(setting);
+        }
+        let first = inner.next()?;
+        let is_unambiguous = inner.all(|other| other.field.name == first.field.name);
+        is_unambiguous.then_some(first)
     }
 }
 
-/// The web UI calls a sink a notification.
-fn without_sinks(text: &str) -> String {
-    let words = text
-        .split(' ')
-        .map(|word| match word.trim_end_matches([',', ';', ':']) {
-            "sink" | "sinks" | "sink's" => word.replace("sink", "notification"),
-            _ => word.to_owned(),
-        });
-    Vec::from_iter(words).join(" ")
-}
-
-/// A setting's label, with its `value` unless that is empty.
-fn labelled(setting: &Setting, value: &str) -> String {
+/// A setting's label, with the `value` that a message suggests for it.
+fn labelled(setting: &Setting, value: Option<&str>) -> String {
     // The rest of a long label is an explanation.
     let label = setting.field.label.split(", ").next().unwrap_or_default();
-    let value = match setting.control {
-        Control::Flag(_) => "",
-        Control::Choice(all) if !value.is_empty() => {
-            all.iter().find(|it| it.0 == value).map_or(value, |it| it.1)
+
+    match (setting.control, value) {
+        (Control::Flag(_), _) | (_, None) => format!("'{label}'"),
+        (Control::Choice(options), Some(value)) => {
+            let option = options.iter().find(|(name, _)| *name == value);
+            let shown = option.map_or(value, |(_, title)| title);
+            format!("'{shown}' in '{label}'")
         }
-        _ => value,
-    };
-    match value {
-        "" => format!("'{label}'"),
-        _ => format!("'{value}' in '{label}'"),
+        (_, Some(value)) => format!("'{value}' in '{label}'"),
     }
 }
 
-/// Quoted text in a message, such as `'tls.verify: false'`.
-#[derive(Clone, Copy)]
-struct Quotation<'a> {
-    before: &'a str,
-    /// With its quotes.
-    text: &'a str,
-    after: &'a str,
-}
+#[cfg(test)]
+mod tests {
+    use config_reader::quote;
 
-impl<'a> Quotation<'a> {
-    /// An apostrophe does not begin a quotation.
-    fn first_of(message: &'a str) -> Option<Self> {
-        let is_start = |at: usize| at == 0 || message[..at].ends_with([' ', '(']);
-        let (start, quote) = message
-            .match_indices(['\'', '`'])
-            .find(|it| is_start(it.0))?;
-        let end = start + 1 + message[start + 1..].find(quote)? + 1;
-        Some(Self {
-            before: &message[..start],
-            text: &message[start..end],
-            after: &message[end..],
-        })
+    use super::*;
+
+    fn labels() -> Labels {
+        let mut labels = Labels::default();
+        labels.name(Field::new("user", "User name", "", ""), &["mail", "user"]);
+        labels.name(Field::new("to", "To", "", ""), &["mail", "to"]);
+        labels.name(Field::new("after", "Notify after", "", ""), &["after"]);
+        labels
     }
 
-    fn inner(&self) -> &'a str {
-        &self.text[1..self.text.len() - 1]
+    #[test]
+    fn terms_are_shown_in_the_words_of_the_form() {
+        let message = message!(
+            "{}: the {}'s {} needs {}{}, not {}",
+            term::key("after"),
+            term::sink(),
+            term::key("mail.to"),
+            term::setting("user", "ops"),
+            term::place("mail"),
+            term::key("proxy")
+        );
+        assert_eq!(
+            labels().reword("after", &message),
+            "the notification's 'To' needs 'ops' in 'User name', not 'proxy'"
+        );
     }
 
-    fn key(&self) -> &'a str {
-        self.inner()
-            .split_once(": ")
-            .map_or(self.inner(), |(key, _)| key)
+    #[test]
+    fn a_value_that_looks_like_a_key_stays_as_typed() {
+        for typed in ["user", "after", "user: ops", "kitchen sink in 'mail'"] {
+            let value = quote(typed);
+            let message = message!("{value}: invalid in {}", term::key("after"));
+            assert_eq!(
+                labels().reword("after", &message),
+                &*format!("'{typed}': invalid in 'Notify after'")
+            );
+        }
     }
 
-    fn value(&self) -> &'a str {
-        self.inner().split_once(": ").map_or("", |(_, value)| value)
+    #[test]
+    fn a_response_that_quotes_a_key_is_not_advice() {
+        let failure = "HTTP 400; the body says: 'tls.verify' is unknown";
+        assert_eq!(labels().advise(failure), failure);
     }
 }

@@ -9,7 +9,6 @@ use axum::response::{IntoResponse, Redirect, Response};
 use config::Role;
 use config_reader::Remedy;
 use health::Audience;
-use health::split_advice;
 use maud::{Markup, html};
 use service::access::sign;
 use service::edits::{Author, Editor};
@@ -155,15 +154,15 @@ impl Viewer {
         (status, respond(&self.app.handle, markup)).into_response()
     }
 
-    /// A page whose heading is the problem, and whose text is the remedy.
+    /// A page whose heading is the problem, and whose text is the advice and the remedy.
     pub(crate) fn error(&self, problem: impl Into<Problem>) -> Response {
         let problem = problem.into();
         let error = problem.diagnostic();
-        let (finding, advice) = split_advice(&error.message);
-        let title = format::sentence(finding);
+        let title = format::sentence(error.message.finding());
+        let advice = error.message.advice();
         let content = html! {
-            @if !advice.is_empty() || error.remedy.is_some() {
-                p { @if !advice.is_empty() { (format::sentence(advice)) } (self.steps(error.remedy)) }
+            @if advice.is_some() || error.remedy.is_some() {
+                p { @if let Some(advice) = advice { (format::sentence(advice)) } (self.steps(error.remedy)) }
             }
             p { a href="/" { "All targets" } }
         };

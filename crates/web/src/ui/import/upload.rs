@@ -9,6 +9,7 @@ use axum::BoxError;
 use axum::body::{Body, BodyDataStream};
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
+use config_reader::message;
 use multer::{Constraints, Field, Multipart, SizeLimit};
 use service::edits::import::spool::Spool;
 use tokio::task::spawn_blocking;
@@ -182,19 +183,20 @@ fn problem_of(error: multer::Error) -> Problem {
 }
 
 fn too_large() -> Problem {
-    let detail = format!(
-        "the file is too large (limit: {} GiB); run `roundsman import kuma kuma.db --apply`, which has \
-         no such limit, or clear the statistics of Uptime Kuma and shrink its database",
-        FILE_MAX >> 30
+    let limit = FILE_MAX >> 30;
+    let detail = message!("the file is too large (limit: {limit} GiB)").with_advice(
+        "run `roundsman import kuma kuma.db --apply`, which has no such limit, or clear the \
+         statistics of Uptime Kuma and shrink its database",
     );
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
 }
 
 fn too_slow() -> Problem {
-    let detail = "the upload timed out; try again, or use `roundsman import --apply`";
+    let detail = message!("the upload timed out")
+        .with_advice("try again, or use `roundsman import --apply`");
     Problem::new(StatusCode::REQUEST_TIMEOUT, detail)
 }
 
 fn incomplete() -> Problem {
-    Problem::bad_request("the upload is incomplete; choose the file again")
+    Problem::bad_request(message!("the upload is incomplete").with_advice("choose the file again"))
 }

@@ -9,8 +9,8 @@ use agent::handle::items::StoredItem;
 use axum::http::StatusCode;
 use axum::response::Response;
 use config::replicated::Resolved;
-use config_reader::Remedy;
 use config_reader::yaml;
+use config_reader::{Remedy, message};
 use health::section::MAINTENANCE;
 use maud::{Markup, html};
 use net::text::encode_segment;
@@ -135,7 +135,8 @@ fn editable(handle: &NodeHandle, name: &str) -> Result<Arc<StoredItem>, Problem>
     let item = handle.items().get(MAINTENANCE, name).cloned();
     item.filter(|_| is_from_api).ok_or_else(|| {
         Problem::conflict(
-            "this window is defined in the config file; change 'maintenance' there and reload",
+            message!("this window is defined in the config file")
+                .with_advice("change 'maintenance' there and reload"),
         )
         .with_remedy(Remedy::ChangeFile)
     })

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use config::Role;
+use config_reader::message;
 use health::alerting::{AlertKind, Quieting, Scope, Silence};
 use health::{Pause, Selector};
 use maud::{Markup, html};
@@ -151,7 +152,9 @@ pub(in crate::ui) async fn resume(viewer: Viewer, form: Form) -> Response {
         Err(_) => Selector::Name(form.raw("target").into()),
     };
     if !selector.is_valid() {
-        return viewer.error(Problem::bad_request("no pause was chosen; reload the list"));
+        return viewer.error(Problem::bad_request(
+            message!("no pause was chosen").with_advice("reload the list"),
+        ));
     }
     let result = viewer
         .edit()

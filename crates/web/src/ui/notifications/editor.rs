@@ -4,9 +4,9 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use config::items::sink::{kind_of, long_form, shorten};
 use config::status_page::DEFAULT;
-use config_reader::Diagnostic;
 use config_reader::Node;
 use config_reader::yaml;
+use config_reader::{Diagnostic, message};
 use health::redact::HIDDEN;
 use maud::{Markup, html};
 use net::text::encode_segment;
@@ -155,7 +155,8 @@ fn filled(viewer: &Viewer, name: &str) -> Result<(&'static Service, Form), Probl
     let settings = Value::from(item.settings);
     let service = services::find(kind_of(&settings)).ok_or_else(|| {
         Problem::conflict(
-            "this release does not know the notification's service; upgrade this node",
+            message!("this release does not know the notification's service")
+                .with_advice("upgrade this node"),
         )
     })?;
     fill(&mut form, service, long_form(&settings));

@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use config_reader::message;
 use maud::html;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use service::random::random;
@@ -67,7 +68,8 @@ pub(crate) fn restore(request: &Parts, form: &Form) -> Result<Option<String>, Pr
     }
     let body = key(&request.headers).and_then(|key| open(&key, action(request), sealed));
     body.map(Some).ok_or_else(|| {
-        let detail = "the input was kept for another browser; fill in the form again";
+        let detail = message!("the input was kept for another browser")
+            .with_advice("fill in the form again");
         Problem::new(StatusCode::FORBIDDEN, detail)
     })
 }

@@ -10,6 +10,7 @@ use agent::handle::NodeHandle;
 use axum::response::Response;
 use config::Role;
 use config::status_page::{DEFAULT, StatusPage};
+use config_reader::{Message, Term};
 use health::Row;
 use health::notice::{Impact, Notice, Progress, Update};
 use maud::{Markup, html};
@@ -427,9 +428,17 @@ fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
     viewer.form(&path, &fields)
 }
 
+/// Records each error at its field, which it then calls "this field".
 fn fail(form: &mut Form, errors: notices::FieldErrors) {
     for (field, error) in errors {
-        form.fail(field, error.replace(&format!("'{field}'"), "this field"));
+        let mut message = Message::default();
+        for segment in error.segments() {
+            match segment.term {
+                Some(Term::Key { path, .. }) if path == field => message.push("this field"),
+                _ => message.push(segment),
+            }
+        }
+        form.fail(field, message);
     }
 }
 

@@ -78,7 +78,7 @@ pub(super) async fn show(viewer: &Viewer, row: &OpenRow, incidents: &[Incident])
                 }
                 div data-live="actions" {
                     @if let Some(why) = pauses::obstacle(row, viewer.caller.role()) {
-                        p.quiet #stays-paused { "You cannot resume it here. It is " (why) "." }
+                        p.quiet #stays-paused { "You cannot resume it here. It is " (&*why) "." }
                     } @else if row.is_paused() {
                         (viewer.form(&format!("{path}/resume"), &html! { button #resume { "Resume" } }))
                     }

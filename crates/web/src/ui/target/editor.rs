@@ -17,6 +17,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use config_reader::message;
 use health::{Definition, Source, check_name};
 use maud::{Markup, html};
 use net::Guard;
@@ -360,10 +361,13 @@ fn revision(viewer: &Viewer, definition: &Definition) -> String {
 fn unchanged(viewer: &Viewer, name: &str, form: &Form) -> Result<Arc<Definition>, Problem> {
     let current = editable(viewer, name)?;
     if form.revision() != revision(viewer, &current) {
-        return Err(Problem::conflict(format!(
-            "'{}' was changed after you opened this page; check the target and try again",
-            current.title()
-        )));
+        return Err(Problem::conflict(
+            message!(
+                "'{}' was changed after you opened this page",
+                current.title()
+            )
+            .with_advice("check the target and try again"),
+        ));
     }
     Ok(current)
 }

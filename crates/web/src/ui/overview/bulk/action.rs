@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use agent::handle::{NodeHandle, found_by};
 use base::{Duration, Wall};
 use config::Role;
+use config_reader::Message;
 use health::alerting::{AlertQuery, OpenAlert};
 use health::{Row, Selector, Source};
 use service::edits::Editor;
@@ -87,15 +88,15 @@ impl Action {
         let mut names = Vec::new();
         for row in rows {
             match self.obstacle(row, role) {
-                Some(why) => report.skip(row.name(), why),
+                Some(why) => report.skip(row.name(), &why),
                 None => names.push(row.name().to_owned()),
             }
         }
         names
     }
 
-    fn obstacle(self, row: &Row, role: Role) -> Option<&'static str> {
-        Some(match self {
+    fn obstacle(self, row: &Row, role: Role) -> Option<Message> {
+        let why = match self {
             Self::Pause if row.is_paused() => "already paused",
             Self::Resume if !row.is_paused() => "not paused",
             Self::Resume => return pauses::obstacle(row, role),
@@ -106,7 +107,8 @@ impl Action {
                 "found by discovery"
             }
             _ => return None,
-        })
+        };
+        Some(why.into())
     }
 
     /// `duration` is that of a silence. A change has its own form, and is applied by `change.rs`.

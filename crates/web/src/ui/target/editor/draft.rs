@@ -2,7 +2,7 @@
 
 use base::Duration;
 use config_reader::yaml;
-use config_reader::{ConfigError, ErrorKind};
+use config_reader::{ConfigError, ErrorKind, message};
 use health::{Definition, SecretSource, check_name};
 use probes::Probe;
 use probes::profile::Address;
@@ -53,7 +53,8 @@ pub(super) fn fill(definition: &Definition) -> Result<Form, Problem> {
         }
     }
     Err(Problem::conflict(
-        "this form cannot preserve all settings of the target; replace the target through the API",
+        message!("this form cannot preserve all settings of the target")
+            .with_advice("replace the target through the API"),
     ))
 }
 

@@ -3,7 +3,7 @@
 use agent::handle::NodeHandle;
 use config::status_page::{GROUP_LABEL, LABEL, StatusPage};
 use config_reader::Remedy;
-use config_reader::{Decoder, duration_text, escape};
+use config_reader::{Decoder, duration_text, escape, message};
 use discovery::config::FOUND_BY;
 use health::Definition;
 use maud::{Markup, html};
@@ -75,9 +75,10 @@ pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<(Form, Markup), P
     let row = view.resolve(name).ok_or_else(|| Problem::no_target(name))?;
     let kind = probes::kind_of(row.probe_tag());
     if known_kind(kind).is_none() {
-        return Err(Problem::conflict(format!(
-            "a target of the kind '{kind}' cannot be added here; copy it in the config file"
-        ))
+        return Err(Problem::conflict(
+            message!("a target of the kind '{kind}' cannot be added here")
+                .with_advice("copy it in the config file"),
+        )
         .with_remedy(Remedy::AddToFile));
     }
 
