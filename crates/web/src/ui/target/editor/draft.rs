@@ -120,7 +120,7 @@ pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<De
         );
     }
 
-    let kind = kind(form, &document)?;
+    let kind = kind(form, &document).map_err(|why| why.record(form)).ok()?;
     document.labels = fields::labels(kind);
     add_address(form, &mut document, kind);
     add_inputs(form, &mut document, kind, origin);
@@ -177,33 +177,52 @@ fn own_error(error: &ConfigError) -> Option<(&'static str, &'static str)> {
     })
 }
 
-/// The chosen kind, or else the one that the YAML field or the address implies.
-fn kind(form: &mut Form, document: &Document) -> Option<&'static str> {
-    let in_yaml = Probe::kinds().find(|kind| document.has(kind));
-    let (field, why) = match (form.get(KIND.name), in_yaml) {
-        // The node rejects a kind that this form lacks, and explains why.
-        (chosen, Some(kind)) if ["", kind].contains(&chosen) || known_kind(kind).is_none() => {
-            return Some(kind);
-        }
-        (_, Some(other)) => (
-            KIND,
-            format!("the YAML below is for '{other}'; choose that kind, or change the YAML"),
-        ),
-        ("", None) => match address::kind(form.get(ADDRESS.name)) {
-            None => (
-                ADDRESS,
-                "no kind of check has this scheme; to check the port, enter host:port".to_owned(),
-            ),
-            inferred => return inferred,
-        },
-        (chosen, None) => match known_kind(chosen) {
-            None => (KIND, "choose a kind from the list".to_owned()),
-            kind => return kind,
-        },
-    };
+/// Why a form has no usable kind.
+enum KindError {
+    /// The YAML field has a probe of this kind, but another kind is chosen.
+    OtherInYaml(&'static str),
+    /// No kind is chosen, and the address has a scheme that implies none.
+    UnknownScheme,
+    /// The chosen kind is not in the list.
+    UnknownKind,
+}
 
-    form.fail(field.name, why);
-    None
+impl KindError {
+    fn record(self, form: &mut Form) {
+        match self {
+            Self::OtherInYaml(other) => form.fail(
+                KIND.name,
+                format!("the YAML below is for '{other}'; choose that kind, or change the YAML"),
+            ),
+            Self::UnknownScheme => form.fail(
+                ADDRESS.name,
+                "no kind of check has this scheme; to check the port, enter host:port",
+            ),
+            Self::UnknownKind => form.fail(KIND.name, "choose a kind from the list"),
+        }
+    }
+}
+
+/// The chosen kind, or else the one that the YAML field or the address implies.
+fn kind(form: &Form, document: &Document) -> Result<&'static str, KindError> {
+    let chosen = form.get(KIND.name);
+
+    if let Some(in_yaml) = Probe::kinds().find(|kind| document.has(kind)) {
+        let agrees = chosen.is_empty() || chosen == in_yaml;
+        // The node rejects a kind that this form lacks, and explains why.
+        let is_left_to_node = known_kind(in_yaml).is_none();
+        return if agrees || is_left_to_node {
+            Ok(in_yaml)
+        } else {
+            Err(KindError::OtherInYaml(in_yaml))
+        };
+    }
+
+    if chosen.is_empty() {
+        address::kind(form.get(ADDRESS.name)).ok_or(KindError::UnknownScheme)
+    } else {
+        known_kind(chosen).ok_or(KindError::UnknownKind)
+    }
 }
 
 fn add_address(form: &mut Form, document: &mut Document, kind: &'static str) {
