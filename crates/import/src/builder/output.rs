@@ -1,6 +1,6 @@
 //! Writes a finished config as YAML, with its warnings as comments.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use config_reader::expand::{Piece, Pieces};
 
@@ -12,8 +12,15 @@ use crate::{Counts, Imported};
 /// The width at which a list of affected items continues on the next line.
 const WIDTH: usize = 100;
 
-/// A section, and the index of an entry in it.
-type Place = (usize, usize);
+/// The position of an entry in [`Builder::lists`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    section: usize,
+    entry: usize,
+}
+
+/// The lines of the comment above each entry that has one.
+type Comments = BTreeMap<Place, Vec<String>>;
 
 impl Builder {
     /// The lists of entries, in the order of the file.
@@ -37,8 +44,8 @@ impl Builder {
         let comments = self.comments(&mut head, &causes, &warnings, &places);
 
         let mut parts = vec![head, sections(&self.sections.0)];
-        for ((section, entries), comments) in self.lists().into_iter().zip(&comments) {
-            parts.push(self.list(section, entries, comments));
+        for section in 0..self.lists().len() {
+            parts.push(self.list(section, &comments));
         }
         parts.push(sections(&self.final_sections.0));
         parts.retain(|part| !part.is_empty());
@@ -83,7 +90,7 @@ impl Builder {
                         harm: warning.harm.min(Harm::in_section(key, is_lost)),
                         ..warning.clone()
                     };
-                    all.push((warning, Some((section, at))));
+                    all.push((warning, Some(Place { section, entry: at })));
                 }
             }
         }
@@ -98,48 +105,61 @@ impl Builder {
         causes: &[(Cause, Vec<usize>)],
         warnings: &[Warning],
         places: &[Option<Place>],
-    ) -> [Vec<Vec<String>>; 4] {
-        let lists = self.lists();
-        let mut comments = lists.map(|(_, entries)| vec![Vec::<String>::new(); entries.len()]);
+    ) -> Comments {
+        let mut comments = Comments::new();
         let mut number = 0;
 
         for (cause, members) in causes {
-            let own = BTreeSet::from_iter(members.iter().map(|&at| places[at]));
-            if let (1, Some(&Some((section, at)))) = (own.len(), own.first()) {
-                // Without keys, no entry follows that the comment could refer to.
-                let is_alone = lists[section].1[at].keys.is_empty();
-                let members = members.iter().map(|&at| &warnings[at]);
-                comments[section][at].extend(members.map(|it| {
-                    if is_alone || it.is_predicate {
-                        it.line()
-                    } else {
-                        it.message.to_string()
-                    }
-                }));
+            // A warning about the whole file has no place.
+            let affected = BTreeSet::from_iter(members.iter().map(|&member| places[member]));
+
+            if affected.len() == 1
+                && let Some(&Some(place)) = affected.first()
+            {
+                let entry = self.entry(place);
+                let lines = members
+                    .iter()
+                    .map(|&member| own_comment(entry, &warnings[member]));
+                comments.entry(place).or_default().extend(lines);
                 continue;
             }
 
             number += 1;
             describe(head, number, cause);
-            for (section, at) in own.into_iter().flatten() {
-                if !lists[section].1[at].keys.is_empty() {
-                    comments[section][at].push(format!("See warning {number}."));
+
+            for place in affected.into_iter().flatten() {
+                if is_written(self.entry(place)) {
+                    let reference = format!("See warning {number}.");
+                    comments.entry(place).or_default().push(reference);
                 }
             }
         }
         comments
     }
 
-    fn list(&self, section: &str, entries: &[Entry], comments: &[Vec<String>]) -> String {
+    fn entry(&self, place: Place) -> &Entry {
+        let (_, entries) = self.lists()[place.section];
+        &entries[place.entry]
+    }
+
+    /// The YAML of one of the [`Self::lists`].
+    fn list(&self, section: usize, comments: &Comments) -> String {
+        let (key, entries) = self.lists()[section];
+
         let mut text = String::new();
         let has_lists = self.discover.iter().any(|it| it.is_valid);
         if entries.iter().any(|it| it.is_valid) {
-            text.push_str(&format!("{section}:\n"));
-        } else if section == "targets" && !has_lists && !self.sections.has("probe_modules") {
+            text.push_str(&format!("{key}:\n"));
+        } else if key == "targets" && !has_lists && !self.sections.has("probe_modules") {
             text.push_str("targets: []\n");
         }
-        for (entry, comments) in entries.iter().zip(comments) {
-            for line in comments {
+
+        for (index, entry) in entries.iter().enumerate() {
+            let place = Place {
+                section,
+                entry: index,
+            };
+            for line in comments.get(&place).into_iter().flatten() {
                 comment(&mut text, 2, line);
             }
             if entry.is_valid {
@@ -191,6 +211,21 @@ impl Builder {
             }
         }
         counts
+    }
+}
+
+/// Whether the entry appears in the file, where an invalid one is commented out.
+fn is_written(entry: &Entry) -> bool {
+    !entry.keys.is_empty()
+}
+
+/// The comment for a warning that concerns only `entry`. It includes the entry's name if the
+/// sentence needs a subject, or if no entry follows that it could refer to.
+fn own_comment(entry: &Entry, warning: &Warning) -> String {
+    if warning.is_predicate || !is_written(entry) {
+        warning.line()
+    } else {
+        warning.message.to_string()
     }
 }
 
