@@ -339,3 +339,11 @@ fn with_label(message: &Message, field: Field) -> String {
     }
     message.to_string()
 }
+
+#[cfg(test)]
+impl Form {
+    /// The texts of all errors.
+    pub(crate) fn messages(&self) -> impl Iterator<Item = &str> {
+        self.errors.iter().map(|(_, error)| &*error.message)
+    }
+}

@@ -147,6 +147,33 @@ fn labelled(setting: &Setting, value: Option<&str>) -> String {
     }
 }
 
+/// Values that most fields reject, each for another reason.
+#[cfg(test)]
+pub(crate) const BAD_VALUES: [&str; 6] = ["?", "-1", "0", "9999999", "a b: (", ","];
+
+#[cfg(test)]
+impl Labels {
+    /// Panics if `message` quotes the key of a field or says "sink", because its author has not
+    /// marked that as a [`term`]. Returns whether it names a field by its label.
+    pub(crate) fn assert_applied(&self, message: &str) -> bool {
+        for setting in &self.0 {
+            for start in 0..setting.keys.len() {
+                let key = setting.keys[start..].join(".");
+                let quotations = [format!("'{key}'"), format!("'{key}: "), format!("`{key}: ")];
+                let is_quoted = quotations.iter().any(|text| message.contains(text));
+                assert!(!is_quoted, "the key {key} has no label in: {message}");
+            }
+        }
+        assert!(
+            !message.contains(" sink"),
+            "not in the UI's words: {message}"
+        );
+
+        let mut labels = self.0.iter().map(|setting| labelled(setting, None));
+        labels.any(|label| message.contains(&label))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use config_reader::quote;

@@ -588,3 +588,53 @@ pub(in crate::ui) async fn delete(viewer: Viewer, Name(name): Name) -> Response 
     let result = viewer.edit().await.delete_item(SINKS, &name).await;
     viewer.finish(result, PATH)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ui::common::labels::BAD_VALUES;
+
+    /// The form of `service` with the examples in its required fields.
+    fn with_examples(service: &Service) -> Form {
+        let mut form = Form::default();
+        for Setting { field, .. } in service.required {
+            let example = match field.example {
+                "" => "secret",
+                example => example,
+            };
+            form.set(field.name, example);
+        }
+        form
+    }
+
+    /// Validates `form`, and returns whether one of its errors has a label.
+    fn assert_labelled(service: &Service, mut form: Form) -> bool {
+        let Some(document) = read(&mut form, service) else {
+            return false;
+        };
+        let result = config::items::sink::validate("ops", document.root.clone(), None);
+        document.fail_all(&mut form, &result.err().unwrap_or_default());
+
+        let mut has_seen_label = false;
+        for message in form.messages() {
+            has_seen_label |= document.labels.assert_applied(message);
+        }
+        has_seen_label
+    }
+
+    #[test]
+    fn errors_name_the_fields_of_every_service_by_their_labels() {
+        let mut has_seen_label = false;
+        for service in &services::SERVICES {
+            let fields = settings(service).map(|setting| setting.field);
+            for field in fields.chain([UNCHECKED.field, HOURS]) {
+                for value in BAD_VALUES {
+                    let mut form = with_examples(service);
+                    form.set(field.name, value);
+                    has_seen_label |= assert_labelled(service, form);
+                }
+            }
+        }
+        assert!(has_seen_label);
+    }
+}

@@ -291,3 +291,38 @@ pub(super) fn with_token(definition: Definition) -> Definition {
         ..definition
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ui::common::labels::BAD_VALUES;
+
+    /// The form of a new target after it was submitted with one value besides the address.
+    fn submitted(kind: &'static str, field: Field, value: &str) -> Form {
+        let mut form = Form::default();
+        form.set(KIND.name, kind);
+        if address::is_needed(kind) {
+            form.set(ADDRESS.name, "example.org:80");
+        }
+        form.set(field.name, value);
+
+        read(&mut form, "shop", Origin::Defaults(&Form::default()));
+        form
+    }
+
+    #[test]
+    fn errors_name_the_fields_of_every_kind_by_their_labels() {
+        let mut has_seen_label = false;
+        for (kind, _) in fields::kinds() {
+            let labels = fields::labels(kind);
+            for input in fields::all().filter(|input| input.keys(kind).is_some()) {
+                for value in BAD_VALUES {
+                    for message in submitted(kind, input.field, value).messages() {
+                        has_seen_label |= labels.assert_applied(message);
+                    }
+                }
+            }
+        }
+        assert!(has_seen_label);
+    }
+}
