@@ -2,7 +2,7 @@
 
 use base::Duration;
 use config_reader::yaml;
-use config_reader::{ConfigError, ErrorKind};
+use config_reader::{ConfigError, ErrorKind, message};
 use health::{Definition, SecretSource, check_name};
 use probes::Probe;
 use probes::profile::Address;
@@ -53,7 +53,8 @@ pub(super) fn fill(definition: &Definition) -> Result<Form, Problem> {
         }
     }
     Err(Problem::conflict(
-        "this form cannot preserve all settings of the target; replace the target through the API",
+        message!("this form cannot preserve all settings of the target")
+            .with_advice("replace the target through the API"),
     ))
 }
 
@@ -119,7 +120,7 @@ pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<De
         );
     }
 
-    let kind = kind(form, &document)?;
+    let kind = kind(form, &document).map_err(|why| why.record(form)).ok()?;
     document.labels = fields::labels(kind);
     add_address(form, &mut document, kind);
     add_inputs(form, &mut document, kind, origin);
@@ -176,33 +177,52 @@ fn own_error(error: &ConfigError) -> Option<(&'static str, &'static str)> {
     })
 }
 
-/// The chosen kind, or else the one that the YAML field or the address implies.
-fn kind(form: &mut Form, document: &Document) -> Option<&'static str> {
-    let in_yaml = Probe::kinds().find(|kind| document.has(kind));
-    let (field, why) = match (form.get(KIND.name), in_yaml) {
-        // The node rejects a kind that this form lacks, and explains why.
-        (chosen, Some(kind)) if ["", kind].contains(&chosen) || known_kind(kind).is_none() => {
-            return Some(kind);
-        }
-        (_, Some(other)) => (
-            KIND,
-            format!("the YAML below is for '{other}'; choose that kind, or change the YAML"),
-        ),
-        ("", None) => match address::kind(form.get(ADDRESS.name)) {
-            None => (
-                ADDRESS,
-                "no kind of check has this scheme; to check the port, enter host:port".to_owned(),
-            ),
-            inferred => return inferred,
-        },
-        (chosen, None) => match known_kind(chosen) {
-            None => (KIND, "choose a kind from the list".to_owned()),
-            kind => return kind,
-        },
-    };
+/// Why a form has no usable kind.
+enum KindError {
+    /// The YAML field has a probe of this kind, but another kind is chosen.
+    OtherInYaml(&'static str),
+    /// No kind is chosen, and the address has a scheme that implies none.
+    UnknownScheme,
+    /// The chosen kind is not in the list.
+    UnknownKind,
+}
 
-    form.fail(field.name, why);
-    None
+impl KindError {
+    fn record(self, form: &mut Form) {
+        match self {
+            Self::OtherInYaml(other) => form.fail(
+                KIND.name,
+                format!("the YAML below is for '{other}'; choose that kind, or change the YAML"),
+            ),
+            Self::UnknownScheme => form.fail(
+                ADDRESS.name,
+                "no kind of check has this scheme; to check the port, enter host:port",
+            ),
+            Self::UnknownKind => form.fail(KIND.name, "choose a kind from the list"),
+        }
+    }
+}
+
+/// The chosen kind, or else the one that the YAML field or the address implies.
+fn kind(form: &Form, document: &Document) -> Result<&'static str, KindError> {
+    let chosen = form.get(KIND.name);
+
+    if let Some(in_yaml) = Probe::kinds().find(|kind| document.has(kind)) {
+        let agrees = chosen.is_empty() || chosen == in_yaml;
+        // The node rejects a kind that this form lacks, and explains why.
+        let is_left_to_node = known_kind(in_yaml).is_none();
+        return if agrees || is_left_to_node {
+            Ok(in_yaml)
+        } else {
+            Err(KindError::OtherInYaml(in_yaml))
+        };
+    }
+
+    if chosen.is_empty() {
+        address::kind(form.get(ADDRESS.name)).ok_or(KindError::UnknownScheme)
+    } else {
+        known_kind(chosen).ok_or(KindError::UnknownKind)
+    }
 }
 
 fn add_address(form: &mut Form, document: &mut Document, kind: &'static str) {
@@ -269,5 +289,40 @@ pub(super) fn with_token(definition: Definition) -> Definition {
     Definition {
         probe,
         ..definition
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ui::common::labels::BAD_VALUES;
+
+    /// The form of a new target after it was submitted with one value besides the address.
+    fn submitted(kind: &'static str, field: Field, value: &str) -> Form {
+        let mut form = Form::default();
+        form.set(KIND.name, kind);
+        if address::is_needed(kind) {
+            form.set(ADDRESS.name, "example.org:80");
+        }
+        form.set(field.name, value);
+
+        read(&mut form, "shop", Origin::Defaults(&Form::default()));
+        form
+    }
+
+    #[test]
+    fn errors_name_the_fields_of_every_kind_by_their_labels() {
+        let mut has_seen_label = false;
+        for (kind, _) in fields::kinds() {
+            let labels = fields::labels(kind);
+            for input in fields::all().filter(|input| input.keys(kind).is_some()) {
+                for value in BAD_VALUES {
+                    for message in submitted(kind, input.field, value).messages() {
+                        has_seen_label |= labels.assert_applied(message);
+                    }
+                }
+            }
+        }
+        assert!(has_seen_label);
     }
 }
