@@ -23,14 +23,14 @@ pub(crate) enum Kind {
     Chunk(u64, u16),
     /// An update of a status page notice: (notice id, update id).
     Update(Arc<str>, u64),
-    /// The checksums of this node's config file, as it last read the file.
+    /// The checksums of the given node's config file, as it last read the file.
     Reading(NodeId),
     Pause(Selector),
     /// A yield, with which a node passes on a target that it cannot check: (node name, target name).
     Unable(Arc<str>, Arc<str>),
-    /// The origins, or writer IDs, under which this node has written to the store.
+    /// The origins, or writer IDs, under which the given node has written to the store.
     Origins(NodeId),
-    /// The request to retire the origins of this forgotten node.
+    /// The request to retire the origins of a forgotten node.
     Gone(NodeId),
     Alerts(alerts::Key),
     Item(ItemId),

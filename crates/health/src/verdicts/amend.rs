@@ -74,7 +74,7 @@ fn votes_with(entry: &StatusEntry, voter: Arc<str>, result: CheckResult) -> Opti
     Some(votes)
 }
 
-/// Whether the status records that the owner saw a failure, but a majority of the voters saw a pass.
+/// Whether the status records that the owner saw a failure, but was outvoted.
 fn is_contested(entry: &StatusEntry) -> bool {
     entry.votes.as_ref().is_some_and(|votes| votes.contested)
 }

@@ -392,7 +392,8 @@ impl Verdicts {
         }
     }
 
-    /// Handles a round that has reached its deadline without a majority. Writes `unknown` with the reason
+    /// Handles a round that has reached its deadline without a majority, or in which the peer has
+    /// contradicted a `down` that one node declared alone. Writes `unknown` with the reason
     /// `unconfirmed`, unless the target has that status already.
     fn declare_unconfirmed(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, votes: Votes) {
         let slot = vote_round.slot;

@@ -318,7 +318,7 @@ impl VoteRounds {
 }
 
 impl VoteRound {
-    /// Whether the round has not reached its deadline yet.
+    /// Whether the round has not been marked as overdue. Its deadline may have passed already.
     pub(super) fn is_running(&self) -> bool {
         self.stage != Stage::Overdue
     }
