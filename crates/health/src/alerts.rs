@@ -158,9 +158,9 @@ pub(crate) struct Alerts {
     /// When the next search for due alerts is needed even if no input arrives.
     evaluation_due: Option<Time>,
     /// The maximum number of targets and nodes that one turn searches for due alerts, per sink. If more
-    /// remain, the search continues at the time `next_slice`.
-    slice: usize,
-    next_slice: Option<Time>,
+    /// remain, the search continues at the time `next_slice_at`.
+    slice_size: usize,
+    next_slice_at: Option<Time>,
     /// When `dispatch` must next run, to send the queued messages or to time out those in flight.
     next_dispatch: Option<Time>,
     /// When this node last saw a target whose checks were failing but that was not marked as down yet.
@@ -176,7 +176,7 @@ impl Alerts {
     pub(crate) fn new(
         me: Arc<str>,
         patterns: Patterns,
-        slice: usize,
+        slice_size: usize,
         defect: Option<Defect>,
     ) -> Self {
         let quiet = Quiet {
@@ -187,7 +187,7 @@ impl Alerts {
             me,
             quiet: Arc::new(quiet),
             silences: Silences::new(patterns),
-            slice,
+            slice_size,
             defect,
             ..Self::default()
         }
@@ -254,14 +254,14 @@ impl Alerts {
 
     /// When [`Self::turn`] must be called next.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        let next_search = self.next_slice.or(self.next_evaluation());
+        let next_search = self.next_slice_at.or(self.next_evaluation());
         next_search.into_iter().chain(self.next_dispatch).min()
     }
 
     /// When a search for due alerts, or the matching of silences, continues.
     fn next_slice(&self) -> Option<Time> {
         let silences = self.next_dispatch.filter(|_| self.silences.has_backlog());
-        self.next_slice.into_iter().chain(silences).min()
+        self.next_slice_at.into_iter().chain(silences).min()
     }
 
     /// When the next search for due alerts begins; `None` if nothing calls for one.
@@ -292,17 +292,17 @@ impl Alerts {
 
         // A search for due alerts takes several turns. A new one begins only after the last has
         // ended.
-        let is_searching = self.next_slice.is_some();
+        let is_searching = self.next_slice_at.is_some();
         if !is_searching && self.next_evaluation().is_some_and(|due| due <= now) {
-            self.begin_search(now, wall);
+            self.begin_evaluations(now, wall);
         } else if self.silences.has_backlog() {
             // Match the incidents that exceeded an earlier turn's budget. Another search uses the results.
             self.silences.resume(&self.subjects);
             self.is_dirty = true;
         }
 
-        if self.next_slice.is_some_and(|at| at <= now) {
-            self.continue_search(now, wall, is_any_failing);
+        if self.next_slice_at.is_some_and(|at| at <= now) {
+            self.continue_evaluations(now, wall, is_any_failing);
         }
         if self.silences.has_backlog() {
             self.dispatch_at(now + SLICE_EVERY);
@@ -313,7 +313,7 @@ impl Alerts {
     }
 
     /// Updates the state that depends on time, and begins an evaluation for each sink.
-    fn begin_search(&mut self, now: Time, wall: Wall) {
+    fn begin_evaluations(&mut self, now: Time, wall: Wall) {
         self.evaluated_at = now;
         self.is_dirty = false;
         self.evaluation_due = None;
@@ -324,7 +324,7 @@ impl Alerts {
         self.refresh_silences(now, wall);
 
         self.for_each_sink(|this, sink, delivery| this.begin_evaluation(sink, delivery, now, wall));
-        self.next_slice = Some(now);
+        self.next_slice_at = Some(now);
 
         // Search again when the next silence or window begins or ends.
         if let Some(next) = self.quiet.next(wall) {
@@ -333,14 +333,14 @@ impl Alerts {
     }
 
     /// Runs one slice of each sink's evaluation.
-    fn continue_search(&mut self, now: Time, wall: Wall, is_any_failing: &dyn Fn() -> bool) {
-        // Each evaluation that remains unfinished sets `next_slice` again.
-        self.next_slice = None;
+    fn continue_evaluations(&mut self, now: Time, wall: Wall, is_any_failing: &dyn Fn() -> bool) {
+        // Each evaluation that remains unfinished sets `next_slice_at` again.
+        self.next_slice_at = None;
         self.for_each_sink(|this, sink, delivery| {
             this.continue_evaluation(sink, delivery, now, wall, is_any_failing)
         });
 
-        if self.next_slice.is_none() {
+        if self.next_slice_at.is_none() {
             self.drop_healthy_subjects();
         }
     }

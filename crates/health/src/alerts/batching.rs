@@ -39,7 +39,7 @@ struct BatchKey {
     failures: Option<u32>,
     /// Some node has attempted to send the alerts.
     is_attempted: bool,
-    /// See [`Retry::batch`].
+    /// See [`Retry::batch_number`].
     retry_batch: Option<u64>,
     act: Act,
     kind: Kind,
@@ -122,7 +122,7 @@ impl Alerts {
 
         let outages_waited = track_wait(&mut delivery.outages_waiting_since, &problems, now);
         let outages_wait = outages_waited.is_some_and(|waited| {
-            if awaits_known_alerts(sink, due, waited, wall) {
+            if are_more_alerts_imminent(sink, due, waited, wall) {
                 return true;
             }
             !self.is_any_overdue(sink, &problems, wall)
@@ -211,7 +211,7 @@ impl Alerts {
             priority,
             failures: retry.map(|retry| retry.failures).or(doubtful_attempts),
             is_attempted: !is_new,
-            retry_batch: retry.map(|retry| retry.batch),
+            retry_batch: retry.map(|retry| retry.batch_number),
             act: alert.act,
             kind: record.kind,
             group: is_keyed.then_some(record.group),
@@ -265,14 +265,14 @@ fn track_wait(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> Option<
 }
 
 /// Whether the search has found alerts that are about to become due, and that new outage alerts should wait for.
-fn awaits_known_alerts(sink: &Sink, due: &Due, waited: Duration, wall: Wall) -> bool {
+fn are_more_alerts_imminent(sink: &Sink, due: &Due, waited: Duration, wall: Wall) -> bool {
     // If another alert becomes due soon because its delay (`sink.after`) ends, wait for that alert.
     let is_soon = |next| !sink.after.is_zero() && next <= after(wall, BATCH_WAIT_MAX - waited);
 
     due.is_incomplete
         || due.awaits_rechecks
         || (due.awaits_checks && waited < RECHECK)
-        || due.next.is_some_and(is_soon)
+        || due.next_due_at.is_some_and(is_soon)
 }
 
 /// Queues the messages, most urgent first. One with more than [`ITEMS_MAX`] alerts is split.

@@ -42,7 +42,7 @@ pub(super) struct Delivery {
     pub(super) requested_pause: Option<RequestedPause>,
 
     /// The search for due alerts that is in progress. `queue` is empty meanwhile.
-    pub(super) evaluation: Option<Due>,
+    pub(super) due_so_far: Option<Due>,
     /// The messages that are due, most urgent first.
     pub(super) queue: VecDeque<Batch>,
     /// Targets and nodes that have changed since the search for due alerts began. Their alerts may be wrong,
@@ -270,7 +270,7 @@ impl Delivery {
     }
 
     /// Sets [`Self::unsent_recoveries`] from the alerts that an evaluation has found to be `due`.
-    pub(super) fn count_recoveries(&mut self, due: &[Alert]) {
+    pub(super) fn recount_unsent_recoveries(&mut self, due: &[Alert]) {
         let in_flight: BTreeSet<AlertKey> = self
             .in_flight()
             .filter(|alert| alert.act == Act::Ends)
@@ -290,7 +290,7 @@ impl Delivery {
 
     /// Subtracts the recoveries in `batch` from [`Self::unsent_recoveries`], at their first
     /// attempt.
-    pub(super) fn count_started_recoveries(&mut self, batch: &Batch) {
+    pub(super) fn subtract_started_recoveries(&mut self, batch: &Batch) {
         if batch.is_retry() {
             return;
         }
@@ -363,7 +363,7 @@ impl Delivery {
 
     /// Keeps the queued alerts about `id` from being sent, until the queue is rebuilt.
     pub(super) fn invalidate(&mut self, id: &Arc<str>) {
-        if !self.queue.is_empty() || self.evaluation.is_some() {
+        if !self.queue.is_empty() || self.due_so_far.is_some() {
             self.outdated.insert(Arc::clone(id));
         }
     }

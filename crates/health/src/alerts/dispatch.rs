@@ -25,7 +25,7 @@ impl Alerts {
             // hang until the uplink returns, and then deliver outdated alerts.
             if let Some(error) = self.avoided.error(sink) {
                 delivery.retries.record_start(&batch);
-                self.conclude(sink, delivery, now, wall, &batch, &Answer::Refused(error));
+                self.apply_answer(sink, delivery, now, wall, &batch, &Answer::Refused(error));
                 self.is_dirty = true;
             } else {
                 self.start_attempt(sink, delivery, now, wall, batch);
@@ -42,7 +42,7 @@ impl Alerts {
         while let Some(index) = delivery.attempts.iter().position(is_overdue) {
             let attempt = delivery.attempts.remove(index);
             let answer = Answer::Lost("the request timed out".into());
-            self.conclude(sink, delivery, now, wall, &attempt.batch, &answer);
+            self.apply_answer(sink, delivery, now, wall, &attempt.batch, &answer);
 
             delivery.timed_out.push_front(attempt);
             delivery.timed_out.truncate(LATE_MAX);
@@ -97,7 +97,7 @@ impl Alerts {
     /// Resets the timer with which alerts like those in `batch` wait for each other, once the last
     /// such message has started. Later alerts then get a full wait of their own. Retries do not
     /// count.
-    fn restart_wait(&self, delivery: &mut Delivery, batch: &Batch) {
+    fn reset_batching_timer(&self, delivery: &mut Delivery, batch: &Batch) {
         let is_alike = |other: &Batch| {
             !other.is_retry() && other.act() == batch.act() && other.kind() == batch.kind()
         };
@@ -132,8 +132,8 @@ impl Alerts {
         mut batch: Batch,
     ) {
         delivery.retries.record_start(&batch);
-        delivery.count_started_recoveries(&batch);
-        self.restart_wait(delivery, &batch);
+        delivery.subtract_started_recoveries(&batch);
+        self.reset_batching_timer(delivery, &batch);
 
         let mut unconfirmed_writes = BTreeSet::new();
         let mut new_group = None;
@@ -142,7 +142,7 @@ impl Alerts {
         for alert in batch.alerts.iter_mut().filter(|alert| alert.is_first) {
             if !alert.record.has_group() {
                 alert.record.group =
-                    *new_group.get_or_insert_with(|| group_key(sink, &alert.id, &alert.record));
+                    *new_group.get_or_insert_with(|| new_group_id(sink, &alert.id, &alert.record));
             }
             if !Defect::NotifiesBeforeWriting.is_in(self.defect) {
                 // Store the record before sending. If this node dies, the next sender then knows that the
@@ -223,7 +223,7 @@ const fn in_flight_max(batch: &Batch) -> usize {
 
 /// The id shared by the incidents that are first sent in one message, derived from its first alert. Two nodes
 /// that send the same message compute the same id.
-fn group_key(sink: &Sink, id: &str, record: &DeliveryRecord) -> u64 {
+fn new_group_id(sink: &Sink, id: &str, record: &DeliveryRecord) -> u64 {
     let text = format!(
         "{}\0{id}\0{}\0{}",
         sink.name,

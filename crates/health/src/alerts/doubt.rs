@@ -70,7 +70,7 @@ impl Alert {
 impl Alerts {
     /// Handles a message that may have missed some recipients, by marking the sink as failing. The
     /// server has responded, so there is no back-off, and this node remains the sender.
-    pub(super) fn conclude_doubtful(
+    pub(super) fn apply_doubtful(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,

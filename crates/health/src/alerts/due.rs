@@ -1,6 +1,6 @@
 //! Finds the alerts that are due for a sink, by comparing the open incidents with what the sink was sent.
 //!
-//! Start reading at [`Evaluation::compare`]. The choice of sender and the batching are outside this
+//! Start reading at [`Evaluation::search_slice`]. The choice of sender and the batching are outside this
 //! module.
 
 mod dependents;
@@ -44,7 +44,7 @@ pub(super) struct Due {
     pub(super) alerts: Vec<Alert>,
     pub(super) groups: Groups,
     /// When the next alert becomes due without further input.
-    pub(super) next: Option<Wall>,
+    pub(super) next_due_at: Option<Wall>,
     /// Some incidents have not been matched against the silences yet.
     pub(super) is_incomplete: bool,
     /// A silence has changed since the evaluation began.
@@ -69,7 +69,7 @@ pub(super) struct Due {
     /// Some tracked target depends on another.
     has_dependents: bool,
     /// All open incidents have been visited, so the search has moved on to the delivery records.
-    has_all_problems: bool,
+    has_visited_all_subjects: bool,
     /// The sink is outside its hours.
     is_outside_hours: bool,
     /// When the hours ended, if deliveries were failing then.
@@ -89,12 +89,12 @@ impl Due {
 }
 
 impl Evaluation<'_> {
-    /// Compares the next `slice` targets and nodes, and the next `slice` delivery records, to find due
+    /// Compares the next `slice_size` targets and nodes, and the next `slice_size` delivery records, to find due
     /// alerts. Returns whether all have now been compared.
-    pub(super) fn compare(mut self, delivery: &mut Delivery, slice: usize) -> bool {
-        if !self.due.has_all_problems {
-            self.due.has_all_problems = self.find_problems(delivery, slice);
-            if !self.due.has_all_problems {
+    pub(super) fn search_slice(mut self, delivery: &mut Delivery, slice_size: usize) -> bool {
+        if !self.due.has_visited_all_subjects {
+            self.due.has_visited_all_subjects = self.find_problems(delivery, slice_size);
+            if !self.due.has_visited_all_subjects {
                 return false;
             }
             // These steps need the alerts about all open incidents, so they follow the last slice.
@@ -102,16 +102,16 @@ impl Evaluation<'_> {
             self.due.groups = Groups::new(&self.due.alerts, self.defect);
         }
 
-        self.find_recoveries_and_repeats(delivery, slice)
+        self.find_recoveries_and_repeats(delivery, slice_size)
     }
 
-    /// Finds the due alerts about the open incidents of the next `slice` targets and nodes. Returns whether
+    /// Finds the due alerts about the open incidents of the next `slice_size` targets and nodes. Returns whether
     /// all have now been visited.
-    fn find_problems(&mut self, delivery: &mut Delivery, slice: usize) -> bool {
+    fn find_problems(&mut self, delivery: &mut Delivery, slice_size: usize) -> bool {
         let mut subjects = following(self.subjects, self.due.last_subject.as_deref());
         let mut records = Cursor::new(&delivery.records);
         let mut last = None;
-        for (id, subject) in subjects.by_ref().take(slice) {
+        for (id, subject) in subjects.by_ref().take(slice_size) {
             let records = records.get(id).map_or(&[][..], Vec::as_slice);
             for incident in &subject.incidents {
                 if let Some(record) = self.record_to_send(delivery, id, records, subject, incident)
@@ -158,9 +158,9 @@ impl Evaluation<'_> {
     }
 
     /// Whether the time `at` has come. If not, schedules another evaluation for that time.
-    fn is_due(&mut self, at: Wall) -> bool {
+    fn is_due_or_schedule(&mut self, at: Wall) -> bool {
         if at > self.wall {
-            self.due.next = Some(self.due.next.map_or(at, |next| next.min(at)));
+            self.due.next_due_at = Some(self.due.next_due_at.map_or(at, |next| next.min(at)));
         }
         at <= self.wall
     }
@@ -168,7 +168,9 @@ impl Evaluation<'_> {
     /// Whether `span` has passed since `since`. A start far in the future comes from a wrong clock, and must
     /// not delay an alert.
     fn has_lasted(&mut self, since: Wall, span: Duration) -> bool {
-        span.is_zero() || since > after(self.wall, CLOCK_AHEAD) || self.is_due(after(since, span))
+        span.is_zero()
+            || since > after(self.wall, CLOCK_AHEAD)
+            || self.is_due_or_schedule(after(since, span))
     }
 
     /// Whether the sink subscribes to this kind of incident, and its filter selects the subject.
@@ -238,7 +240,7 @@ impl Evaluation<'_> {
         }
 
         let record = self.due_record(delivery, id, records, subject, incident)?;
-        if self.is_withheld(delivery, id, subject, incident) {
+        if self.is_needless_warning(delivery, id, subject, incident) {
             return None;
         }
 
@@ -280,7 +282,7 @@ impl Evaluation<'_> {
     }
 
     /// Whether this sink does not need a warning that is otherwise due.
-    fn is_withheld(
+    fn is_needless_warning(
         &mut self,
         delivery: &Delivery,
         id: &Arc<str>,
@@ -314,7 +316,9 @@ impl Evaluation<'_> {
         let was_due_before =
             |end| !record.has_group() && after(record.began, self.sink.after) < end;
         self.due.hours_ended_failing_at.is_some_and(was_due_before)
-            || delivery.retries.has_alert(id, record.kind, record.began)
+            || delivery
+                .retries
+                .has_failed_alert(id, record.kind, record.began)
     }
 
     /// The record for the first alert about an incident, or for one that needs a new key because
@@ -347,7 +351,7 @@ impl Evaluation<'_> {
         let delay = self.sink.after;
         match incident.kind {
             Kind::Certificate | Kind::Domain => {
-                delay.is_zero() || self.is_due(delayed_warning(incident.began, delay))
+                delay.is_zero() || self.is_due_or_schedule(delayed_warning(incident.began, delay))
             }
             Kind::Outage => self.has_outage_delay_passed(id, subject, incident),
             Kind::Flapping | Kind::Condition(_) | Kind::LongPause | Kind::Fault(_) => {

@@ -33,8 +33,8 @@ impl Alerts {
         delivery
             .silenced_by
             .retain(|id, _| self.subjects.contains_key(id));
-        self.expire_awaited(sink, delivery, now);
-        self.track_backlog(sink, delivery, now, wall);
+        self.expire_awaited_incidents(sink, delivery, now);
+        self.suspend_switches_after_failure(sink, delivery, now, wall);
 
         if !self.is_complete || now < self.catch_up_until {
             // This node may not know all incidents yet. Try again later, because a missing incident would be
@@ -60,13 +60,13 @@ impl Alerts {
 
         delivery.open_kinds.clear();
         delivery.members.clear();
-        delivery.evaluation = Some(Due::new(sink, delivery, wall));
+        delivery.due_so_far = Some(Due::new(sink, delivery, wall));
     }
 
     /// Ends the overdue waits in [`Delivery::awaited_incidents`], so that the recoveries of those
     /// records are sent. Such a wait begins when a peer's delivery record arrives before its
     /// incident.
-    fn expire_awaited(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+    fn expire_awaited_incidents(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         // Nothing expires while this node's link is lossy, because the incident may be in transit.
         if !self.avoided.is_lossy(sink) {
             delivery.awaited_incidents.retain(|id, until| {
@@ -101,7 +101,13 @@ impl Alerts {
     /// Suspends the calls to dead man's switches when a sink works again after a long failure.
     /// Those calls tell an external monitor that alerting works, which is not true until the alerts
     /// that have piled up are sent.
-    fn track_backlog(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
+    fn suspend_switches_after_failure(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        wall: Wall,
+    ) {
         // A failure of this node's link suspends the calls to this sink only.
         if self.avoided.error(sink).is_some() || self.avoided.is_lossy(sink) {
             delivery.avoided_since.get_or_insert(now);
@@ -159,7 +165,7 @@ impl Alerts {
         wall: Wall,
         is_any_failing: &dyn Fn() -> bool,
     ) {
-        let Some(mut due) = delivery.evaluation.take() else {
+        let Some(mut due) = delivery.due_so_far.take() else {
             return;
         };
 
@@ -173,7 +179,7 @@ impl Alerts {
             defect: self.defect,
             due: &mut due,
         };
-        let is_finished = evaluation.compare(delivery, self.slice);
+        let is_finished = evaluation.search_slice(delivery, self.slice_size);
 
         // Store the records that this slice has given the time of their recheck.
         for (id, record) in due.rechecks.drain(..) {
@@ -185,8 +191,8 @@ impl Alerts {
         if is_finished {
             self.finish_evaluation(sink, delivery, due, now, wall, is_any_failing);
         } else {
-            delivery.evaluation = Some(due);
-            self.next_slice = Some(now + SLICE_EVERY);
+            delivery.due_so_far = Some(due);
+            self.next_slice_at = Some(now + SLICE_EVERY);
         }
     }
 
@@ -200,9 +206,9 @@ impl Alerts {
         wall: Wall,
         is_any_failing: &dyn Fn() -> bool,
     ) {
-        delivery.count_recoveries(&due.alerts);
+        delivery.recount_unsent_recoveries(&due.alerts);
         self.drop_unreliable_alerts(sink, delivery, &mut due, now, wall);
-        if let Some(next) = due.next {
+        if let Some(next) = due.next_due_at {
             self.evaluate_at_wall(now, wall, next);
         }
 
@@ -292,7 +298,7 @@ impl Alerts {
         let has_nothing_to_send =
             due.alerts.is_empty() && delivery.attempts.is_empty() && !due.has_pending;
         if has_nothing_to_send {
-            self.clear_failures(sink, delivery, now);
+            self.clear_failures_when_idle(sink, delivery, now);
         }
     }
 
@@ -360,7 +366,7 @@ impl Alerts {
     }
 
     /// Clears a sink's failures once nothing is left to send. Normally, a successful delivery clears them.
-    fn clear_failures(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+    fn clear_failures_when_idle(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         delivery.retries = Retries::default();
         if let Some(pause) = &mut delivery.requested_pause {
             // Setting `is_partial` stops the sink from counting as failing, but keeps its requested pause.
@@ -393,7 +399,7 @@ impl Alerts {
                 alert.act == Act::Ends && self.is_needless_recovery(sink, delivery, alert);
             if is_needless {
                 delivery.remove_record(&alert.id, &alert.record);
-                self.close_group(sink, delivery, alert.record.group);
+                self.forget_left_open(sink, delivery, alert.record.group);
                 self.write_records(sink, delivery, &alert.id);
             }
             !is_needless

@@ -72,7 +72,7 @@ impl Alerts {
             delivery.sink = None;
             delivery.is_elsewhere = false;
             delivery.queue.clear();
-            delivery.evaluation = None;
+            delivery.due_so_far = None;
         }
 
         for name in &plan.elsewhere {
@@ -166,7 +166,7 @@ impl Alerts {
             (None, None) => None,
         };
 
-        self.invalidate_alerts(&id, subject.as_deref());
+        self.note_subject_changed(&id, subject.as_deref());
         self.track_stability(now, &id, before.as_deref(), subject.as_deref());
         if before != subject {
             self.silences.forget(&id);
@@ -189,7 +189,7 @@ impl Alerts {
 
     /// Holds back the queued alerts about a subject that has changed. Also ends the wait in
     /// `Delivery::awaited_incidents` once the subject has an incident for each delivery record.
-    fn invalidate_alerts(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
+    fn note_subject_changed(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
         let has_incident = |record: &DeliveryRecord| {
             subject.is_some_and(|subject| subject.incident(record.kind).is_some())
         };
@@ -332,7 +332,7 @@ impl Alerts {
         // Discard the queued alerts, because the changed silence may suppress some of them.
         for delivery in self.deliveries.values_mut() {
             delivery.queue.clear();
-            if let Some(due) = &mut delivery.evaluation {
+            if let Some(due) = &mut delivery.due_so_far {
                 due.have_silences_changed = true;
             }
         }

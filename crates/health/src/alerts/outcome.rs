@@ -43,7 +43,7 @@ impl Alerts {
                 };
 
             if affects_failures {
-                this.conclude(sink, delivery, now, wall, &attempt.batch, answer);
+                this.apply_answer(sink, delivery, now, wall, &attempt.batch, answer);
             } else {
                 this.update_records(sink, delivery, wall, &attempt.batch, answer);
             }
@@ -64,7 +64,7 @@ impl Alerts {
     }
 
     /// Updates the delivery records, the retries and the stored failures with the result of a message.
-    pub(super) fn conclude(
+    pub(super) fn apply_answer(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
@@ -90,17 +90,15 @@ impl Alerts {
         self.end_throttling(sink, delivery, now, batch, answer);
 
         match answer {
-            Answer::Delivered => self.conclude_delivered(sink, delivery, now, wall, batch),
-            Answer::Doubtful(_, why) => {
-                self.conclude_doubtful(sink, delivery, now, wall, batch, why)
-            }
+            Answer::Delivered => self.apply_delivered(sink, delivery, now, wall, batch),
+            Answer::Doubtful(_, why) => self.apply_doubtful(sink, delivery, now, wall, batch, why),
             Answer::Partial(_, why)
             | Answer::Rejected(why)
             | Answer::Refused(why)
             | Answer::Lost(why)
             | Answer::Later(_, why) => {
                 let failed = Failed { batch, answer, why };
-                self.conclude_failed(sink, delivery, now, wall, failed);
+                self.apply_failed(sink, delivery, now, wall, failed);
             }
         }
     }
@@ -126,7 +124,7 @@ impl Alerts {
 
     /// Handles a message that the sink has accepted: ends the back-off, and deletes the stored
     /// failures that the success disproves.
-    fn conclude_delivered(
+    fn apply_delivered(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
@@ -150,7 +148,7 @@ impl Alerts {
     }
 
     /// Schedules the retries of a failed message, and stores the failure for the peers.
-    fn conclude_failed(
+    fn apply_failed(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
@@ -259,7 +257,7 @@ impl Alerts {
         {
             let group = recovery.record.group;
             if batch.closes_group && !delivery.awaits_recovery(group) {
-                self.close_group(sink, delivery, group);
+                self.forget_left_open(sink, delivery, group);
             } else {
                 self.leave_group_open(sink, delivery, recovery);
             }
@@ -314,7 +312,7 @@ impl Alerts {
         let mut has_changed = updated.as_ref() != stored;
         let is_delivered = *answer == Answer::Delivered;
         if is_delivered && alert.act == Act::Begins {
-            open_group(delivery, alert);
+            mark_group_open(delivery, alert);
         }
         match updated {
             Some(record) => delivery.put_record(&alert.id, record),
@@ -333,7 +331,7 @@ impl Alerts {
     }
 
     /// Deletes the stored recovery of a group that no longer needs to be closed at the sink.
-    pub(super) fn close_group(&mut self, sink: &Sink, delivery: &mut Delivery, group: u64) {
+    pub(super) fn forget_left_open(&mut self, sink: &Sink, delivery: &mut Delivery, group: u64) {
         if delivery.left_open.remove(&group).is_some() {
             self.write(Key::OpenGroup(Arc::clone(&sink.name), group), None);
         }
@@ -504,7 +502,7 @@ fn record_after_unknown_result(
 
 /// Marks the group of a delivered alert as open, so that the queued recovery of another incident does not close
 /// the group too early. Call this before the alert's delivery record is updated.
-fn open_group(delivery: &mut Delivery, alert: &Alert) {
+fn mark_group_open(delivery: &mut Delivery, alert: &Alert) {
     let open_kind = delivery.open_kinds.entry(alert.record.group).or_default();
     open_kind.get_or_insert(alert.record.kind);
 

@@ -33,7 +33,7 @@ const REJECTIONS_UNTIL_EXPIRY: u32 = 5;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Retry {
     /// Alerts with the same number are retried in one message.
-    pub(super) batch: u64,
+    pub(super) batch_number: u64,
     /// The `DeliveryRecord::group` of the first attempt. Kept here because a failure may delete the record.
     /// [`NO_GROUP`] if the alert was to join a group, because the sharing may end before the retry.
     pub(super) group: u64,
@@ -110,7 +110,7 @@ pub(super) struct Retries {
     /// An outage alert has failed, so one retry of lower priority may skip the back-off. This keeps failing
     /// outage alerts from starving the other retries.
     may_skip_back_off: bool,
-    last_batch: u64,
+    last_batch_number: u64,
 }
 
 impl Retries {
@@ -119,7 +119,7 @@ impl Retries {
     }
 
     /// Whether the alert about this incident has failed and is still due.
-    pub(super) fn has_alert(&self, id: &Arc<str>, kind: Kind, began: Wall) -> bool {
+    pub(super) fn has_failed_alert(&self, id: &Arc<str>, kind: Kind, began: Wall) -> bool {
         self.alerts
             .contains_key(&(Arc::clone(id), Act::Begins, (kind, began, NO_GROUP)))
     }
@@ -194,12 +194,12 @@ impl Retries {
         // The sink works again. Merge the failed alerts that were not suspect yet into one message,
         // which is due at once. They become suspect, so another failure is blamed on them and not
         // on the sink.
-        self.last_batch += 1;
+        self.last_batch_number += 1;
         for retry in self.alerts.values_mut() {
             retry.blames_sink = false;
             if !retry.is_suspect {
                 retry.is_suspect = true;
-                retry.batch = self.last_batch;
+                retry.batch_number = self.last_batch_number;
                 retry.failures = 0;
                 retry.not_before = Time::ZERO;
             }
@@ -233,7 +233,7 @@ impl Retries {
 
         // While parts of a split message are untried, return `Splitting`, so that this node remains the
         // sender. Another node would start again with the whole message.
-        let is_splitting = splits || self.has_untried_part(retry.batch);
+        let is_splitting = splits || self.has_untried_part(retry.batch_number);
         let diagnosis = match fault {
             None => Diagnosis::Sink,
             Some(_) if is_splitting && self.failures_in_a_row <= BURST => Diagnosis::Splitting,
@@ -258,10 +258,10 @@ impl Retries {
     }
 
     /// Whether a suspect message other than `batch` has not failed since it was split or merged.
-    fn has_untried_part(&self, batch: u64) -> bool {
-        self.alerts
-            .values()
-            .any(|retry| retry.is_suspect && retry.failures == 0 && retry.batch != batch)
+    fn has_untried_part(&self, batch_number: u64) -> bool {
+        self.alerts.values().any(|retry| {
+            retry.is_suspect && retry.failures == 0 && retry.batch_number != batch_number
+        })
     }
 
     /// Delays all retries to the sink, after a message has failed `failures` times. The pause is
@@ -285,8 +285,8 @@ impl Retries {
 
     /// Schedules `alerts` to be retried in one message.
     fn retry_together(&mut self, alerts: &[Alert], mut retry: Retry) {
-        self.last_batch += 1;
-        retry.batch = self.last_batch;
+        self.last_batch_number += 1;
+        retry.batch_number = self.last_batch_number;
         for alert in alerts {
             let group = match alert.record.ring {
                 Ring::Own(_) => alert.record.group,

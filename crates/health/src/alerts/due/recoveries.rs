@@ -16,17 +16,17 @@ use crate::alerts::record::{DeliveryRecord, Ring};
 use crate::alerts::{Act, CERTAIN, FLAPS_FOR, Kind, Subject, is_node};
 
 impl Evaluation<'_> {
-    /// Visits the delivery records of the next `slice` targets and nodes. A record whose incident has ended
+    /// Visits the delivery records of the next `slice_size` targets and nodes. A record whose incident has ended
     /// needs a recovery, and any other may need a repeat. Returns whether all have now been visited.
     pub(super) fn find_recoveries_and_repeats(
         &mut self,
         delivery: &mut Delivery,
-        slice: usize,
+        slice_size: usize,
     ) -> bool {
         let mut remaining = following(&delivery.records, self.due.last_record.as_deref());
         let mut subjects = Cursor::new(self.subjects);
         let mut last = None;
-        for (id, records) in remaining.by_ref().take(slice) {
+        for (id, records) in remaining.by_ref().take(slice_size) {
             let subject = subjects.get(id).map(Arc::as_ref);
             last = Some(id);
             for record in records {
