@@ -202,13 +202,13 @@ impl Alerts {
         }
 
         let mut next_expiry: Option<Wall> = None;
-        let mut expect_expiry = |at: Wall| {
+        let mut note_expiry = |at: Wall| {
             next_expiry = Some(next_expiry.map_or(at, |next| next.min(at)));
         };
         for (id, subject) in &mut self.subjects {
             // The current outage continues the alert about the flapping only for a limited time.
             match subject.continues_until {
-                Some(at) if at > wall => expect_expiry(at),
+                Some(at) if at > wall => note_expiry(at),
                 Some(_) => {
                     Arc::make_mut(subject).continues_until = None;
                     // An acknowledgement of the flapping no longer applies.
@@ -219,7 +219,7 @@ impl Alerts {
 
             // A target that has kept its state until `look_at` no longer flaps.
             match subject.look_at {
-                Some(at) if at > wall => expect_expiry(at),
+                Some(at) if at > wall => note_expiry(at),
                 Some(_) => end_flapping(Arc::make_mut(subject)),
                 None => {}
             }
@@ -292,8 +292,8 @@ impl Alerts {
 
         // A search for due alerts takes several turns. A new one begins only after the last has
         // ended.
-        let is_searching = self.next_slice_at.is_some();
-        if !is_searching && self.next_evaluation().is_some_and(|due| due <= now) {
+        let is_evaluating = self.next_slice_at.is_some();
+        if !is_evaluating && self.next_evaluation().is_some_and(|due| due <= now) {
             self.begin_evaluations(now, wall);
         } else if self.silences.has_backlog() {
             // Match the incidents that exceeded an earlier turn's budget. Another search uses the results.

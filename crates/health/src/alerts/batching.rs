@@ -22,12 +22,32 @@ const ITEMS_MAX: usize = 10_000;
 /// Which of the alerts that have not been attempted yet are held back.
 struct Waiting {
     /// Outage alerts wait, because more are likely to follow.
-    outages: bool,
+    holds_outages: bool,
     /// The recoveries of outages wait for the rest of their group.
-    recoveries: bool,
+    holds_recoveries: bool,
     /// The incidents of targets and nodes that have recovered and failed again. The new alert is held until the
     /// recovery has been attempted, so that the sink receives them in order.
     blocked: BTreeSet<(Arc<str>, Kind)>,
+}
+
+impl Waiting {
+    fn priority_unless_held(&self, alert: &Alert, is_unattempted: bool) -> Option<Priority> {
+        let record = &alert.record;
+        let has_failed_again = is_unattempted && self.blocked.contains(&alert.incident());
+        let is_outage = record.kind == Kind::Outage;
+        let may_wait = is_unattempted && is_outage;
+        let is_reminder = record.times > 0 && record.is_delivered;
+
+        match alert.act {
+            Act::Begins if has_failed_again => None,
+            Act::Begins if may_wait && self.holds_outages => None,
+            Act::Begins if is_outage && !is_reminder => Some(Priority::Outage),
+            Act::Ends if has_failed_again => Some(Priority::BlockingRecovery),
+            Act::Ends if may_wait && self.holds_recoveries => None,
+            Act::Ends => Some(Priority::Recovery),
+            Act::Begins | Act::Repeats | Act::Acknowledges => Some(Priority::Routine),
+        }
+    }
 }
 
 /// What the alerts of one message have in common. The order of the fields decides between messages that are
@@ -61,7 +81,7 @@ impl Alerts {
         is_any_failing: &dyn Fn() -> bool,
     ) {
         let waiting = self.decide_waiting(sink, delivery, &due, now, wall, is_any_failing);
-        if waiting.outages || waiting.recoveries {
+        if waiting.holds_outages || waiting.holds_recoveries {
             self.evaluate_at(now + POLL_EVERY);
         }
 
@@ -106,40 +126,35 @@ impl Alerts {
         };
         let mut problems = unattempted(Act::Begins);
         let mut recoveries = unattempted(Act::Ends);
-
-        // A new alert is blocked while the recovery from the previous incident of its kind is
-        // unsent.
-        let recovering: BTreeSet<_> = recoveries.iter().map(|alert| alert.incident()).collect();
-        let blocked = problems
-            .iter()
-            .map(|alert| alert.incident())
-            .filter(|incident| recovering.contains(incident))
-            .collect();
+        let blocked = blocked_incidents(&problems, &recoveries);
 
         // Only outages wait here, because `collect_warnings` has already held back the warnings.
         problems.retain(|alert| alert.record.kind == Kind::Outage);
         recoveries.retain(|alert| alert.record.kind == Kind::Outage);
 
-        let outages_waited = track_wait(&mut delivery.outages_waiting_since, &problems, now);
-        let outages_wait = outages_waited.is_some_and(|waited| {
+        let outages_waited = update_wait_timer(&mut delivery.outages_waiting_since, &problems, now);
+        let holds_outages = outages_waited.is_some_and(|waited| {
             if are_more_alerts_imminent(sink, due, waited, wall) {
                 return true;
             }
-            !self.is_any_overdue(sink, &problems, wall)
-                && self.expects_more_outages(&problems, waited, now, wall, is_any_failing)
+            if self.is_any_overdue(sink, &problems, wall) {
+                return false;
+            }
+            self.may_be_mass_outage(&problems, waited, wall)
+                || self.has_just_seen_failing_checks(now, is_any_failing)
         });
 
         let recoveries_waited =
-            track_wait(&mut delivery.recoveries_waiting_since, &recoveries, now);
-        let recoveries_wait = recoveries_waited.is_some_and(|waited| {
+            update_wait_timer(&mut delivery.recoveries_waiting_since, &recoveries, now);
+        let holds_recoveries = recoveries_waited.is_some_and(|waited| {
             recoveries
                 .iter()
                 .any(|recovery| self.expects_more_recoveries(delivery, recovery, waited))
         });
 
         Waiting {
-            outages: outages_wait,
-            recoveries: recoveries_wait,
+            holds_outages,
+            holds_recoveries,
             blocked,
         }
     }
@@ -187,21 +202,8 @@ impl Alerts {
         waiting: &Waiting,
     ) -> Option<BatchKey> {
         let record = &alert.record;
-        let is_new = delivery.is_unattempted(alert);
-        let is_blocked = is_new && waiting.blocked.contains(&alert.incident());
-        let is_outage = record.kind == Kind::Outage;
-        let may_wait = is_new && is_outage;
-        let is_reminder = record.times > 0 && record.is_delivered;
-
-        let priority = match alert.act {
-            Act::Begins if is_blocked => return None,
-            Act::Begins if may_wait && waiting.outages => return None,
-            Act::Begins if is_outage && !is_reminder => Priority::Outage,
-            Act::Ends if is_blocked => Priority::BlockingRecovery,
-            Act::Ends if may_wait && waiting.recoveries => return None,
-            Act::Ends => Priority::Recovery,
-            Act::Begins | Act::Repeats | Act::Acknowledges => Priority::Routine,
-        };
+        let is_unattempted = delivery.is_unattempted(alert);
+        let priority = waiting.priority_unless_held(alert, is_unattempted)?;
 
         // Doubtful attempts are stored in the record, so they count even if another node has made
         // them.
@@ -210,7 +212,7 @@ impl Alerts {
         Some(BatchKey {
             priority,
             failures: retry.map(|retry| retry.failures).or(doubtful_attempts),
-            is_attempted: !is_new,
+            is_attempted: !is_unattempted,
             retry_batch: retry.map(|retry| retry.batch_number),
             act: alert.act,
             kind: record.kind,
@@ -223,27 +225,23 @@ impl Alerts {
     /// down. Returns true if checks are failing on this node. This node cannot see the checks of
     /// other nodes, so it also returns true for about one check interval if `outages` holds at
     /// least two recent outages.
-    fn expects_more_outages(
-        &mut self,
-        outages: &[&Alert],
-        waited: Duration,
-        now: Time,
-        wall: Wall,
-        is_any_failing: &dyn Fn() -> bool,
-    ) -> bool {
-        let mut recent = outages.iter().filter_map(|alert| {
+    fn may_be_mass_outage(&self, outages: &[&Alert], waited: Duration, wall: Wall) -> bool {
+        let mut recently_down = outages.iter().filter_map(|alert| {
             let subject = self.subjects.get(&alert.id)?;
-            // An outage that follows a gap has the gap's start, so also consider when the target went down.
             let went_down = subject.outages.starts().next();
             let began = went_down.map_or(alert.record.began, |at| at.max(alert.record.began));
-            (after(began, BATCH_WAIT_MAX) > wall).then_some(subject)
+            let is_recent = after(began, BATCH_WAIT_MAX) > wall;
+            is_recent.then_some(subject)
         });
-        let has_several = recent.clone().nth(1).is_some();
-        if has_several && recent.any(|subject| waited < subject.falls_in) {
-            return true;
-        }
+        let has_several = recently_down.clone().nth(1).is_some();
+        has_several && recently_down.any(|subject| waited < subject.falls_in)
+    }
 
-        // Keep waiting briefly after the last failing check here, for the verdicts of peers.
+    fn has_just_seen_failing_checks(
+        &mut self,
+        now: Time,
+        is_any_failing: &dyn Fn() -> bool,
+    ) -> bool {
         if is_any_failing() {
             self.failing_seen_at = Some(now);
         }
@@ -252,9 +250,19 @@ impl Alerts {
     }
 }
 
+/// The incidents that are in both lists; see [`Waiting::blocked`].
+fn blocked_incidents(problems: &[&Alert], recoveries: &[&Alert]) -> BTreeSet<(Arc<str>, Kind)> {
+    let recovering: BTreeSet<_> = recoveries.iter().map(|alert| alert.incident()).collect();
+    problems
+        .iter()
+        .map(|alert| alert.incident())
+        .filter(|incident| recovering.contains(incident))
+        .collect()
+}
+
 /// Returns how long `alerts` have waited; `None` if there are none or the wait has reached
 /// [`BATCH_WAIT_MAX`]. Sets `since` when the first alert appears, and clears it when no alert is left.
-fn track_wait(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> Option<Duration> {
+fn update_wait_timer(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> Option<Duration> {
     if alerts.is_empty() {
         *since = None;
         return None;

@@ -66,21 +66,22 @@ impl Alerts {
     /// dispatch for then.
     fn next_batch(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> {
         let usable_since = *delivery.usable_since.get_or_insert(now);
-        let is_paused = now < self.catch_up_until || self.is_stopping;
-        if delivery.queue.is_empty() || is_paused || !self.is_sender(delivery) {
+        let must_not_send = now < self.catch_up_until || self.is_stopping;
+        if delivery.queue.is_empty() || must_not_send || !self.is_sender(delivery) {
             return None;
         }
 
         // Wait until the last request counts as slow, until a pause that the sink has requested ends, and
         // until the peers have had time to learn that this node can send to the sink.
-        let overtakes_at = delivery
+        let last_is_slow_at = delivery
             .attempts
             .last()
             .map(|last| last.started + SLOW_SINK);
-        let resumes_at = delivery.requested_pause.as_ref().map(|pause| pause.until);
+        let pause_ends_at = delivery.requested_pause.as_ref().map(|pause| pause.until);
         let is_clustered = self.members.is_some();
-        let agreed_at = is_clustered.then(|| usable_since + SPREAD);
-        if let Some(at) = overtakes_at.max(resumes_at).max(agreed_at)
+        let known_to_peers_at = is_clustered.then(|| usable_since + SPREAD);
+        let earliest_start = last_is_slow_at.max(pause_ends_at).max(known_to_peers_at);
+        if let Some(at) = earliest_start
             && at > now
         {
             self.dispatch_at(at);
@@ -135,22 +136,7 @@ impl Alerts {
         delivery.subtract_started_recoveries(&batch);
         self.reset_batching_timer(delivery, &batch);
 
-        let mut unconfirmed_writes = BTreeSet::new();
-        let mut new_group = None;
-        // Give the new incidents a shared `group` id, which identifies the message that first reported them.
-        // A retried alert keeps its id, even if the alert is now batched with other alerts.
-        for alert in batch.alerts.iter_mut().filter(|alert| alert.is_first) {
-            if !alert.record.has_group() {
-                alert.record.group =
-                    *new_group.get_or_insert_with(|| new_group_id(sink, &alert.id, &alert.record));
-            }
-            if !Defect::NotifiesBeforeWriting.is_in(self.defect) {
-                // Store the record before sending. If this node dies, the next sender then knows that the
-                // sink may need a recovery.
-                delivery.put_record(&alert.id, alert.record.clone());
-                unconfirmed_writes.insert(self.write_records(sink, delivery, &alert.id));
-            }
-        }
+        let unconfirmed_writes = self.store_first_records(sink, delivery, &mut batch);
 
         let message = self.message(sink, delivery, &batch, wall);
         batch.closes_group = message.items.iter().any(|item| item.closes_group);
@@ -162,6 +148,27 @@ impl Alerts {
             started: now,
             deadline: now + SAFE_AFTER,
         });
+    }
+
+    fn store_first_records(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        batch: &mut Batch,
+    ) -> BTreeSet<u64> {
+        let mut writes = BTreeSet::new();
+        let mut new_group = None;
+        for alert in batch.alerts.iter_mut().filter(|alert| alert.is_first) {
+            if !alert.record.has_group() {
+                alert.record.group =
+                    *new_group.get_or_insert_with(|| new_group_id(sink, &alert.id, &alert.record));
+            }
+            if !Defect::NotifiesBeforeWriting.is_in(self.defect) {
+                delivery.put_record(&alert.id, alert.record.clone());
+                writes.insert(self.write_records(sink, delivery, &alert.id));
+            }
+        }
+        writes
     }
 }
 
@@ -181,8 +188,8 @@ fn take_batch(sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> 
         BTreeSet::new()
     };
     let must_wait = |alert: &Alert| {
-        let opposite = (alert.record.group, !is_recovery(alert));
-        incidents_in_flight.contains(&alert.incident()) || groups_in_flight.contains(&opposite)
+        let conflicting = (alert.record.group, !is_recovery(alert));
+        incidents_in_flight.contains(&alert.incident()) || groups_in_flight.contains(&conflicting)
     };
 
     // A skipped alert is not lost, because the next evaluation finds it again if it is still due.

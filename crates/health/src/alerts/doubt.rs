@@ -80,10 +80,12 @@ impl Alerts {
         why: &Arc<str>,
     ) {
         delivery.retries.record_success(&batch.alerts);
+
         let since = delivery.failing_since();
         let failure = Failure::of_sink(wall, since.unwrap_or(wall), why);
         self.set_failure(sink, delivery, now, FAILING.into(), failure);
-        self.clear_failure(sink, delivery, now, Arc::clone(&self.me));
+
+        self.clear_own_failure(sink, delivery, now);
     }
 
     /// Stores the [`FAILING`] mark again while one of the due `alerts` is in doubt. The mark

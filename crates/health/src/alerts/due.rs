@@ -78,10 +78,10 @@ pub(super) struct Due {
 
 impl Due {
     pub(super) fn new(sink: &Sink, delivery: &Delivery, wall: Wall) -> Self {
-        let closed = sink.hours.as_ref().filter(|hours| !hours.includes(wall));
+        let closed_hours = sink.hours.as_ref().filter(|hours| !hours.includes(wall));
         Self {
-            is_outside_hours: closed.is_some(),
-            hours_ended_failing_at: closed
+            is_outside_hours: closed_hours.is_some(),
+            hours_ended_failing_at: closed_hours
                 .and_then(|hours| hours.last_end(delivery.failures.since(None)?, wall)),
             ..Self::default()
         }
@@ -109,10 +109,10 @@ impl Evaluation<'_> {
     /// all have now been visited.
     fn find_problems(&mut self, delivery: &mut Delivery, slice_size: usize) -> bool {
         let mut subjects = following(self.subjects, self.due.last_subject.as_deref());
-        let mut records = Cursor::new(&delivery.records);
+        let mut records_by_id = Cursor::new(&delivery.records);
         let mut last = None;
         for (id, subject) in subjects.by_ref().take(slice_size) {
-            let records = records.get(id).map_or(&[][..], Vec::as_slice);
+            let records = records_by_id.get(id).map_or(&[][..], Vec::as_slice);
             for incident in &subject.incidents {
                 if let Some(record) = self.record_to_send(delivery, id, records, subject, incident)
                 {
@@ -416,10 +416,10 @@ impl Evaluation<'_> {
             || self.is_reminder_due(sent, incident);
         if is_due {
             // An unconfirmed outage that becomes confirmed is sent as a new alert, not as a reminder.
-            let is_confirmed = is_worse && incident.kind == Kind::Outage;
+            let is_newly_confirmed = is_worse && incident.kind == Kind::Outage;
             return Some(DeliveryRecord {
                 level: incident.level,
-                times: if is_confirmed { 0 } else { sent.times },
+                times: if is_newly_confirmed { 0 } else { sent.times },
                 reached: Vec::new(),
                 is_ending: false,
                 is_restored: false,

@@ -28,17 +28,12 @@ impl Alerts {
         now: Time,
         wall: Wall,
     ) {
-        delivery.queue.clear();
-        delivery.outdated.clear();
-        delivery
-            .silenced_by
-            .retain(|id, _| self.subjects.contains_key(id));
+        self.discard_previous_evaluation(delivery);
         self.expire_awaited_incidents(sink, delivery, now);
         self.suspend_switches_after_failure(sink, delivery, now, wall);
 
-        if !self.is_complete || now < self.catch_up_until {
-            // This node may not know all incidents yet. Try again later, because a missing incident would be
-            // mistaken for a recovery.
+        let may_lack_incidents = !self.is_complete || now < self.catch_up_until;
+        if may_lack_incidents {
             self.evaluate_at(self.catch_up_until.max(now + POLL_EVERY));
             return;
         }
@@ -61,6 +56,14 @@ impl Alerts {
         delivery.open_kinds.clear();
         delivery.members.clear();
         delivery.due_so_far = Some(Due::new(sink, delivery, wall));
+    }
+
+    fn discard_previous_evaluation(&self, delivery: &mut Delivery) {
+        delivery.queue.clear();
+        delivery.outdated.clear();
+        delivery
+            .silenced_by
+            .retain(|id, _| self.subjects.contains_key(id));
     }
 
     /// Ends the overdue waits in [`Delivery::awaited_incidents`], so that the recoveries of those
@@ -109,7 +112,8 @@ impl Alerts {
         wall: Wall,
     ) {
         // A failure of this node's link suspends the calls to this sink only.
-        if self.avoided.error(sink).is_some() || self.avoided.is_lossy(sink) {
+        let is_link_bad = self.avoided.error(sink).is_some() || self.avoided.is_lossy(sink);
+        if is_link_bad {
             delivery.avoided_since.get_or_insert(now);
         } else if let Some(since) = delivery.avoided_since.take()
             && now.since(since) >= SETTLE
@@ -311,7 +315,7 @@ impl Alerts {
             let at = delivery.failures.timestamp(wall);
             let since = delivery.failing_since().unwrap_or(wall);
             let failure = Failure::of_node(at, since, "the connection loses packets");
-            self.set_failure(sink, delivery, now, Arc::clone(&self.me), failure);
+            self.set_own_failure(sink, delivery, now, failure);
         }
     }
 
@@ -373,17 +377,17 @@ impl Alerts {
             pause.failure.is_partial = true;
         }
 
-        // Delete this node's failure, and the marks that are stored under placeholder names.
-        for node in [&*self.me, REJECTED, THROTTLED, FAILING].map(Arc::from) {
-            // The failure that `defer_to_peers` has stored must stay while the link is lossy.
-            let is_partial = delivery
-                .failures
-                .get(&node)
-                .is_some_and(|failure| failure.is_partial);
-            let is_deferring = node == self.me && is_partial && self.avoided.is_lossy(sink);
-            if !is_deferring {
-                self.clear_failure(sink, delivery, now, node);
-            }
+        let is_deferring = delivery
+            .failures
+            .get(&self.me)
+            .is_some_and(|failure| failure.is_partial)
+            && self.avoided.is_lossy(sink);
+        if !is_deferring {
+            self.clear_own_failure(sink, delivery, now);
+        }
+
+        for mark in [REJECTED, THROTTLED, FAILING] {
+            self.clear_failure(sink, delivery, now, mark.into());
         }
     }
 

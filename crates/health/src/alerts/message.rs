@@ -90,7 +90,6 @@ impl Alerts {
         let tracked = self.subjects.get(id).cloned();
         let subject = tracked.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
 
-        // A gap counts as an outage, but the target has not gone down.
         let is_outage = record.kind == Kind::Outage;
         let went_down = if is_outage {
             subject.outage_start(record.began, record.level)
@@ -110,12 +109,8 @@ impl Alerts {
             (at.unwrap_or(wall), how_it_ended(&subject))
         });
 
-        // An outage rings again if it has shared the ring of another, and has outlasted that one.
-        let was_shared = |earlier: &DeliveryRecord| {
-            earlier.began < record.began && earlier.has_outlasted_sharing(&subject)
-        };
         let rings_again =
-            alert.is_first && is_outage && delivery.records(id).iter().any(was_shared);
+            alert.is_first && is_outage && has_outlasted_shared_ring(delivery, alert, &subject);
 
         Item {
             kind: record.kind,
@@ -133,6 +128,13 @@ impl Alerts {
             subject,
         }
     }
+}
+
+fn has_outlasted_shared_ring(delivery: &Delivery, alert: &Alert, subject: &Subject) -> bool {
+    delivery
+        .records(&alert.id)
+        .iter()
+        .any(|earlier| earlier.began < alert.record.began && earlier.has_outlasted_sharing(subject))
 }
 
 /// Lists the targets of a first message first, because they show the cause.

@@ -19,6 +19,24 @@ struct Failed<'a> {
     why: &'a Arc<str>,
 }
 
+impl Failed<'_> {
+    /// The recipients that earlier attempts have reached. They are the same for all of the alerts.
+    fn reached_before(&self) -> &[u64] {
+        &self.batch.alerts[0].record.reached
+    }
+
+    /// Whether the message was only for the recipients that an earlier attempt has missed.
+    fn is_resend(&self) -> bool {
+        !self.reached_before().is_empty()
+    }
+
+    /// Whether a partial delivery has reached someone whom no earlier attempt has reached.
+    fn has_reached_new_recipient(&self) -> bool {
+        let is_new = |recipient| !self.reached_before().contains(recipient);
+        matches!(self.answer, Answer::Partial(reached, _) if reached.iter().any(is_new))
+    }
+}
+
 impl Alerts {
     /// Applies the result of the message `id`, which may be in flight or have timed out.
     pub(super) fn answered(&mut self, now: Time, wall: Wall, id: u64, answer: &Answer) {
@@ -26,26 +44,23 @@ impl Alerts {
 
         let is_answered = |attempt: &Attempt| attempt.id == id;
         self.for_each_sink(|this, sink, delivery| {
-            let (attempt, affects_failures) =
-                if let Some(index) = delivery.attempts.iter().position(is_answered) {
-                    // The agent cancels requests at shutdown, so the sink is not at fault.
-                    let is_cancelled = this.is_stopping && matches!(answer, Answer::Refused(_));
-                    (delivery.attempts.remove(index), !is_cancelled)
-                } else if let Some(index) = delivery.timed_out.iter().position(is_answered)
-                    && let Some(attempt) = delivery.timed_out.remove(index)
-                    && !Defect::LateResponsesIgnored.is_in(this.defect)
-                {
-                    // This attempt was counted as failed when it timed out, so only a success is
-                    // news.
-                    (attempt, *answer == Answer::Delivered)
+            if let Some(index) = delivery.attempts.iter().position(is_answered) {
+                let batch = delivery.attempts.remove(index).batch;
+                let is_cancelled = this.is_stopping && matches!(answer, Answer::Refused(_));
+                if is_cancelled {
+                    this.update_records(sink, delivery, wall, &batch, answer);
                 } else {
-                    return;
-                };
-
-            if affects_failures {
-                this.apply_answer(sink, delivery, now, wall, &attempt.batch, answer);
-            } else {
-                this.update_records(sink, delivery, wall, &attempt.batch, answer);
+                    this.apply_answer(sink, delivery, now, wall, &batch, answer);
+                }
+            } else if let Some(index) = delivery.timed_out.iter().position(is_answered)
+                && let Some(late) = delivery.timed_out.remove(index)
+                && !Defect::LateResponsesIgnored.is_in(this.defect)
+            {
+                if *answer == Answer::Delivered {
+                    this.apply_answer(sink, delivery, now, wall, &late.batch, answer);
+                } else {
+                    this.update_records(sink, delivery, wall, &late.batch, answer);
+                }
             }
         });
     }
@@ -138,13 +153,13 @@ impl Alerts {
         // The `FAILING` mark tells all nodes not to report to external monitors that alerting
         // works. It stays while earlier alerts wait for a retry, unless those are unlikely ever to
         // be delivered.
-        let has_backlog = delivery.retries.has_promising_retry();
-        if !has_backlog {
+        let has_more_to_retry = delivery.retries.has_promising_retry();
+        if !has_more_to_retry {
             self.clear_failure(sink, delivery, now, FAILING.into());
         }
 
         // This node reaches the sink, so it no longer gives way to other senders.
-        self.clear_failure(sink, delivery, now, Arc::clone(&self.me));
+        self.clear_own_failure(sink, delivery, now);
     }
 
     /// Schedules the retries of a failed message, and stores the failure for the peers.
@@ -156,43 +171,18 @@ impl Alerts {
         wall: Wall,
         failed: Failed<'_>,
     ) {
-        let Failed {
-            batch,
-            mut answer,
-            why,
-        } = failed;
-        let first = &batch.alerts[0];
-        let reached_before = &first.record.reached;
-
-        // A message that has reached a further recipient proves that the sink works. End the
-        // back-off, although no alert is fully delivered.
-        if let Answer::Partial(reached, _) = answer
-            && reached
-                .iter()
-                .any(|recipient| !reached_before.contains(recipient))
-        {
-            delivery.retries.record_success(&[]);
-        }
-
-        // If `reached_before` is not empty, this was a resend to the recipients that an earlier attempt missed.
-        // Treat any error as a partial delivery, so that the whole sink is not marked as failing or paused.
-        let partial = Answer::Partial(Vec::new(), Arc::clone(why));
-        if !reached_before.is_empty() {
-            answer = &partial;
-        }
-
-        let diagnosis = delivery
-            .retries
-            .record_failure(batch, answer, self.defect, now);
+        let diagnosis = self.schedule_retries(delivery, now, &failed);
         let failure = Failure {
             at: delivery.failures.timestamp(wall),
             since: delivery.failing_since().unwrap_or(wall),
-            why: Arc::clone(why).into(),
+            why: Arc::clone(failed.why).into(),
             times: delivery.retries.failures_in_a_row,
             is_partial: !delivery.retries.is_sink_to_blame(),
         };
 
-        if let Answer::Later(wait, _) = answer {
+        if let Answer::Later(wait, _) = failed.answer
+            && !failed.is_resend()
+        {
             // The sink asks for a pause, which replaces the back-off. It would throttle other nodes
             // too, so this node remains the sender.
             delivery.retries.not_before = now;
@@ -208,10 +198,12 @@ impl Alerts {
         if diagnosis == Diagnosis::Message {
             // Store the rejection, so that readers see which alert the sink does not accept. The id
             // of a node begins with a control character, which is not shown.
-            let name = first.id.trim_start_matches(char::is_control);
+            let name = failed.batch.alerts[0]
+                .id
+                .trim_start_matches(char::is_control);
             let rejected = Failure {
                 at: wall,
-                why: format!("{name}: {why}").into(),
+                why: format!("{name}: {}", failed.why).into(),
                 ..failure
             };
             self.set_failure(sink, delivery, now, REJECTED.into(), rejected);
@@ -220,9 +212,30 @@ impl Alerts {
         // Store this node's failure, so that another node takes over. Do so even if the sink rejected the
         // message: the other node may have different secrets or routes.
         if diagnosis != Diagnosis::Splitting {
-            self.set_failure(sink, delivery, now, Arc::clone(&self.me), failure);
+            self.set_own_failure(sink, delivery, now, failure);
         }
         self.mark_failing_if_all_failed(sink, delivery, now);
+    }
+
+    fn schedule_retries(
+        &self,
+        delivery: &mut Delivery,
+        now: Time,
+        failed: &Failed<'_>,
+    ) -> Diagnosis {
+        if failed.has_reached_new_recipient() {
+            delivery.retries.note_sink_works();
+        }
+
+        let partial = Answer::Partial(Vec::new(), Arc::clone(failed.why));
+        let answer = if failed.is_resend() {
+            &partial
+        } else {
+            failed.answer
+        };
+        delivery
+            .retries
+            .record_failure(failed.batch, answer, self.defect, now)
     }
 
     /// Stores the [`FAILING`] mark once every node has failed to reach the sink.
@@ -379,14 +392,33 @@ impl Alerts {
         sink: &Sink,
         delivery: &mut Delivery,
         now: Time,
-        node: Arc<str>,
+        node_or_mark: Arc<str>,
         failure: Failure,
     ) {
         let value = failure.encode();
-        let has_changed = delivery.failures.set(&node, Some(failure), now);
+        let has_changed = delivery.failures.set(&node_or_mark, Some(failure), now);
         if has_changed {
-            self.write(Key::Failure(Arc::clone(&sink.name), node), Some(value));
+            self.write(
+                Key::Failure(Arc::clone(&sink.name), node_or_mark),
+                Some(value),
+            );
         }
+    }
+
+    /// Stores that this node has failed to reach the sink, so that it gives way to other senders.
+    pub(super) fn set_own_failure(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        failure: Failure,
+    ) {
+        self.set_failure(sink, delivery, now, Arc::clone(&self.me), failure);
+    }
+
+    /// Deletes this node's stored failure, if any, so that it no longer gives way to other senders.
+    pub(super) fn clear_own_failure(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+        self.clear_failure(sink, delivery, now, Arc::clone(&self.me));
     }
 
     /// Deletes what [`Self::set_failure`] has stored for `node`, if anything.
@@ -395,15 +427,15 @@ impl Alerts {
         sink: &Sink,
         delivery: &mut Delivery,
         now: Time,
-        node: Arc<str>,
+        node_or_mark: Arc<str>,
     ) {
         if Defect::FailureNeverClears.is_in(self.defect) {
             return;
         }
 
-        let has_changed = delivery.failures.set(&node, None, now);
+        let has_changed = delivery.failures.set(&node_or_mark, None, now);
         if has_changed {
-            self.write(Key::Failure(Arc::clone(&sink.name), node), None);
+            self.write(Key::Failure(Arc::clone(&sink.name), node_or_mark), None);
         }
     }
 

@@ -55,8 +55,8 @@ impl Retry {
 
     /// Gives a message that is at fault a delay of its own, which does not hold up the other
     /// retries.
-    fn postpone(&mut self, fault: MessageFault, now: Time) {
-        let wait = match fault {
+    fn postpone(&mut self, message_fault: MessageFault, now: Time) {
+        let wait = match message_fault {
             MessageFault::Permanent => {
                 self.rejections += 1;
                 delay(RETRY_REJECTED, self.rejections)
@@ -185,6 +185,10 @@ impl Retries {
         for alert in delivered {
             self.alerts.remove(&alert.key());
         }
+        self.note_sink_works();
+    }
+
+    pub(super) fn note_sink_works(&mut self) {
         self.not_before = Time::ZERO;
         if self.failures_in_a_row == 0 {
             return;
@@ -221,40 +225,48 @@ impl Retries {
         retry.failures = retry.failures.saturating_add(1);
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
 
-        let fault = MessageFault::of(answer, &retry);
-        let splits =
+        let message_fault = MessageFault::of(answer, &retry);
+        let will_split =
             should_split(batch, answer, &retry) && !Defect::FailedBatchesStayWhole.is_in(defect);
 
         // By default, blame the sink. This includes rejections, because the sink's URL may no longer exist.
         // Blame a rejected message instead if the sink has accepted other messages, or if the message is a
         // recovery. A sink usually rejects a recovery because someone has closed the incident by hand.
-        let blames_message = fault.is_some() && (retry.is_suspect || batch.act() == Act::Ends);
+        let blames_message =
+            message_fault.is_some() && (retry.is_suspect || batch.act() == Act::Ends);
         retry.blames_sink = !blames_message;
 
-        // While parts of a split message are untried, return `Splitting`, so that this node remains the
-        // sender. Another node would start again with the whole message.
-        let is_splitting = splits || self.has_untried_part(retry.batch_number);
-        let diagnosis = match fault {
-            None => Diagnosis::Sink,
-            Some(_) if is_splitting && self.failures_in_a_row <= BURST => Diagnosis::Splitting,
-            Some(_) => Diagnosis::Message,
-        };
+        let diagnosis = self.diagnose(message_fault, will_split, &retry);
         self.back_off(diagnosis, retry.failures, now);
         self.may_skip_back_off |= batch.priority == Priority::Outage;
 
-        match fault {
+        match message_fault {
             None => {}
             // The halves are tried at once. Having no failures marks them as untried.
-            Some(_) if splits => retry.failures = 0,
-            Some(fault) => retry.postpone(fault, now),
+            Some(_) if will_split => retry.failures = 0,
+            Some(message_fault) => retry.postpone(message_fault, now),
         }
 
         let count = batch.alerts.len();
-        let part_size = if splits { count.div_ceil(2) } else { count };
+        let part_size = if will_split { count.div_ceil(2) } else { count };
         for part in batch.alerts.chunks(part_size) {
             self.retry_together(part, retry);
         }
         diagnosis
+    }
+
+    fn diagnose(
+        &self,
+        message_fault: Option<MessageFault>,
+        will_split: bool,
+        retry: &Retry,
+    ) -> Diagnosis {
+        let is_splitting = will_split || self.has_untried_part(retry.batch_number);
+        match message_fault {
+            None => Diagnosis::Sink,
+            Some(_) if is_splitting && self.failures_in_a_row <= BURST => Diagnosis::Splitting,
+            Some(_) => Diagnosis::Message,
+        }
     }
 
     /// Whether a suspect message other than `batch` has not failed since it was split or merged.

@@ -9,7 +9,7 @@ use crate::alerts::delivery::Delivery;
 use crate::alerts::{Graph, Incident, Kind, Subject};
 use crate::defect::Defect;
 
-/// A target or node that has an outage.
+/// A target or index that has an outage.
 struct Outage<'a> {
     id: &'a Arc<str>,
     subject: &'a Subject,
@@ -78,35 +78,35 @@ impl Evaluation<'_> {
         outages: &[Outage<'_>],
         is_notified: impl Fn(&Outage<'_>) -> bool,
     ) -> BTreeSet<Arc<str>> {
-        // The nodes of the graph are indices into `outages`, and a node's parents are its dependencies.
+        // The nodes of the graph are indices into `outages`, and a index's parents are its dependencies.
         let dependencies = outages
             .iter()
             .map(|outage| (&**outage.id, &*outage.subject.depends_on));
         let mut graph = Graph::new(dependencies);
         // A dependency that no node can check may be healthy. Such a dependency therefore suppresses only the
         // alerts of dependents that no node can check either.
-        let is_unchecked = |node: usize| outages[node].subject.is_unchecked;
-        graph.retain(|node, parent| is_unchecked(node) || !is_unchecked(parent));
+        let is_unchecked = |index: usize| outages[index].subject.is_unchecked;
+        graph.retain(|index, parent| is_unchecked(index) || !is_unchecked(parent));
 
         // For each outage, whether the sink knows of that outage or of a dependency's outage.
         let mut is_known = vec![false; outages.len()];
         let mut dependents = BTreeSet::new();
 
         // The components list each dependency before its dependents.
-        for members in graph.components() {
-            // `members` is one target, or all targets of a dependency cycle. Read `is_known` for
-            // all members before writing it for any, so that the targets in a cycle cannot suppress
+        for component in graph.components() {
+            // `component` is one target, or all targets of a dependency cycle. Read `is_known` for
+            // all component before writing it for any, so that the targets in a cycle cannot suppress
             // each other's alerts.
-            let mut parents = members.iter().flat_map(|node| graph.parents(*node));
+            let mut parents = component.iter().flat_map(|index| graph.parents(*index));
             let has_known_cause = parents.any(|parent| is_known[*parent])
-                || (members.len() > 1 && Defect::CyclesSuppress.is_in(self.defect));
-            let are_members_known =
-                has_known_cause || members.iter().any(|node| is_notified(&outages[*node]));
+                || (component.len() > 1 && Defect::CyclesSuppress.is_in(self.defect));
+            let is_component_known =
+                has_known_cause || component.iter().any(|index| is_notified(&outages[*index]));
 
-            for node in members {
-                is_known[node] = are_members_known;
+            for index in component {
+                is_known[index] = is_component_known;
                 if has_known_cause {
-                    dependents.insert(Arc::clone(outages[node].id));
+                    dependents.insert(Arc::clone(outages[index].id));
                 }
             }
         }

@@ -47,10 +47,10 @@ impl Evaluation<'_> {
                     continue;
                 }
 
-                // Incidents that were first sent together form a group. An ongoing incident keeps its group
-                // open only if its alert was delivered (`times > 0`). A successful retry reopens the group.
-                if record.times > 0 {
-                    *open_kind = Some(open_kind.map_or(record.kind, |kind| kind.min(record.kind)));
+                let was_ever_delivered = record.times > 0;
+                if was_ever_delivered {
+                    let most_severe = open_kind.map_or(record.kind, |kind| kind.min(record.kind));
+                    *open_kind = Some(most_severe);
                     add_member(&mut delivery.members, id, record);
                 }
 
@@ -86,17 +86,18 @@ impl Evaluation<'_> {
         subject: &Subject,
         rechecks: &BTreeMap<u64, Wall>,
     ) {
-        let (Ring::Shared, Some(at)) = (record.ring, rechecks.get(&record.group)) else {
+        if record.ring == Ring::Shared
+            && let Some(recheck_at) = rechecks.get(&record.group)
+        {
+            let updated = DeliveryRecord {
+                ring: Ring::Recheck(*recheck_at),
+                ..record.clone()
+            };
+            self.due.groups.add(&updated, subject);
+            self.due.rechecks.push((Arc::clone(id), updated));
+        } else {
             self.due.groups.add(record, subject);
-            return;
-        };
-
-        let record = DeliveryRecord {
-            ring: Ring::Recheck(*at),
-            ..record.clone()
-        };
-        self.due.groups.add(&record, subject);
-        self.due.rechecks.push((Arc::clone(id), record));
+        }
     }
 
     /// Whether the incident of a record is still open.
