@@ -3,16 +3,27 @@
 //! Each sink is notified at least once of an outage, unless the outage ends before the alert can be
 //! sent. A sink that may have received the alert is also notified of the recovery. Messages are not
 //! stored. Instead, the store holds *delivery records* for each sink: what may have been delivered
-//! (written before the request) and what was delivered (written after the response). An
-//! *evaluation* compares these records with the current state to find the alerts that are due
-//! (`evaluation.rs`). One node sends to a sink, and the next takes over if that node fails
-//! (`sender.rs`). An alert passes through `due.rs`, `groups.rs`, `batching.rs`, `dispatch.rs`,
-//! `message.rs`, `outcome.rs` and `retry.rs`.
+//! (written before the request) and what was delivered (written after the response). One node sends
+//! to a sink, and the next takes over if that node fails (`sender.rs`). An alert passes through
+//! `evaluation.rs`, `due.rs`, `groups.rs`, `batching.rs`, `dispatch.rs`, `message.rs`, `outcome.rs`
+//! and `retry.rs`.
 //!
-//! A *subject* is a target or a node, and an *incident* is one thing that is wrong with it. A *gap*
-//! is a time in which no node can check a target. `now` is the monotonic clock, and `wall` the wall
-//! clock. Start reading at [`Alerts::turn`]. Message formats and transports are outside this
-//! module.
+//! - A *sink* is a destination for notifications, such as a chat channel or a pager.
+//! - A *subject* is a target or a node. An *incident* is one thing that is wrong with it: an
+//!   outage, or a *warning*, such as an expiring certificate.
+//! - A *gap* is a time in which no node can check a target (`Subject::is_unchecked`). It counts as
+//!   an outage, although the target may be healthy.
+//! - A target is *flapping* if it has gone down three times in ten minutes. It is *stable* again
+//!   after ten minutes without a change of state.
+//! - An *evaluation* searches for the alerts that are due, by comparing a sink's delivery records
+//!   with the current incidents, and queues them. It runs in *slices* of a limited number of
+//!   subjects, one per turn, so that it does not delay checks.
+//! - To *dispatch* is to send the queued messages, and to time out those in flight.
+//! - A *silence* or a maintenance window suppresses the alerts that it matches. Each turn has a
+//!   budget for this matching, and the incidents that exceed it form the silences' *backlog*.
+//!
+//! `now` is the monotonic clock, and `wall` the wall clock. Start reading at [`Alerts::turn`].
+//! Message formats and transports are outside this module.
 
 mod able;
 mod acknowledgements;
@@ -66,8 +77,8 @@ pub use status::{AlertStatus, Standing};
 use crate::defect::Defect;
 use crate::uplink::Avoided;
 
-/// The minimum time between two searches for due alerts. If many targets and nodes are tracked, the minimum
-/// rises to `EVALUATE_PER_SUBJECT` times their number.
+/// The minimum time between two evaluations. If many subjects are tracked, the minimum rises to
+/// `EVALUATE_PER_SUBJECT` times their number.
 const EVALUATE_EVERY: Duration = Duration::from_millis(50);
 const EVALUATE_PER_SUBJECT: Duration = Duration::from_micros(40);
 /// Finding due alerts and matching silences are done in slices. This pause between them lets checks run.
@@ -121,6 +132,7 @@ pub(crate) struct Alerts {
     me: Arc<str>,
     /// The live members and the sinks that each can send to; `None` on a standalone node.
     members: Option<Vec<(Member, Able)>>,
+    /// The silences and maintenance windows. `silences` is the index for matching them.
     quiet: Arc<Quiet>,
     /// The targets and nodes that have an incident or a delivery record, by id.
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
@@ -151,15 +163,15 @@ pub(crate) struct Alerts {
     /// After a stall or a reconnection, no message starts before this time, so that the writes of peers can
     /// arrive first.
     catch_up_until: Time,
-    /// An input has arrived since the last search for due alerts began.
+    /// Something has changed since the last evaluation began, so another is needed.
     is_dirty: bool,
-    /// When the last search for due alerts began.
+    /// When the last evaluation began.
     evaluated_at: Time,
-    /// When the next search for due alerts is needed even if no input arrives.
+    /// When the next evaluation is needed even if no input arrives.
     evaluation_due: Option<Time>,
-    /// The maximum number of targets and nodes that one turn searches for due alerts, per sink. If more
-    /// remain, the search continues at the time `next_slice_at`.
+    /// The maximum number of subjects in one slice of an evaluation.
     slice_size: usize,
+    /// When the next slice runs; `None` unless an evaluation is in progress.
     next_slice_at: Option<Time>,
     /// When `dispatch` must next run, to send the queued messages or to time out those in flight.
     next_dispatch: Option<Time>,
@@ -193,9 +205,13 @@ impl Alerts {
         }
     }
 
-    /// Ends the flapping incidents of targets that have been stable long enough. This needs a timer, because
-    /// no input arrives when a target merely stays in its state.
+    /// Applies the time limits of flapping targets, and schedules an evaluation for the next limit.
+    /// This needs a timer, because no input arrives when a target merely stays in its state.
+    ///
+    /// A target that has stayed in one state long enough stops flapping. An outage that has lasted
+    /// too long stops being part of the flapping, and gets an alert of its own.
     fn expire_flapping(&mut self, now: Time, wall: Wall) {
+        // Forget the targets that have become stable, so that the end of their flapping is sent.
         self.stable_at.retain(|_, until| *until > now);
         if let Some(until) = self.stable_at.values().min() {
             self.evaluate_at(*until);
@@ -206,12 +222,14 @@ impl Alerts {
             next_expiry = Some(next_expiry.map_or(at, |next| next.min(at)));
         };
         for (id, subject) in &mut self.subjects {
-            // The current outage continues the alert about the flapping only for a limited time.
+            // Until `continues_until`, the current outage counts as one more short outage of the
+            // flapping target, and shares the alert of the earlier ones.
             match subject.continues_until {
                 Some(at) if at > wall => note_expiry(at),
                 Some(_) => {
                     Arc::make_mut(subject).continues_until = None;
-                    // An acknowledgement of the flapping no longer applies.
+                    // Drop the cached matches: an acknowledgement of the earlier outages no longer
+                    // covers this one.
                     self.silences.forget(id);
                 }
                 None => {}
@@ -254,17 +272,17 @@ impl Alerts {
 
     /// When [`Self::turn`] must be called next.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        let next_search = self.next_slice_at.or(self.next_evaluation());
-        next_search.into_iter().chain(self.next_dispatch).min()
+        let next_evaluation = self.next_slice_at.or(self.next_evaluation());
+        next_evaluation.into_iter().chain(self.next_dispatch).min()
     }
 
-    /// When a search for due alerts, or the matching of silences, continues.
+    /// When work that did not fit into one turn continues: an evaluation, or the silences' backlog.
     fn next_slice(&self) -> Option<Time> {
         let silences = self.next_dispatch.filter(|_| self.silences.has_backlog());
         self.next_slice_at.into_iter().chain(silences).min()
     }
 
-    /// When the next search for due alerts begins; `None` if nothing calls for one.
+    /// When the next evaluation begins; `None` if nothing calls for one.
     fn next_evaluation(&self) -> Option<Time> {
         let wanted = if self.is_dirty {
             Time::ZERO
@@ -274,29 +292,34 @@ impl Alerts {
         Some(wanted.max(self.evaluated_at + self.evaluation_interval()))
     }
 
-    /// The least time between two searches for due alerts. Each search visits every tracked target and node.
+    /// The least time between two evaluations, each of which visits every tracked subject.
     fn evaluation_interval(&self) -> Duration {
         let count = u32::try_from(self.subjects.len()).unwrap_or(u32::MAX);
         EVALUATE_EVERY.max(EVALUATE_PER_SUBJECT * count)
     }
 
-    /// Finds the alerts that are due and sends them. Does nothing before the time that `deadline` returns.
-    /// The callback `is_any_failing` returns whether any target is failing but has no verdict yet.
+    /// Begins or continues the evaluations, dispatches each sink's messages, and publishes the
+    /// status. Does nothing before the time that `deadline` returns.
+    ///
+    /// The callback `is_any_failing` returns whether any target has failed a check but is not
+    /// marked as down yet. New alerts wait briefly for such a target, so that they can share a
+    /// message.
     pub(crate) fn turn(&mut self, now: Time, wall: Wall, is_any_failing: &dyn Fn() -> bool) {
         let is_due = self.deadline().is_some_and(|at| at <= now);
         if !is_due {
             return;
         }
+        // The steps below set `next_dispatch` again if they leave work for later.
         self.next_dispatch = None;
         self.silences.renew_budget();
 
-        // A search for due alerts takes several turns. A new one begins only after the last has
-        // ended.
+        // An evaluation may take several turns. A new one begins only after the last has ended.
         let is_evaluating = self.next_slice_at.is_some();
         if !is_evaluating && self.next_evaluation().is_some_and(|due| due <= now) {
             self.begin_evaluations(now, wall);
         } else if self.silences.has_backlog() {
-            // Match the incidents that exceeded an earlier turn's budget. Another search uses the results.
+            // Match more of the backlog. The alerts of those incidents were left out, because it
+            // was unknown whether they are silenced, so they need another evaluation.
             self.silences.resume(&self.subjects);
             self.is_dirty = true;
         }
@@ -305,6 +328,7 @@ impl Alerts {
             self.continue_evaluations(now, wall, is_any_failing);
         }
         if self.silences.has_backlog() {
+            // This timer causes another turn, which has a new budget for the backlog.
             self.dispatch_at(now + SLICE_EVERY);
         }
 
@@ -312,7 +336,8 @@ impl Alerts {
         self.publish_status();
     }
 
-    /// Updates the state that depends on time, and begins an evaluation for each sink.
+    /// Applies the expiry of flapping, silences and acknowledgements, and then begins an evaluation
+    /// for each sink. The first slice is due at once.
     fn begin_evaluations(&mut self, now: Time, wall: Wall) {
         self.evaluated_at = now;
         self.is_dirty = false;
@@ -326,13 +351,14 @@ impl Alerts {
         self.for_each_sink(|this, sink, delivery| this.begin_evaluation(sink, delivery, now, wall));
         self.next_slice_at = Some(now);
 
-        // Search again when the next silence or window begins or ends.
+        // Evaluate again when the next silence or maintenance window begins or ends.
         if let Some(next) = self.quiet.next(wall) {
             self.evaluate_at_wall(now, wall, next);
         }
     }
 
-    /// Runs one slice of each sink's evaluation.
+    /// Runs one slice of each sink's evaluation. Once all have finished, drops the subjects that
+    /// are no longer needed.
     fn continue_evaluations(&mut self, now: Time, wall: Wall, is_any_failing: &dyn Fn() -> bool) {
         // Each evaluation that remains unfinished sets `next_slice_at` again.
         self.next_slice_at = None;
@@ -352,7 +378,8 @@ impl Alerts {
         self.awaits_targets = awaits;
     }
 
-    /// Calls `visit` for each sink that this node can send to. `self.deliveries` is empty during the calls.
+    /// Calls `visit` for each sink that this node can send to, and resets `usable_since` for the
+    /// others. `self.deliveries` is empty during the calls.
     fn for_each_sink(&mut self, mut visit: impl FnMut(&mut Self, &Sink, &mut Delivery)) {
         let mut deliveries = std::mem::take(&mut self.deliveries);
         for delivery in deliveries.values_mut() {
@@ -370,7 +397,7 @@ impl Alerts {
         self.next_dispatch = Some(self.next_dispatch.map_or(at, |next| next.min(at)));
     }
 
-    /// Ensures that a search for due alerts begins at the time `at`, even if no input arrives.
+    /// Ensures that an evaluation begins at the time `at`, even if no input arrives.
     fn evaluate_at(&mut self, at: Time) {
         self.evaluation_due = Some(self.evaluation_due.map_or(at, |due| due.min(at)));
     }

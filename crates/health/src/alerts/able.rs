@@ -1,8 +1,12 @@
-//! The store entry in which each node lists the sinks that it can send to.
+//! The store entry in which each node lists the sinks (destinations for notifications) that it can
+//! send to.
 //!
-//! During an upgrade or a config rollout, some nodes may not know a sink yet. They are not chosen to send to
-//! it. An entry is valid only while the process that wrote it runs, because the node may restart with an
-//! older release that would never remove the entry.
+//! During an upgrade or a config rollout, some nodes may not know a sink yet. They are not chosen
+//! to send to it. An entry is valid only while the process that wrote it runs, because the node may
+//! restart with an older release that would never remove the entry.
+//!
+//! The entry identifies that process by its *incarnation*, a counter of the membership protocol
+//! that only the node itself raises.
 
 use std::collections::BTreeSet;
 
@@ -47,8 +51,9 @@ impl Able {
         self.incarnation <= incarnation && incarnation - self.incarnation < INCARNATIONS_PER_BOOT
     }
 
-    /// Whether this stored entry needs no rewrite: it lists the same sinks as `wanted`, and its incarnation
-    /// number is close enough to that of `wanted` to count as the same process.
+    /// Whether this stored entry needs no rewrite: it lists the same sinks as `wanted`, and its
+    /// incarnation is recent. The entry is rewritten after half of [`INCARNATIONS_PER_BOOT`], well
+    /// before peers would take it for that of an earlier process.
     pub(crate) fn is_current(&self, wanted: &Self) -> bool {
         let is_fresh = self.incarnation <= wanted.incarnation
             && wanted.incarnation - self.incarnation < INCARNATIONS_PER_BOOT / 2;

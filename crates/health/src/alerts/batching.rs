@@ -1,8 +1,25 @@
-//! Groups the pending alerts of one sink into a queue of messages.
+//! Sorts the due alerts of one sink into a queue of messages, so that one cause gives few messages.
 //!
-//! Related alerts are batched. When a target goes down, its alert waits for other targets that are failing.
-//! When a target recovers, its recovery waits for the targets that were reported down in the same message.
-//! New alerts never share a message with alerts whose delivery has failed before.
+//! If a switch fails, fifty targets go down within seconds. The first alert therefore waits for
+//! other targets that are failing. Likewise, a recovery waits for the targets that were reported
+//! down in the same message. Neither waits longer than [`BATCH_WAIT_MAX`]. New alerts never share a
+//! message with alerts whose delivery has failed before. Start reading at [`Alerts::enqueue`].
+//!
+//! - An *alert* is one notification about one incident. Its `Act` says whether it reports a problem
+//!   (`Begins`, which includes reminders), a recovery (`Ends`), a periodic repeat or an
+//!   acknowledgement.
+//! - A *subject* is a target or a node. An *incident* is one thing that is wrong with it: an
+//!   outage, or a *warning*, such as an expiring certificate.
+//! - A *gap* is a time in which no node can check a target (`Subject::is_unchecked`). It counts as
+//!   an outage, although the target may be healthy.
+//! - A *batch* is the alerts of one message.
+//! - A *group* is the incidents that were first sent in one message, and those that joined them
+//!   later. They share one id, by which a *keyed* sink, such as PagerDuty, tracks them as one. A
+//!   group is *open* while one of its delivered incidents has not ended.
+//! - An *evaluation* is one search for the due alerts, and [`Due`] is its result. An alert that is
+//!   left out here is not lost, because the next evaluation finds it again.
+//! - A *doubtful* attempt may have reached only some of a sink's recipients, and it is not known
+//!   which.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,6 +48,8 @@ struct Waiting {
 }
 
 impl Waiting {
+    /// The priority of the message for `alert`, or `None` if the alert is held back. An alert that
+    /// some node has attempted to send is never held back.
     fn priority_unless_held(&self, alert: &Alert, is_unattempted: bool) -> Option<Priority> {
         let record = &alert.record;
         let has_failed_again = is_unattempted && self.blocked.contains(&alert.incident());
@@ -42,6 +61,7 @@ impl Waiting {
             Act::Begins if has_failed_again => None,
             Act::Begins if may_wait && self.holds_outages => None,
             Act::Begins if is_outage && !is_reminder => Some(Priority::Outage),
+            // The alert about the new failure waits for this recovery, which makes it urgent.
             Act::Ends if has_failed_again => Some(Priority::BlockingRecovery),
             Act::Ends if may_wait && self.holds_recoveries => None,
             Act::Ends => Some(Priority::Recovery),
@@ -70,7 +90,8 @@ struct BatchKey {
 }
 
 impl Alerts {
-    /// Sorts the due alerts into messages and queues them. Alerts that must wait are left to a later search.
+    /// Sorts the due alerts into messages and queues them. Leaves out the alerts that must wait,
+    /// and schedules another evaluation for them.
     pub(super) fn enqueue(
         &mut self,
         sink: &Sink,
@@ -87,7 +108,7 @@ impl Alerts {
 
         let mut batches: BTreeMap<BatchKey, Vec<Alert>> = BTreeMap::new();
         for alert in due.alerts {
-            // Skip an alert that has failed or is in doubt until its next attempt is due.
+            // After a failed or doubtful attempt, skip the alert until its next attempt is due.
             let retry = delivery.retries.get(&alert);
             if let Some(retry) = retry
                 && retry.not_before > now
@@ -108,7 +129,8 @@ impl Alerts {
         fill_queue(delivery, batches);
     }
 
-    /// Decides which of the alerts that have not been attempted yet wait for others.
+    /// Decides which of the alerts that have not been attempted yet wait for others, and starts or
+    /// clears the timers that limit those waits.
     fn decide_waiting(
         &mut self,
         sink: &Sink,
@@ -159,15 +181,19 @@ impl Alerts {
         }
     }
 
-    /// Whether one of the alerts about `outages` has been due for [`OVERDUE`], which ends the
-    /// batching. Only a cluster needs this: each node that takes over as sender restarts the
-    /// batching timer, which could delay an alert again and again.
+    /// Whether one of the alerts about `outages` has been due for [`OVERDUE`], which ends the wait
+    /// for further outages. Gaps and lost nodes do not count.
+    ///
+    /// Only a cluster needs this. Each node that takes over the sending restarts the batching
+    /// timer, which could delay an alert again and again.
     fn is_any_overdue(&self, sink: &Sink, outages: &[&Alert], wall: Wall) -> bool {
         let is_overdue = |alert: &Alert| {
             let Some(subject) = self.subjects.get(&alert.id) else {
                 return false;
             };
-            // An outage that follows a gap has the gap's start, but is due only since its verdict.
+            // An alert is due once the outage has lasted for the sink's delay (`after`). An outage
+            // that follows a gap has the gap's start, so also wait for the time at which the target
+            // went down (`since`).
             let due_at = after(alert.record.began, sink.after).max(subject.since);
             let is_failing_target = !subject.is_unchecked && !subject.is_node;
             is_failing_target && after(due_at, OVERDUE) <= wall
@@ -177,7 +203,8 @@ impl Alerts {
         is_clustered && outages.iter().any(|alert| is_overdue(alert))
     }
 
-    /// Whether other members of a recovery's group are still down, and may not have had time to rise yet.
+    /// Whether other members of a recovery's group are still down, and may not have had the time
+    /// that a target needs to be marked as up (`rises_in`).
     fn expects_more_recoveries(
         &self,
         delivery: &Delivery,
@@ -221,13 +248,16 @@ impl Alerts {
         })
     }
 
-    /// Whether the alerts about new `outages` should wait because more targets are likely to go
-    /// down. Returns true if checks are failing on this node. This node cannot see the checks of
-    /// other nodes, so it also returns true for about one check interval if `outages` holds at
-    /// least two recent outages.
+    /// Whether `outages` suggests that more targets are about to go down: at least two have just
+    /// gone down, and not all targets have been checked since.
+    ///
+    /// This node cannot see the failing checks of other nodes. It therefore waits for `falls_in`,
+    /// which is about one check interval, in which they would notice a failure with the same cause.
     fn may_be_mass_outage(&self, outages: &[&Alert], waited: Duration, wall: Wall) -> bool {
         let mut recently_down = outages.iter().filter_map(|alert| {
             let subject = self.subjects.get(&alert.id)?;
+            // The record of an outage that follows a gap has the gap's start, so use the start of
+            // the target's latest outage if that is later.
             let went_down = subject.outages.starts().next();
             let began = went_down.map_or(alert.record.began, |at| at.max(alert.record.began));
             let is_recent = after(began, BATCH_WAIT_MAX) > wall;
@@ -237,6 +267,9 @@ impl Alerts {
         has_several && recently_down.any(|subject| waited < subject.falls_in)
     }
 
+    /// Whether a target that is not marked as down yet is failing on this node, or was a moment
+    /// ago. That moment lets the outages that peers find at the same time arrive. Updates
+    /// `failing_seen_at`.
     fn has_just_seen_failing_checks(
         &mut self,
         now: Time,
@@ -272,11 +305,13 @@ fn update_wait_timer(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> 
     (waited < BATCH_WAIT_MAX).then_some(waited)
 }
 
-/// Whether the search has found alerts that are about to become due, and that new outage alerts should wait for.
+/// Whether the evaluation has found alerts that are about to become due, and that new outage alerts
+/// should wait for. They have `waited` this long so far.
 fn are_more_alerts_imminent(sink: &Sink, due: &Due, waited: Duration, wall: Wall) -> bool {
     // If another alert becomes due soon because its delay (`sink.after`) ends, wait for that alert.
     let is_soon = |next| !sink.after.is_zero() && next <= after(wall, BATCH_WAIT_MAX - waited);
 
+    // The other alerts may also wait for the matching of silences, or for the result of a check.
     due.is_incomplete
         || due.awaits_rechecks
         || (due.awaits_checks && waited < RECHECK)
@@ -292,12 +327,14 @@ fn fill_queue(delivery: &mut Delivery, batches: BTreeMap<BatchKey, Vec<Alert>>) 
                 alerts: alerts.to_vec(),
                 priority: key.priority,
                 failures: key.failures,
+                // This is decided when the message is built.
                 closes_group: false,
             }));
     }
 
     delivery.queue.make_contiguous().sort_by_key(|batch| {
-        // Routine messages rank with recoveries here, so that their first attempts precede retried recoveries.
+        // A lower `Priority` is more urgent. Rank `Routine` like `Recovery` here, so that a new
+        // warning does not wait behind recoveries that keep failing.
         let urgency = batch.priority.min(Priority::Recovery);
         // First attempts (`None`) precede retries. Among retries that have failed equally often,
         // the smallest goes first, because it is the most likely to succeed.

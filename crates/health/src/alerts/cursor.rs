@@ -1,4 +1,8 @@
 //! Reads maps in the order of their keys.
+//!
+//! The search for due alerts walks through one map that is keyed by target, and looks up each key
+//! in another. In a mass outage, both have nearly the same keys, so stepping through them side by
+//! side is cheaper than a search for each key.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Range;

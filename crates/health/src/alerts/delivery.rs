@@ -1,4 +1,26 @@
 //! The delivery state of one sink: its records, pending alerts and messages in flight.
+//!
+//! - A *sink* is a destination for notifications, such as a chat channel or a pager.
+//! - A *subject* is a target or a node. An *incident* is one thing that is wrong with it: an
+//!   outage, or a *warning*, such as an expiring certificate.
+//! - A *gap* is a time in which no node can check a target (`Subject::is_unchecked`). It counts as
+//!   an outage, although the target may be healthy.
+//! - An *alert* is one notification about one incident. Its `Act` says whether it reports a problem
+//!   (`Begins`, which includes reminders), a recovery (`Ends`), a periodic repeat or an
+//!   acknowledgement.
+//! - A *batch* is the alerts of one message, and an *attempt* is one try to send it.
+//! - A *delivery record* is the stored note that a sink has received, or may have received, an
+//!   alert. It is written before the first request, and deleted once the recovery is delivered.
+//! - A *group* is the incidents that were first sent in one message, and those that joined them
+//!   later. They share one id, by which a *keyed* sink, such as PagerDuty, tracks them as one. A
+//!   group is *open* while one of its delivered incidents has not ended.
+//! - A pager *rings* for the first message of a group. A later outage that may have the same cause
+//!   joins the group and *shares its ring*, so it wakes nobody. The sharing ends after a while. The
+//!   target then gets a *recheck*, and rings again in a new group if it still fails.
+//! - An *evaluation* is one search for the alerts that are due for a sink. It runs in *slices* of a
+//!   limited number of subjects, so that it does not delay checks.
+//! - The *sender* is the one node that currently sends to a sink. A node that fails to reach the
+//!   sink stores a *failure* under its own name, which makes the next node take over.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -41,7 +63,8 @@ pub(super) struct Delivery {
     /// The pause that the sink has requested, for example with HTTP 429.
     pub(super) requested_pause: Option<RequestedPause>,
 
-    /// The search for due alerts that is in progress. `queue` is empty meanwhile.
+    /// What the evaluation in progress has found; `None` between evaluations. `queue` is empty
+    /// while an evaluation is in progress.
     pub(super) due_so_far: Option<Due>,
     /// The messages that are due, most urgent first.
     pub(super) queue: VecDeque<Batch>,
@@ -103,7 +126,8 @@ pub(super) struct RequestedPause {
 /// The ids of targets and nodes, by group.
 pub(super) type Members = BTreeMap<u64, VecDeque<Arc<str>>>;
 
-/// Notes that the alert with this record keeps its group open.
+/// Notes that the alert with this record keeps its group open. Those of the first message go to the
+/// front, because they show the cause.
 pub(super) fn add_member(members: &mut Members, id: &Arc<str>, record: &DeliveryRecord) {
     let members = members.entry(record.group).or_default();
     match record.ring {
@@ -182,7 +206,8 @@ pub(super) enum Priority {
 pub(super) struct Batch {
     pub(super) alerts: Vec<Alert>,
     pub(super) priority: Priority,
-    /// How often the message has failed; `None` if this node has not attempted to send it.
+    /// How often the message has failed on this node, or else how many attempts by any node may
+    /// have missed some recipients. `None` unless the message is a retry.
     pub(super) failures: Option<u32>,
     /// Whether the message, once it has been built, is the last recovery of its group.
     pub(super) closes_group: bool,
@@ -231,7 +256,9 @@ impl Delivery {
         self.failures.sender(&self.senders)
     }
 
-    /// The error to show if the sink as a whole does not receive messages.
+    /// The error to show if the sink as a whole does not receive messages. In order of precedence:
+    /// a pause that the sink has requested from this node or from a peer, a failure of every
+    /// current sender, an earlier failure of all senders, and the lack of any sender.
     pub(super) fn failure_of_sink(&self) -> Option<&Failure> {
         let pause = self.requested_pause.as_ref().map(|pause| &pause.failure);
         pause
@@ -269,7 +296,8 @@ impl Delivery {
                 .is_some_and(|count| *count > 0)
     }
 
-    /// Sets [`Self::unsent_recoveries`] from the alerts that an evaluation has found to be `due`.
+    /// Counts, for each group, the recoveries in `due` that no node has attempted to send, and
+    /// stores the counts in [`Self::unsent_recoveries`].
     pub(super) fn recount_unsent_recoveries(&mut self, due: &[Alert]) {
         let in_flight: BTreeSet<AlertKey> = self
             .in_flight()
@@ -280,6 +308,7 @@ impl Delivery {
         let mut counts = BTreeMap::new();
         for alert in due.iter().filter(|alert| alert.act == Act::Ends) {
             // A recovery may have been delivered since an earlier slice of the evaluation found it.
+            // Its record is then gone.
             let is_owed = self.record_in(alert.record.group, &alert.id).is_some();
             if is_owed && self.is_unattempted(alert) && !in_flight.contains(&alert.key()) {
                 *counts.entry(alert.record.group).or_default() += 1;

@@ -1,7 +1,22 @@
 //! Sends the queued messages of one sink and times them out.
 //!
-//! Messages are sent one at a time. If a request is slow, the next message is sent without waiting for it, so
-//! that a request that hangs delays only its own alerts.
+//! Messages are sent one at a time. If a request is slow, the next message is sent without waiting
+//! for it, so that a request that hangs delays only its own alerts. Start reading at
+//! [`Alerts::dispatch`].
+//!
+//! - An *alert* is one notification about one incident. Its `Act` says whether it reports a problem
+//!   (`Begins`, which includes reminders), a recovery (`Ends`), a periodic repeat or an
+//!   acknowledgement.
+//! - A *batch* is the alerts of one message, and an *attempt* is one try to send it. An attempt
+//!   first writes its delivery records. Once those are durable, it hands the message to the
+//!   *agent*, the part of the program that makes the request.
+//! - A *delivery record* is the stored note that a sink has received, or may have received, an
+//!   alert. It is written before the first request, and deleted once the recovery is delivered.
+//! - A *group* is the incidents that were first sent in one message, and those that joined them
+//!   later. They share one id, by which a *keyed* sink, such as PagerDuty, tracks them as one. A
+//!   group is *open* while one of its delivered incidents has not ended.
+//! - The *sender* is the one node that currently sends to a sink.
+//! - An *evaluation* is the search for due alerts, which fills the queue.
 
 use std::collections::BTreeSet;
 
@@ -21,8 +36,9 @@ impl Alerts {
         self.time_out_attempts(sink, delivery, now, wall);
 
         if let Some(batch) = self.next_batch(sink, delivery, now) {
-            // If the sink is known to be unreachable, fail the message without sending it. A request could
-            // hang until the uplink returns, and then deliver outdated alerts.
+            // If this node's tests of its network show that the sink is unreachable, fail the
+            // message without sending it. A request could hang until the network returns, and then
+            // deliver outdated alerts.
             if let Some(error) = self.avoided.error(sink) {
                 delivery.retries.record_start(&batch);
                 self.apply_answer(sink, delivery, now, wall, &batch, &Answer::Refused(error));
@@ -30,6 +46,8 @@ impl Alerts {
             } else {
                 self.start_attempt(sink, delivery, now, wall, batch);
             }
+
+            // If no response has come by then, the next message may overtake this one.
             self.dispatch_at(now + SLOW_SINK);
         }
 
@@ -66,13 +84,16 @@ impl Alerts {
     /// dispatch for then.
     fn next_batch(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> {
         let usable_since = *delivery.usable_since.get_or_insert(now);
+        // After a stall or a reconnection, first catch up with the writes of peers, because one of
+        // them may have sent these alerts already.
         let must_not_send = now < self.catch_up_until || self.is_stopping;
         if delivery.queue.is_empty() || must_not_send || !self.is_sender(delivery) {
             return None;
         }
 
-        // Wait until the last request counts as slow, until a pause that the sink has requested ends, and
-        // until the peers have had time to learn that this node can send to the sink.
+        // Three things can delay the message. The previous request must be answered or count as
+        // slow. A pause that the sink has requested must end. And if the sink is new to this node,
+        // the peers must have had time to learn that, or two nodes would both act as the sender.
         let last_is_slow_at = delivery
             .attempts
             .last()
@@ -88,16 +109,19 @@ impl Alerts {
             return None;
         }
 
-        // The back-off delays only retries, so a first attempt may still be sent now.
+        // After a failure, retries pause until `not_before`, so dispatch again then. A first
+        // attempt may still be sent now.
         if delivery.retries.not_before > now {
             self.dispatch_at(delivery.retries.not_before);
         }
         take_batch(sink, delivery, now)
     }
 
-    /// Resets the timer with which alerts like those in `batch` wait for each other, once the last
-    /// such message has started. Later alerts then get a full wait of their own. Retries do not
-    /// count.
+    /// Resets the timer that limits how long alerts like those in `batch` wait for each other.
+    ///
+    /// Call this when `batch` starts. If the timer kept running, the next alerts would find their
+    /// wait used up, and would be sent one by one. The timer stays while a similar message is still
+    /// queued, whose alerts must not wait twice. Retries do not use the timer.
     fn reset_batching_timer(&self, delivery: &mut Delivery, batch: &Batch) {
         let is_alike = |other: &Batch| {
             !other.is_retry() && other.act() == batch.act() && other.kind() == batch.kind()
@@ -110,7 +134,8 @@ impl Alerts {
             (Act::Begins, Kind::Outage) => delivery.outages_waiting_since = None,
             (Act::Ends, Kind::Outage) => delivery.recoveries_waiting_since = None,
             _ => {
-                // A reminder belongs to no collection, so it does not postpone the warnings that wait.
+                // Warnings have one timer per *collection*, which is their act and kind. A reminder
+                // belongs to no collection, so it resets no timer.
                 let collection = batch
                     .alerts
                     .iter()
@@ -122,8 +147,9 @@ impl Alerts {
         }
     }
 
-    /// Builds the message for `batch`, and writes delivery records for the incidents that are new.
-    /// The message is handed over later, once those writes are durable.
+    /// Starts an attempt to send `batch`: notes the start for the retries and the batching, stores
+    /// the delivery records of new incidents, and builds the message. [`Self::send_ready_messages`]
+    /// hands the message over once those records are durable.
     fn start_attempt(
         &mut self,
         sink: &Sink,
@@ -150,6 +176,12 @@ impl Alerts {
         });
     }
 
+    /// Stores a delivery record for each alert in `batch` that has none, and returns the numbers of
+    /// the writes. If this node dies while sending, the next sender then knows that the sink may
+    /// need a recovery.
+    ///
+    /// Those alerts form a new group, except for any that has joined a group or has kept the group
+    /// of an earlier attempt.
     fn store_first_records(
         &mut self,
         sink: &Sink,
@@ -172,12 +204,15 @@ impl Alerts {
     }
 }
 
-/// Removes the next message from the queue, without the alerts that are outdated or must wait for a response.
+/// Removes the next message from the queue, without the alerts that are outdated or must wait for a
+/// response. Discards the messages that this leaves empty.
 fn take_batch(sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> {
-    // Concurrent requests may arrive in any order, so skip an alert if a message about the same incident
-    // is in flight. If the sink tracks incidents by `group` (`is_keyed`), also keep a group's recoveries
-    // from being in flight at the same time as the group's other alerts.
+    // Concurrent requests may arrive in any order, and a recovery must not overtake its alert. So
+    // skip an alert if a message about the same incident is in flight.
     let incidents_in_flight: BTreeSet<_> = delivery.in_flight().map(Alert::incident).collect();
+
+    // A keyed sink sees a whole group as one incident. So a group's recoveries also wait while its
+    // other alerts are in flight, and the reverse. The set holds (group, is a recovery).
     let is_recovery = |alert: &Alert| alert.act == Act::Ends;
     let groups_in_flight: BTreeSet<_> = if sink.is_keyed {
         delivery

@@ -1,7 +1,13 @@
-//! Repeats a message that may have reached some of its recipients; see [`Answer::Doubtful`](super::Answer::Doubtful).
+//! Repeats a message that may have reached only some of its recipients.
 //!
-//! Each repeat is a duplicate for those recipients. The schedule is therefore slow, and is part of the delivery
-//! record, so that neither a restart nor another sender begins it again.
+//! Such an attempt is *doubtful* ([`Answer::Doubtful`](super::Answer::Doubtful)): the sink's server
+//! has responded, but the recipients that it may have missed cannot be addressed singly. Each
+//! repeat is therefore a duplicate for the others, and the schedule is slow. It is part of the
+//! alert's stored *delivery record*, so that neither a restart nor another node begins it again.
+//!
+//! The *sender* is the one node that currently sends to a sink. A *failure* that is stored under a
+//! node's name makes the next node take over. One that is stored under the placeholder [`FAILING`]
+//! is a *mark*, which only shows all nodes and their users that the sink does not work.
 
 use std::sync::Arc;
 
@@ -68,8 +74,9 @@ impl Alert {
 }
 
 impl Alerts {
-    /// Handles a message that may have missed some recipients, by marking the sink as failing. The
-    /// server has responded, so there is no back-off, and this node remains the sender.
+    /// Handles a doubtful attempt. The user must learn that recipients may be missing alerts, so
+    /// the sink is marked as failing. But its server has responded, so neither a pause of all
+    /// retries nor another sender would help.
     pub(super) fn apply_doubtful(
         &mut self,
         sink: &Sink,
@@ -79,17 +86,22 @@ impl Alerts {
         batch: &Batch,
         why: &Arc<str>,
     ) {
+        // Take the alerts out of the ordinary, fast retries. The `Doubt` in their records schedules
+        // the repeats instead.
         delivery.retries.record_success(&batch.alerts);
 
+        // Show the sink as failing.
         let since = delivery.failing_since();
         let failure = Failure::of_sink(wall, since.unwrap_or(wall), why);
         self.set_failure(sink, delivery, now, FAILING.into(), failure);
 
+        // This node has reached the server, so it remains the sender.
         self.clear_own_failure(sink, delivery, now);
     }
 
-    /// Stores the [`FAILING`] mark again while one of the due `alerts` is in doubt. The mark
-    /// expires, and the delivery of another message clears it too.
+    /// Stores the [`FAILING`] mark again if it is missing while one of the due `alerts` is in
+    /// doubt. The mark expires, and the delivery of another message clears it too. The sink would
+    /// then look healthy, although some recipients may still lack an alert.
     pub(super) fn keep_failing_while_in_doubt(
         &mut self,
         sink: &Sink,

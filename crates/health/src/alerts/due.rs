@@ -1,7 +1,30 @@
-//! Finds the alerts that are due for a sink, by comparing the open incidents with what the sink was sent.
+//! Finds the alerts that are due for a sink, by comparing the open incidents with what the sink was
+//! sent.
 //!
-//! Start reading at [`Evaluation::search_slice`]. The choice of sender and the batching are outside this
-//! module.
+//! An incident without a delivery record needs an alert, and a record without an incident needs a
+//! recovery. Start reading at [`Evaluation::search_slice`]. The choice of sender and the batching
+//! are outside this module.
+//!
+//! - A *subject* is a target or a node. An *incident* is one thing that is wrong with it: an
+//!   outage, or a *warning*, such as an expiring certificate.
+//! - A *gap* is a time in which no node can check a target (`Subject::is_unchecked`). It counts as
+//!   an outage, although the target may be healthy.
+//! - An incident's *level* is its severity. An outage is [`PENDING`] while its alert waits for a
+//!   check, *unconfirmed* while the target's state is `unknown`, and [`CERTAIN`] once it is `down`.
+//! - A *delivery record* is the stored note that a sink has received, or may have received, an
+//!   alert.
+//! - An *evaluation* is one search for the due alerts. It runs in *slices* of a limited number of
+//!   subjects, so that it does not delay checks, and builds up a [`Due`].
+//! - A *key* identifies an alert at the sink, and is derived from the start in its record. A pager
+//!   *rings* once per key. A later outage that may have the same cause *shares the ring*: it is
+//!   sent under the existing key. When the sharing ends, its target gets a *recheck*, and a new key
+//!   if it still fails.
+//! - An outage *outgrows* its record if it needs a new key although it has not ended: after a
+//!   failed recheck, or when a target goes down after a gap.
+//! - A target is *flapping* if it has gone down three times in ten minutes. It is *stable* again
+//!   after ten minutes without a change of state.
+//! - A sink may have a *delay* (`after`) for which an incident must last, *hours* outside which it
+//!   gets no new alerts, and an interval for *reminders* (`remind`).
 
 mod dependents;
 mod recoveries;
@@ -24,7 +47,8 @@ use super::{
 use crate::defect::Defect;
 use crate::timing::{CLOCK_AHEAD, CLOCK_TOLERANCE, DEPENDENCY_WAIT, RESTORED_AFTER};
 
-/// The inputs for working out which alerts are due for one sink.
+/// One slice of the search for the alerts that are due for one sink: its inputs, and in `due` the
+/// result so far.
 pub(super) struct Evaluation<'a> {
     pub(super) sink: &'a Sink,
     pub(super) subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
@@ -45,7 +69,7 @@ pub(super) struct Due {
     pub(super) groups: Groups,
     /// When the next alert becomes due without further input.
     pub(super) next_due_at: Option<Wall>,
-    /// Some incidents have not been matched against the silences yet.
+    /// Some incidents have not been matched against the silences yet, so their alerts are missing.
     pub(super) is_incomplete: bool,
     /// A silence has changed since the evaluation began.
     pub(super) have_silences_changed: bool,
@@ -53,7 +77,8 @@ pub(super) struct Due {
     pub(super) has_pending: bool,
     /// Some alert waits for a check; see [`Subject::awaits_check`].
     pub(super) awaits_checks: bool,
-    /// Some target that has shared a ring is being checked, and would get its new key with the others.
+    /// The recheck of some target is under way. If it fails, its alert should share the message of
+    /// the other new outages.
     pub(super) awaits_rechecks: bool,
     /// The records of the current slice that have received the time of their recheck, and must be stored.
     pub(super) rechecks: Vec<(Arc<str>, DeliveryRecord)>,
@@ -72,7 +97,8 @@ pub(super) struct Due {
     has_visited_all_subjects: bool,
     /// The sink is outside its hours.
     is_outside_hours: bool,
-    /// When the hours ended, if deliveries were failing then.
+    /// When the sink's hours ended, if deliveries were failing then. The alerts that were due
+    /// before are still sent.
     hours_ended_failing_at: Option<Wall>,
 }
 
@@ -89,8 +115,9 @@ impl Due {
 }
 
 impl Evaluation<'_> {
-    /// Compares the next `slice_size` targets and nodes, and the next `slice_size` delivery records, to find due
-    /// alerts. Returns whether all have now been compared.
+    /// Runs the next slice of the search, and returns whether the search is finished. It first
+    /// visits all subjects, to find problems, and then all delivery records, to find recoveries and
+    /// repeats. Each call visits at most `slice_size` of either.
     pub(super) fn search_slice(mut self, delivery: &mut Delivery, slice_size: usize) -> bool {
         if !self.due.has_visited_all_subjects {
             self.due.has_visited_all_subjects = self.find_problems(delivery, slice_size);
@@ -105,8 +132,8 @@ impl Evaluation<'_> {
         self.find_recoveries_and_repeats(delivery, slice_size)
     }
 
-    /// Finds the due alerts about the open incidents of the next `slice_size` targets and nodes. Returns whether
-    /// all have now been visited.
+    /// Finds the due alerts about the open incidents of the next `slice_size` subjects, and notes
+    /// the silences that suppress others. Returns whether all subjects have now been visited.
     fn find_problems(&mut self, delivery: &mut Delivery, slice_size: usize) -> bool {
         let mut subjects = following(self.subjects, self.due.last_subject.as_deref());
         let mut records_by_id = Cursor::new(&delivery.records);
@@ -144,7 +171,8 @@ impl Evaluation<'_> {
         });
     }
 
-    /// Whether the target has shared a ring, and the result of its recheck is expected soon.
+    /// Whether the result of the target's recheck is expected soon: the recheck is due, the target
+    /// still has its outage, and no new key has been given to it yet.
     fn awaits_recheck(&self, subject: &Subject, records: &[DeliveryRecord]) -> bool {
         let soon = after(self.wall, CLOCK_TOLERANCE);
         records.iter().any(|record| {
@@ -165,8 +193,8 @@ impl Evaluation<'_> {
         at <= self.wall
     }
 
-    /// Whether `span` has passed since `since`. A start far in the future comes from a wrong clock, and must
-    /// not delay an alert.
+    /// Whether `span` has passed since `since`. If not, schedules another evaluation for that time.
+    /// A start far in the future comes from a wrong clock, and must not delay an alert.
     fn has_lasted(&mut self, since: Wall, span: Duration) -> bool {
         span.is_zero()
             || since > after(self.wall, CLOCK_AHEAD)
@@ -218,6 +246,8 @@ impl Evaluation<'_> {
 
     /// Decides whether the sink needs an alert about `incident` now, and returns the delivery
     /// record for that alert. `records` are the sink's current records of the subject.
+    ///
+    /// If the alert is pending or silenced, notes that in `self.due`.
     fn record_to_send(
         &mut self,
         delivery: &Delivery,
@@ -226,8 +256,9 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        // An incident that still awaits a check result is not sent, but the sink may yet need its
-        // alert.
+        // A pending incident is not sent until a check has confirmed it. If the sink has not
+        // received its alert yet, set `has_pending`. Otherwise, the sink would seem to have nothing
+        // left to send, and its failures would be cleared.
         if incident.level == PENDING {
             let is_sent = records
                 .iter()
@@ -265,8 +296,9 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        // After a partition, one incident may have a record from each side. Prefer a delivered record, then
-        // the most severe, then the latest.
+        // Find the record that covers the incident, ignoring those that it has outgrown. After a
+        // partition, there may be one from each side. Prefer a delivered record, then the most
+        // severe, then the latest.
         let sent = records
             .iter()
             .filter(|record| record.suffices_for(subject, incident) && !record.is_replaced(records))
@@ -275,13 +307,16 @@ impl Evaluation<'_> {
             return self.record_to_resend(delivery, id, sent, incident);
         }
 
+        // The incident needs a first alert, or one with a new key.
         let record = self.new_record(records, subject, incident);
         let is_due = self.do_hours_allow(delivery, id, &record)
             && self.has_delay_passed(id, subject, incident);
         is_due.then_some(record)
     }
 
-    /// Whether this sink does not need a warning that is otherwise due.
+    /// Whether a warning that is otherwise due is not sent to this sink. That applies to flapping
+    /// that silences account for, and to an expiry that the sink learns of through the outage that
+    /// it causes.
     fn is_needless_warning(
         &mut self,
         delivery: &Delivery,
@@ -305,8 +340,9 @@ impl Evaluation<'_> {
         !self.due.is_outside_hours || self.has_failed_inside_hours(delivery, id, record)
     }
 
-    /// Whether the alert could not be delivered inside the sink's hours. A refused alert leaves no delivery
-    /// record, so a new sender infers this from the stored failures.
+    /// Whether the alert was due inside the sink's hours, but could not be delivered. This node
+    /// knows that from its own retries. A node that has taken over has no retries, and a refused
+    /// alert leaves no delivery record, so it infers this from the stored failures.
     fn has_failed_inside_hours(
         &self,
         delivery: &Delivery,
@@ -321,8 +357,8 @@ impl Evaluation<'_> {
                 .has_failed_alert(id, record.kind, record.began)
     }
 
-    /// The record for the first alert about an incident, or for one that needs a new key because
-    /// none of the subject's `records` suffices.
+    /// The record for the first alert about an incident, or for an alert with a new key if the
+    /// incident has outgrown the subject's `records`.
     fn new_record(
         &self,
         records: &[DeliveryRecord],
@@ -330,13 +366,15 @@ impl Evaluation<'_> {
         incident: &Incident,
     ) -> DeliveryRecord {
         let mut record = DeliveryRecord::new(incident, self.wall);
-        // Mark a gap, so that an outage after it gets a new key. A sink with `repeat`
-        // (Alertmanager) has no keys, and sees one alert for both.
+        // Mark a gap, so that the pager rings again if the target then proves to be down. A sink
+        // with `repeat` (Alertmanager) has no keys, and sees one alert for both.
         record.is_gap =
             incident.kind == Kind::Outage && subject.is_unchecked && self.sink.repeat.is_none();
 
-        // A key is derived from the start, so an incident that has outgrown its records starts 1 ms
-        // after the latest of them. All senders thus find the same new key without reading a clock.
+        // Any record that is about this incident has been outgrown, or no new one would be needed.
+        // A key is derived from the start, so the new record needs a different start. Take 1 ms
+        // after the latest of them, or after the incident's earliest possible start (`floor`).
+        // Every node thus finds the same new key without reading a clock.
         let outgrown = records
             .iter()
             .filter(|record| record.is_about(subject, incident));
@@ -360,14 +398,16 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Whether an outage has lasted for the sink's `after`. The earlier outages of a flapping
-    /// target count towards it.
+    /// Whether an outage has lasted for the sink's delay. If it soon will have, adds the target to
+    /// [`Due::imminent`].
     fn has_outage_delay_passed(
         &mut self,
         id: &Arc<str>,
         subject: &Subject,
         outage: &Incident,
     ) -> bool {
+        // Count the earlier outages of a flapping target towards the delay. A target that is down
+        // most of the time, but never for long, would otherwise never be reported as down.
         let mut delay = self.sink.after;
         if !subject.is_unchecked
             && let Some(flapping) = self.unsilenced_flapping(id, subject)
@@ -380,6 +420,8 @@ impl Evaluation<'_> {
         }
 
         // An alert that is almost due already suppresses the alerts of the target's dependents.
+        // Otherwise, a dependent that went down slightly earlier would be reported before its
+        // cause.
         let is_imminent = after(outage.began, delay) <= after(self.wall, DEPENDENCY_WAIT);
         if is_imminent && !subject.is_node {
             self.due.imminent.insert(Arc::clone(id));
@@ -400,9 +442,12 @@ impl Evaluation<'_> {
         Some(flapping)
     }
 
-    /// Decides whether to resend an incident that has the delivery record `sent`. If a retry or
-    /// reminder is due, or the incident has become more severe, returns the record for the new
-    /// alert.
+    /// Decides whether to resend an incident that has the delivery record `sent`, and returns the
+    /// record for the new alert.
+    ///
+    /// All recipients get it again if its delivery is not confirmed, if the incident has become
+    /// more severe, or if a reminder is due. Otherwise, only those that the last message missed get
+    /// it.
     fn record_to_resend(
         &mut self,
         delivery: &Delivery,
@@ -415,7 +460,8 @@ impl Evaluation<'_> {
             || (is_worse && self.do_hours_allow(delivery, id, sent))
             || self.is_reminder_due(sent, incident);
         if is_due {
-            // An unconfirmed outage that becomes confirmed is sent as a new alert, not as a reminder.
+            // `times` counts the earlier deliveries. Reset it when an unconfirmed outage is
+            // confirmed, so that the message reads as a new alert and not as a reminder.
             let is_newly_confirmed = is_worse && incident.kind == Kind::Outage;
             return Some(DeliveryRecord {
                 level: incident.level,
@@ -427,20 +473,23 @@ impl Evaluation<'_> {
             });
         }
 
-        // If the last message reached only some recipients, send the message again to the other recipients.
-        // That is the same message, so its delivery must not be counted twice.
+        // Keep `reached`, so that only the remaining recipients get the message. The partial
+        // delivery has added 1 to `times`, and this delivery will add 1 again. Subtract 1, because
+        // both are the same message.
         sent.is_partly_delivered().then(|| DeliveryRecord {
             times: sent.times.saturating_sub(1),
             ..sent.clone()
         })
     }
 
-    /// Whether a delivered alert is sent again, because of the sink's `remind` or a restore from a backup.
+    /// Whether a delivered alert is sent again, because the sink's interval for reminders has
+    /// passed, or because its record was restored from a backup.
     fn is_reminder_due(&mut self, sent: &DeliveryRecord, incident: &Incident) -> bool {
         if self.due.is_outside_hours {
             return false;
         }
-        // The sink may have received a recovery after the backup was made.
+        // The sink may have received a recovery after the backup was made, and would then believe
+        // that all is well.
         if sent.is_restored && self.has_lasted(sent.at, RESTORED_AFTER) {
             return true;
         }
@@ -454,8 +503,11 @@ impl Evaluation<'_> {
                 .is_some_and(|span| self.has_lasted(sent.at, span))
     }
 
-    /// Whether the sink learns of an expiry through an outage, so that a warning would repeat it. The
-    /// warning stays open, because its end would announce a renewal.
+    /// Whether the sink learns of an expired certificate or domain through the target's outage, so
+    /// that the warning about the expiry would only repeat it.
+    ///
+    /// The warning is then merely not sent. Its incident stays open, because ending it would tell
+    /// the sink that the certificate or domain was renewed.
     fn gets_expiry_as_outage(
         &mut self,
         delivery: &Delivery,
@@ -488,7 +540,8 @@ impl Evaluation<'_> {
             && self.suppression(id, subject, Kind::Outage) == Suppression::Clear
     }
 
-    /// Whether the sink gets the warning that this target is flapping.
+    /// Whether the sink gets the warning that this target is flapping. Outages during silences,
+    /// such as restarts during maintenance, do not count, unless the warning has been sent already.
     fn gets_flapping_warning(
         &mut self,
         delivery: &Delivery,

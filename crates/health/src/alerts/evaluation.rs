@@ -3,6 +3,28 @@
 //!
 //! Start reading at [`Alerts::begin_evaluation`]. `due.rs` has the search, and `batching.rs` queues
 //! its result.
+//!
+//! - An *evaluation* is one search for the alerts that are due for a sink. It runs in *slices* of a
+//!   limited number of subjects, so that it does not delay checks.
+//! - A *subject* is a target or a node. An *incident* is one thing that is wrong with it: an
+//!   outage, or a *warning*, such as an expiring certificate.
+//! - A *gap* is a time in which no node can check a target, and a *fault* is a failure of a node
+//!   itself, such as a full disk.
+//! - A *delivery record* is the stored note that a sink has received, or may have received, an
+//!   alert. It is written before the first request, and deleted once the recovery is delivered.
+//! - The *sender* is the one node that currently sends to a sink. A node that fails to reach the
+//!   sink stores a *failure* under its own name, which makes the next node take over.
+//! - A *mark* is a failure that is stored under a placeholder instead of a node's name, so it does
+//!   not change the sender. [`FAILING`] says that the sink does not work, [`THROTTLED`] that it has
+//!   asked for a pause, and [`REJECTED`] that it does not accept some message.
+//! - A *dead man's switch* is an external monitor that raises an alarm unless nodes call it
+//!   regularly. Each call claims that alerting works.
+//! - A *lossy* link loses many packets, so requests and the writes of peers may be minutes late.
+//! - A *group* is the incidents that were first sent in one message, and those that joined them
+//!   later. They share one id, by which a *keyed* sink, such as PagerDuty, tracks them as one. A
+//!   group is *open* while one of its delivered incidents has not ended.
+//! - A target whose outage has joined a group gets a *recheck* after a while: a check that moves it
+//!   to a new group if it still fails, so that a pager rings for it.
 
 use std::sync::Arc;
 
@@ -19,8 +41,12 @@ use crate::defect::Defect;
 use crate::timing::{BACKLOG, LOSSY_MAX, POLL_EVERY, SETTLE};
 
 impl Alerts {
-    /// Discards a sink's queue and, if this node is the sink's sender, begins a new search for its
-    /// due alerts.
+    /// Begins an evaluation for a sink, if this node is its sender.
+    ///
+    /// Every node first discards the sink's queue and applies the timers that have run out. If it
+    /// knows all incidents, it then updates the stored failures, which decide who the sender is.
+    /// Only the sender goes on to schedule the periodic repeats and to start the search, which
+    /// [`Self::continue_evaluation`] runs.
     pub(super) fn begin_evaluation(
         &mut self,
         sink: &Sink,
@@ -32,6 +58,8 @@ impl Alerts {
         self.expire_awaited_incidents(sink, delivery, now);
         self.suspend_switches_after_failure(sink, delivery, now, wall);
 
+        // After a start, a stall or a reconnection, a missing incident would be mistaken for a
+        // recovery. Try again later.
         let may_lack_incidents = !self.is_complete || now < self.catch_up_until;
         if may_lack_incidents {
             self.evaluate_at(self.catch_up_until.max(now + POLL_EVERY));
@@ -53,11 +81,14 @@ impl Alerts {
             self.evaluate_at_wall(now, wall, Hours::next_minute(wall));
         }
 
+        // The search rebuilds the state of the groups from the delivery records.
         delivery.open_kinds.clear();
         delivery.members.clear();
         delivery.due_so_far = Some(Due::new(sink, delivery, wall));
     }
 
+    /// Discards the messages that the previous evaluation has queued, and its notes on subjects
+    /// that have changed or are no longer tracked.
     fn discard_previous_evaluation(&self, delivery: &mut Delivery) {
         delivery.queue.clear();
         delivery.outdated.clear();
@@ -66,9 +97,12 @@ impl Alerts {
             .retain(|id, _| self.subjects.contains_key(id));
     }
 
-    /// Ends the overdue waits in [`Delivery::awaited_incidents`], so that the recoveries of those
-    /// records are sent. Such a wait begins when a peer's delivery record arrives before its
-    /// incident.
+    /// Ends the overdue waits in [`Delivery::awaited_incidents`], and schedules an evaluation for
+    /// the next.
+    ///
+    /// A peer's delivery record may arrive before its incident, which looks as if the incident had
+    /// ended. The recovery therefore waits. If the incident has not arrived in time, it really has
+    /// ended, and the recovery is sent.
     fn expire_awaited_incidents(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         // Nothing expires while this node's link is lossy, because the incident may be in transit.
         if !self.avoided.is_lossy(sink) {
@@ -78,13 +112,15 @@ impl Alerts {
             });
         }
 
+        // A wait that a lossy link has extended is past its time already, so poll it every second.
         if let Some(until) = delivery.awaited_incidents.values().min() {
             self.evaluate_at((*until).max(now + POLL_EVERY * 4));
         }
     }
 
-    /// How much longer to wait before the recovery of `id` is sent, because a peer's writes arrive
-    /// late.
+    /// How much longer to wait for the incident of `id`, before the recovery of its `records` is
+    /// sent. This is zero unless the link to some peer is lossy, and the recovery may be wrong
+    /// without that peer's delayed writes.
     fn extra_wait_for_lossy_peer(&self, id: &str, records: &[DeliveryRecord]) -> Duration {
         if !self.has_lossy_peer {
             return Duration::ZERO;
@@ -92,7 +128,8 @@ impl Alerts {
 
         // No check on this node would find a peer's fault, so only that peer can report it.
         let is_unknown_fault = node_of_fault(id).is_some() && !self.subjects.contains_key(id);
-        // If the peer's attempt has failed, the deletion of its record may still be on its way.
+        // If the peer's attempt has failed, it has deleted the record, and that deletion may still
+        // be on its way. The sink would then get a recovery for an alert that it never saw.
         let is_never_delivered = records.iter().all(|record| record.times == 0);
         if is_unknown_fault || is_never_delivered {
             LOSSY_MAX
@@ -101,9 +138,12 @@ impl Alerts {
         }
     }
 
-    /// Suspends the calls to dead man's switches when a sink works again after a long failure.
-    /// Those calls tell an external monitor that alerting works, which is not true until the alerts
-    /// that have piled up are sent.
+    /// Suspends the calls to dead man's switches for [`BACKLOG`] when a sink works again after
+    /// failing for at least [`SETTLE`]. The calls would claim that alerting works, which is not
+    /// true until the alerts that have piled up are sent.
+    ///
+    /// The calls are suspended until `backlog_until`. [`Delivery`] has that field for one sink, and
+    /// [`Alerts`] for all sinks.
     fn suspend_switches_after_failure(
         &mut self,
         sink: &Sink,
@@ -111,7 +151,7 @@ impl Alerts {
         now: Time,
         wall: Wall,
     ) {
-        // A failure of this node's link suspends the calls to this sink only.
+        // If this node's own link to the sink has recovered, suspend the calls to this sink only.
         let is_link_bad = self.avoided.error(sink).is_some() || self.avoided.is_lossy(sink);
         if is_link_bad {
             delivery.avoided_since.get_or_insert(now);
@@ -121,7 +161,8 @@ impl Alerts {
             delivery.backlog_until = now + BACKLOG;
         }
 
-        // A failure of all nodes to reach the sink suspends the calls to every sink.
+        // If the sink has recovered after no node could reach it, suspend the calls to every sink.
+        // `has_backlog` still says whether it had been failing for long at the previous evaluation.
         let failure = delivery.failures.get(FAILING);
         let has_just_recovered = delivery.has_backlog && failure.is_none();
         if has_just_recovered {
@@ -129,7 +170,7 @@ impl Alerts {
         }
         delivery.has_backlog = failure.is_some_and(|failure| after(failure.at, SETTLE) <= wall);
 
-        // Search again when a suspension ends, so that its end is published.
+        // Evaluate again when a suspension ends, so that its end is published.
         if self.backlog_until > now {
             self.evaluate_at(self.backlog_until);
         }
@@ -160,7 +201,8 @@ impl Alerts {
         self.evaluate_at(delivery.repeat_at);
     }
 
-    /// Searches the next slice of targets and nodes for due alerts. After the last, fills the sink's queue.
+    /// Runs the next slice of a sink's evaluation, if one is in progress. After the last slice,
+    /// fills the sink's queue.
     pub(super) fn continue_evaluation(
         &mut self,
         sink: &Sink,
@@ -185,7 +227,8 @@ impl Alerts {
         };
         let is_finished = evaluation.search_slice(delivery, self.slice_size);
 
-        // Store the records that this slice has given the time of their recheck.
+        // This slice has set the time of the recheck in some records, so store them. An alert that
+        // was found earlier has the old record, and is therefore outdated.
         for (id, record) in due.rechecks.drain(..) {
             delivery.outdated.insert(Arc::clone(&id));
             delivery.put_record(&id, record);
@@ -200,7 +243,9 @@ impl Alerts {
         }
     }
 
-    /// Turns the result of a finished search into the sink's queue.
+    /// Turns the result of a finished search into the sink's queue: drops the alerts that must not
+    /// be sent, adds those about whole groups, updates the stored failures, and holds back the
+    /// alerts that wait for others.
     fn finish_evaluation(
         &mut self,
         sink: &Sink,
@@ -218,12 +263,14 @@ impl Alerts {
 
         restore_groups_of_retries(delivery, &mut due.alerts);
 
-        // Add the alerts that are about whole groups.
+        // Add the alerts that are about whole groups: the recovery that closes a group, and the
+        // notice that all of its alerts are acknowledged.
         due.alerts.extend(closing_recoveries(delivery));
         due.alerts
             .extend(self.due_acknowledgements(sink, delivery, now, wall));
         self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
 
+        // All due alerts are known now, which shows whether the sink still counts as failing.
         self.keep_failing_while_in_doubt(sink, delivery, &due.alerts, now);
         self.forget_obsolete_failures(sink, delivery, &due, now);
 
@@ -234,8 +281,8 @@ impl Alerts {
         }
         self.collect_warnings(sink, delivery, &mut due.alerts, now);
 
-        // If the sharing of a ring has ended, another evaluation must store the times of its
-        // rechecks.
+        // `arrange` may have scheduled rechecks for some groups. It takes another evaluation to
+        // store their times in the records.
         self.is_dirty |= !delivery.rechecks.is_empty();
 
         self.enqueue(sink, delivery, due, now, wall, is_any_failing);
@@ -254,12 +301,14 @@ impl Alerts {
         due.alerts
             .retain(|alert| !delivery.outdated.contains(&alert.id));
 
+        // A silence that was added during the search may suppress alerts that were found before it.
         if due.have_silences_changed {
             self.refresh_silences(now, wall);
             self.drop_silenced_alerts(due);
         }
 
-        // While its link is lossy, this node does not report the gaps that its own lost uplink has caused.
+        // While its link is lossy, this node does not report the gaps that its own loss of the
+        // network has caused. Other nodes may be checking those targets without any trouble.
         if self.avoided.is_lossy(sink) {
             let is_own_gap =
                 |alert: &Alert| alert.act == Act::Begins && self.lacks_uplink(&alert.id);
@@ -267,7 +316,8 @@ impl Alerts {
         }
     }
 
-    /// Drops the alerts about open incidents that a changed silence suppresses, or may suppress.
+    /// Drops the alerts about open incidents that a silence suppresses. Also drops those that could
+    /// not be matched within this turn's budget, and then marks `due` as incomplete.
     fn drop_silenced_alerts(&mut self, due: &mut Due) {
         due.alerts.retain(|alert| {
             if alert.act != Act::Begins {
@@ -293,6 +343,7 @@ impl Alerts {
         due: &Due,
         now: Time,
     ) {
+        // If `due` lacks some alerts, their absence does not show that they are no longer due.
         let knows_all_alerts = !due.is_incomplete && delivery.outdated.is_empty();
         if !knows_all_alerts {
             return;
@@ -319,10 +370,11 @@ impl Alerts {
         }
     }
 
-    /// Stops nodes that run older releases from becoming the sender, by storing a [`Failure`] for
-    /// each of them. Those releases do not know gaps or targets that are restricted to zones
-    /// (`from`), and would send false recoveries for both. Only the first up-to-date node in
-    /// `delivery.senders` stores the failures.
+    /// Stops nodes that run older releases from becoming the sender, by storing a [`Failure`] in
+    /// the name of each. Those releases do not know gaps, or targets that only some zones check,
+    /// and would send false recoveries for both. They do know to give way after a failure.
+    ///
+    /// One writer is enough, so only the first up-to-date node in `delivery.senders` does this.
     fn exclude_older_releases(
         &mut self,
         sink: &Sink,
@@ -369,7 +421,9 @@ impl Alerts {
         }
     }
 
-    /// Clears a sink's failures once nothing is left to send. Normally, a successful delivery clears them.
+    /// Resets the retries, and deletes this node's failure and the marks, when nothing is left to
+    /// send. Normally, a successful delivery does that. But if the failed alerts are no longer due,
+    /// there may be no delivery for days, and the sink would be shown as failing meanwhile.
     fn clear_failures_when_idle(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         delivery.retries = Retries::default();
         if let Some(pause) = &mut delivery.requested_pause {
@@ -377,6 +431,8 @@ impl Alerts {
             pause.failure.is_partial = true;
         }
 
+        // The failure that `defer_to_peers` has stored must stay while the link is lossy. It is
+        // about this node and not about the sink, which is what `is_partial` means.
         let is_deferring = delivery
             .failures
             .get(&self.me)
@@ -391,7 +447,8 @@ impl Alerts {
         }
     }
 
-    /// Drops the recoveries that the sink is not subscribed to or keeps rejecting, and deletes their records.
+    /// Drops the recoveries that the sink does not want or keeps rejecting. Deletes their stored
+    /// records as if they had been delivered, so that the next evaluation does not find them again.
     fn drop_needless_recoveries(
         &mut self,
         sink: &Sink,

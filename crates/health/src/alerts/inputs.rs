@@ -3,6 +3,19 @@
 //!
 //! An input only changes the state. The next turn finds the alerts that follow from it. Start
 //! reading at [`Alerts::handle`].
+//!
+//! - A *sink* is a destination for notifications, and a `Delivery` is this node's state for one
+//!   sink. The *plan* is the part of the config that lists the sinks and the maintenance windows.
+//! - A *subject* is a target or a node. An *incident* is one thing that is wrong with it: an
+//!   outage, or a *warning*, such as an expiring certificate.
+//! - A *delivery record* is the stored note that a sink has received, or may have received, an
+//!   alert. It is written before the first request, and deleted once the recovery is delivered.
+//! - The *sender* is the one node that currently sends to a sink. A node that fails to reach the
+//!   sink stores a *failure* under its own name, which makes the next node take over.
+//! - An *evaluation* is the search for a sink's due alerts, which fills its queue of messages.
+//! - A target is *flapping* if it has gone down three times in ten minutes. It is *stable* again
+//!   after ten minutes without a change of state.
+//! - A *lossy* link loses many packets, so requests and the writes of peers may be minutes late.
 
 use std::sync::Arc;
 
@@ -38,6 +51,8 @@ impl Alerts {
                 self.withdraw_unsent(wall);
             }
             Input::StoodStill => {
+                // Another node may have taken over during the stall. Send nothing until its writes
+                // can have arrived.
                 self.catch_up_until = now + CATCH_UP;
                 self.withdraw_unsent(wall);
             }
@@ -47,7 +62,8 @@ impl Alerts {
 
     /// Replaces the live members, and chooses each sink's senders among them.
     fn apply_members(&mut self, now: Time, wall: Wall, members: Vec<(Member, Able)>) {
-        // A node that has just started does not know yet which alerts are due.
+        // A node that has just started does not know yet which alerts are due. Until it does, it
+        // must not tell external monitors that alerting works.
         if self.members.is_none() {
             self.backlog_until = now + STARTUP;
         }
@@ -64,7 +80,8 @@ impl Alerts {
         }
     }
 
-    /// Applies the sinks and maintenance windows of a config.
+    /// Applies the sinks and maintenance windows of a config. Discards all queued messages and
+    /// running evaluations, which used the old settings, and chooses the senders again.
     fn apply_plan(&mut self, plan: &Plan, wall: Wall) {
         for delivery in self.deliveries.values_mut() {
             // Keep the `Delivery` even if the new config no longer has its sink, because its delivery records
@@ -75,6 +92,7 @@ impl Alerts {
             delivery.due_so_far = None;
         }
 
+        // These sinks are left to other nodes, because this one lacks a secret or a file for them.
         for name in &plan.elsewhere {
             self.deliveries
                 .entry(Arc::clone(name))
@@ -110,13 +128,16 @@ impl Alerts {
         }
     }
 
-    /// Decides for each sink which nodes can send to it, and in which order they take over.
+    /// Decides for each sink which nodes can send to it, and in which order they take over. If a
+    /// sink is left to other nodes and none can send to it, sets the error that users see
+    /// (`unserved`).
     fn order_senders(&mut self, wall: Wall) {
         // Take the map out, so that the loop can borrow `self`.
         let mut deliveries = std::mem::take(&mut self.deliveries);
         for (name, delivery) in &mut deliveries {
             delivery.senders = self.rank_nodes(name, |able| able.has_sink(name));
-            // This node lacks what the sink needs, whatever it has last announced.
+            // This node lacks a secret or a file for the sink. Its published list of sinks may be
+            // older and still include the sink, so remove this node explicitly.
             if delivery.is_elsewhere {
                 delivery.senders.retain(|node| *node != self.me);
             }
@@ -144,7 +165,9 @@ impl Alerts {
         sender::order(key, &able)
     }
 
-    /// Applies the current state of a target or node; see [`Input::Subject`].
+    /// Applies the current state of a target or node; `None` means that it was removed. Holds back
+    /// its queued alerts, updates the timer that ends its flapping, and keeps the subject only if
+    /// it has an incident or a delivery record.
     fn apply_subject(
         &mut self,
         now: Time,
@@ -154,8 +177,8 @@ impl Alerts {
     ) {
         let before = self.subjects.get(&id).cloned();
         let subject = match (subject, &before) {
-            // A recovered target keeps the time and the address of its failure (`onset`), because
-            // related outages may join its group until its recovery is sent.
+            // A recovered target keeps the time and the address of its failure (`onset`). Until its
+            // recovery is sent, later outages are compared with those to find a common cause.
             (Some(mut subject), Some(before)) if subject.state == State::Up => {
                 Arc::make_mut(&mut subject).onset = before.onset;
                 Some(subject)
@@ -169,6 +192,7 @@ impl Alerts {
         self.note_subject_changed(&id, subject.as_deref());
         self.track_stability(now, &id, before.as_deref(), subject.as_deref());
         if before != subject {
+            // The cached answers to which silences match the subject may be wrong now.
             self.silences.forget(&id);
         }
 
@@ -187,8 +211,10 @@ impl Alerts {
         }
     }
 
-    /// Holds back the queued alerts about a subject that has changed. Also ends the wait in
-    /// `Delivery::awaited_incidents` once the subject has an incident for each delivery record.
+    /// Holds back the queued alerts about a subject that has changed, until the next evaluation.
+    ///
+    /// If a peer's delivery record has arrived before its incident, the sink has been waiting for
+    /// that incident (`awaited_incidents`). Ends that wait once each record has its incident.
     fn note_subject_changed(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
         let has_incident = |record: &DeliveryRecord| {
             subject.is_some_and(|subject| subject.incident(record.kind).is_some())
@@ -204,7 +230,8 @@ impl Alerts {
         }
     }
 
-    /// Restarts the time that a flapping target needs to count as stable, whenever its state changes.
+    /// Updates `stable_at`, the time at which a flapping target counts as stable again. Each change
+    /// of its state restarts that timer. Removes the timer if the subject is not flapping.
     fn track_stability(
         &mut self,
         now: Time,
@@ -238,11 +265,14 @@ impl Alerts {
             || records.any(|record| record.kind == Kind::Flapping)
     }
 
-    /// Applies the current values of a store key; see [`Input::Stored`].
+    /// Applies the current values of a store key. `entries` is empty if the key was deleted, and
+    /// has several values if nodes wrote it concurrently.
     pub(super) fn apply_stored(&mut self, now: Time, wall: Wall, key: Key, entries: &[Vec<u8>]) {
         let newest = entries.last();
         match key {
             Key::Delivery(sink, id) => self.apply_records(now, wall, sink, id, entries),
+            // A pager has received some recoveries for the incidents of one message (a group), but
+            // not the one that closes the group. The value is the last of them.
             Key::OpenGroup(sink, group) => {
                 let left_open = &mut self.deliveries.entry(sink).or_default().left_open;
                 match newest.and_then(|bytes| Alert::decode_recovery(bytes)) {
@@ -268,7 +298,9 @@ impl Alerts {
         }
     }
 
-    /// Replaces a sink's delivery records about the target or node `id` with the stored ones.
+    /// Replaces a sink's delivery records about the target or node `id` with the stored ones, and
+    /// holds back the queued alerts about `id`. If a new record has no incident on this node yet,
+    /// starts a wait for that incident.
     fn apply_records(
         &mut self,
         now: Time,
@@ -302,8 +334,9 @@ impl Alerts {
             .iter()
             .find(|record| lacks_incident(record) && is_new(record));
         if let Some(record) = early_record {
-            // The incident may be as late as a lossy link makes it, counted from when the alert was
-            // sent.
+            // Allow the incident `LOSSY_DELAY` to arrive, counted from when the peer sent the
+            // alert. However old the record is, wait at least `SPREAD`, the time that a write needs
+            // on a good link.
             let age = Duration::from_millis(wall.0.abs_diff(record.at.0));
             let wait = LOSSY_DELAY.saturating_sub(age).max(SPREAD);
             delivery
@@ -314,7 +347,8 @@ impl Alerts {
         delivery.records.insert(id, records);
     }
 
-    /// Adds, replaces or removes a silence. Of concurrent values, the one that was updated last wins.
+    /// Adds, replaces or removes a silence, which suppresses the alerts that it matches, and
+    /// discards all queued messages. Of concurrent values, the one that was updated last wins.
     fn apply_silence(&mut self, now: Time, id: Arc<str>, entries: &[Vec<u8>]) {
         let latest = entries
             .iter()
@@ -329,18 +363,21 @@ impl Alerts {
             silences.remove(&id);
         }
 
-        // Discard the queued alerts, because the changed silence may suppress some of them.
+        // The changed silence may suppress some of the queued alerts. The next evaluation queues
+        // the others again. One that is in progress matches its alerts again when it finishes.
         for delivery in self.deliveries.values_mut() {
             delivery.queue.clear();
             if let Some(due) = &mut delivery.due_so_far {
                 due.have_silences_changed = true;
             }
         }
+        // Ensure a turn soon, which publishes the changed silences.
         self.dispatch_at(now + SLICE_EVERY);
     }
 
-    /// Records that a write is durable. If a message has waited only for that write, it can be
-    /// sent.
+    /// Records that the write with this number is durable. A message is sent only after its
+    /// delivery records are. If this was the last write that one has waited for, schedules its
+    /// sending.
     fn confirm_write(&mut self, now: Time, write: u64) {
         let attempts = self
             .deliveries

@@ -1,4 +1,22 @@
-//! Turns a batch of alerts into a message, which also describes the rest of their incident.
+//! Turns a batch of alerts into a message, which also describes the rest of their groups.
+//!
+//! For example, a message about one recovered target also lists the targets that went down with it
+//! and are still down.
+//!
+//! - A *subject* is a target or a node. An *incident* is one thing that is wrong with it: an
+//!   outage, or a *warning*, such as an expiring certificate.
+//! - A *gap* is a time in which no node can check a target (`Subject::is_unchecked`). It counts as
+//!   an outage, although the target may be healthy.
+//! - An *alert* is one notification about one incident. Its `Act` says whether it reports a problem
+//!   (`Begins`, which includes reminders), a recovery (`Ends`), a periodic repeat or an
+//!   acknowledgement.
+//! - A *batch* is the alerts of one message, and an [`Item`] is what the message says about one
+//!   alert.
+//! - A *group* is the incidents that were first sent in one message, and those that joined them
+//!   later. Its *members* are the subjects whose delivered incidents have not ended.
+//! - A pager *rings* for the first message of a group. A later outage that may have the same cause
+//!   joins the group and *shares its ring*, so it wakes nobody. The sharing ends after a while. The
+//!   target then gets a *recheck*, and rings again in a new group if it still fails.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +32,8 @@ use super::{Act, Alerts, End, Item, Kind, Message, Sink, Subject};
 const OTHERS_MAX: usize = 1_000;
 
 impl Alerts {
-    /// Builds the message for `batch`, and gives it a new id.
+    /// Builds the message for `batch`, and gives it a new id. If a silence has delayed an alert,
+    /// moves its title from [`Delivery::silenced_by`] into the message.
     pub(super) fn message(
         &mut self,
         sink: &Sink,
@@ -25,7 +44,6 @@ impl Alerts {
         let mut items = Vec::with_capacity(batch.alerts.len());
         for alert in &batch.alerts {
             let mut item = self.item(delivery, alert, wall);
-            // Name the silence that has delayed the alert, if any.
             if alert.act == Act::Begins {
                 item.held_by = delivery.silenced_by.remove(&alert.id);
             }
@@ -36,6 +54,7 @@ impl Alerts {
         self.last_number += 1;
         let first = &batch.alerts[0];
         let mut message = Message::new(self.last_number, Arc::clone(&sink.name), first.act, items);
+        // All alerts of a batch have reached the same recipients so far, which this message skips.
         message.reached.clone_from(&first.record.reached);
         // A sink with `repeat` (Alertmanager) keeps each alert by itself, and needs no context.
         if sink.repeat.is_none() {
@@ -57,11 +76,13 @@ impl Alerts {
             ids.map(move |id| (id, group))
         });
 
-        // Collect the members that the batch lists itself. A first alert is no member yet, and is
-        // left out because it would make the set expensive in a mass outage.
+        // `listed` holds the members that the message shows already, beginning with those in the
+        // batch. The subject of a first alert is not a member yet. Leave those out, because there
+        // are thousands in a mass outage.
         let in_batch = batch.alerts.iter().filter(|alert| !alert.is_first);
         let mut listed: BTreeSet<&Arc<str>> = in_batch.map(|alert| &alert.id).collect();
 
+        // `insert` returns false for a member that is listed already.
         let unlisted = members.by_ref().filter(|(id, _)| listed.insert(id));
         for (id, group) in unlisted.take(OTHERS_MAX) {
             let Some(record) = delivery.record_in(group, id) else {
@@ -69,6 +90,7 @@ impl Alerts {
             };
             let alert = Alert {
                 id: Arc::clone(id),
+                // Describe the member as an incident that is still open.
                 act: Act::Repeats,
                 record: record.clone(),
                 is_first: false,
@@ -79,17 +101,20 @@ impl Alerts {
             .others
             .sort_by(|one, other| listing_order(one).cmp(&listing_order(other)));
 
+        // `members` continues after the last one that was described.
         let further = members.filter(|(id, _)| !listed.contains(id));
         message.other_count = message.others.len() + further.count();
     }
 
-    /// Describes one alert for a message.
+    /// Describes one alert for a message: when its incident began and ended, and how it relates to
+    /// its group.
     fn item(&self, delivery: &Delivery, alert: &Alert, wall: Wall) -> Item {
         let Alert { id, record, .. } = alert;
         // A deleted target may still need its recovery, for which a placeholder stands in.
         let tracked = self.subjects.get(id).cloned();
         let subject = tracked.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
 
+        // A gap is recorded as an outage. It differs in that the target has never gone down.
         let is_outage = record.kind == Kind::Outage;
         let went_down = if is_outage {
             subject.outage_start(record.began, record.level)
@@ -130,6 +155,8 @@ impl Alerts {
     }
 }
 
+/// Whether an earlier alert about this target has shared the ring of another outage, and the target
+/// has then failed its recheck.
 fn has_outlasted_shared_ring(delivery: &Delivery, alert: &Alert, subject: &Subject) -> bool {
     delivery
         .records(&alert.id)
@@ -149,7 +176,8 @@ fn outage_end(record: &DeliveryRecord, subject: &Subject) -> Option<Wall> {
     }
 
     match subject.incident(Kind::Outage) {
-        // The target has failed again while its recovery was waiting.
+        // The target has failed again while its recovery was waiting. The `floor` of the new outage
+        // is the time at which the target came up in between.
         Some(next) if next.floor > record.began => Some(next.floor),
         _ => Some(subject.since),
     }

@@ -1,4 +1,27 @@
-//! Updates the delivery records and the failure state from a sink's response.
+//! Applies the result of a message: updates the delivery records, the retries and the stored
+//! failures.
+//!
+//! Start reading at [`Alerts::answered`]. The result is an [`Answer`]. Apart from `Delivered`, it
+//! says that the message has reached only some recipients (`Partial`, or `Doubtful` if it is
+//! unknown which), that it may have arrived (`Lost`), or that it has not: the sink is unreachable
+//! (`Refused`), does not accept this message (`Rejected`) or asks for a pause (`Later`).
+//!
+//! - An *alert* is one notification about one incident. Its `Act` says whether it reports a problem
+//!   (`Begins`, which includes reminders), a recovery (`Ends`), a periodic repeat or an
+//!   acknowledgement.
+//! - A *batch* is the alerts of one message, and an *attempt* is one try to send it. The *agent* is
+//!   the part of the program that makes the request.
+//! - A *delivery record* is the stored note that a sink has received, or may have received, an
+//!   alert. It is written before the first request, and deleted once the recovery is delivered.
+//! - A *group* is the incidents that were first sent in one message, and those that joined them
+//!   later. They share one id, by which a *keyed* sink, such as PagerDuty, tracks them as one. A
+//!   group is *open* while one of its delivered incidents has not ended.
+//! - The *sender* is the one node that currently sends to a sink. A node that fails to reach the
+//!   sink stores a *failure* under its own name, which makes the next node take over.
+//! - A *mark* is a failure that is stored under a placeholder instead of a node's name, so it does
+//!   not change the sender. [`FAILING`] says that the sink does not work, [`THROTTLED`] that it has
+//!   asked for a pause, and [`REJECTED`] that it does not accept some message.
+//! - The *back-off* is the pause of all retries to a sink after a failure.
 
 use std::sync::Arc;
 
@@ -40,6 +63,7 @@ impl Failed<'_> {
 impl Alerts {
     /// Applies the result of the message `id`, which may be in flight or have timed out.
     pub(super) fn answered(&mut self, now: Time, wall: Wall, id: u64, answer: &Answer) {
+        // The next queued message may have been waiting for this response.
         self.dispatch_at(now);
 
         let is_answered = |attempt: &Attempt| attempt.id == id;
@@ -48,6 +72,7 @@ impl Alerts {
                 let batch = delivery.attempts.remove(index).batch;
                 let is_cancelled = this.is_stopping && matches!(answer, Answer::Refused(_));
                 if is_cancelled {
+                    // The agent cancels requests at shutdown, which is not a failure of the sink.
                     this.update_records(sink, delivery, wall, &batch, answer);
                 } else {
                     this.apply_answer(sink, delivery, now, wall, &batch, answer);
@@ -56,6 +81,8 @@ impl Alerts {
                 && let Some(late) = delivery.timed_out.remove(index)
                 && !Defect::LateResponsesIgnored.is_in(this.defect)
             {
+                // The timeout was counted as a failure already. A late success corrects that, but a
+                // late error must not count again, and only updates the records.
                 if *answer == Answer::Delivered {
                     this.apply_answer(sink, delivery, now, wall, &late.batch, answer);
                 } else {
@@ -118,8 +145,9 @@ impl Alerts {
         }
     }
 
-    /// Clears the [`THROTTLED`] mark once the sink's pause is over and no other alert waits for a retry. The
-    /// mark keeps nodes from reporting to external monitors that alerting works.
+    /// Forgets a pause that the sink has requested, if it is over. Then clears the [`THROTTLED`]
+    /// mark, unless the sink has just asked for another pause, or alerts outside `batch` still wait
+    /// for a retry. While the mark is set, no node tells external monitors that alerting works.
     fn end_throttling(
         &mut self,
         sink: &Sink,
@@ -162,7 +190,8 @@ impl Alerts {
         self.clear_own_failure(sink, delivery, now);
     }
 
-    /// Schedules the retries of a failed message, and stores the failure for the peers.
+    /// Schedules the retries of a failed message, and stores the failure for the peers. A request
+    /// for a pause is stored as a mark. Any other failure usually makes another node take over.
     fn apply_failed(
         &mut self,
         sink: &Sink,
@@ -177,9 +206,12 @@ impl Alerts {
             since: delivery.failing_since().unwrap_or(wall),
             why: Arc::clone(failed.why).into(),
             times: delivery.retries.failures_in_a_row,
+            // If only some messages are at fault, the sink does not count as failing.
             is_partial: !delivery.retries.is_sink_to_blame(),
         };
 
+        // A pause that only some recipients ask for must not hold up the alerts for the others, so
+        // it is ignored for a resend.
         if let Answer::Later(wait, _) = failed.answer
             && !failed.is_resend()
         {
@@ -209,24 +241,30 @@ impl Alerts {
             self.set_failure(sink, delivery, now, REJECTED.into(), rejected);
         }
 
-        // Store this node's failure, so that another node takes over. Do so even if the sink rejected the
-        // message: the other node may have different secrets or routes.
+        // Store this node's failure, so that another node takes over. Do so even if the sink
+        // rejected the message: the other node may have different secrets or routes. But remain the
+        // sender while the halves of a message are tried, to find the alert that causes the error.
         if diagnosis != Diagnosis::Splitting {
             self.set_own_failure(sink, delivery, now, failure);
         }
         self.mark_failing_if_all_failed(sink, delivery, now);
     }
 
+    /// Schedules the retries of a failed message, and returns the likely cause of the failure.
     fn schedule_retries(
         &self,
         delivery: &mut Delivery,
         now: Time,
         failed: &Failed<'_>,
     ) -> Diagnosis {
+        // Reaching a further recipient proves that the sink works, although no alert is fully
+        // delivered.
         if failed.has_reached_new_recipient() {
             delivery.retries.note_sink_works();
         }
 
+        // The other recipients of a resend have the message already. So treat any error as a
+        // partial delivery, which does not mark the whole sink as failing.
         let partial = Answer::Partial(Vec::new(), Arc::clone(failed.why));
         let answer = if failed.is_resend() {
             &partial
@@ -247,7 +285,9 @@ impl Alerts {
         }
     }
 
-    /// Updates the delivery records of a message's alerts, given the sink's `answer`.
+    /// Updates the delivery records of a message's alerts, given the sink's `answer`, and holds
+    /// back other queued alerts about the same subjects. After a recovery to a keyed sink, also
+    /// stores whether its group still has to be closed.
     fn update_records(
         &mut self,
         sink: &Sink,
@@ -261,14 +301,15 @@ impl Alerts {
             self.update_record(sink, delivery, wall, alert, answer);
         }
 
-        // Some sinks, such as PagerDuty, track incidents by group (`is_keyed`). Each message to such a sink
-        // is about one group, so any of its alerts names that group.
+        // Each message to a keyed sink is about one group, so any of its alerts names that group.
         if sink.is_keyed
             && *answer == Answer::Delivered
             && let Some(recovery) = batch.alerts.last()
             && recovery.act == Act::Ends
         {
             let group = recovery.record.group;
+            // Another incident of the group may have been delivered while this message was in
+            // flight, so check again that no recovery is outstanding.
             if batch.closes_group && !delivery.awaits_recovery(group) {
                 self.forget_left_open(sink, delivery, group);
             } else {
@@ -286,7 +327,11 @@ impl Alerts {
         self.write(key, Some(recovery.encode_recovery()));
     }
 
-    /// Updates the delivery record of one alert, and stores it if it has changed.
+    /// Updates the delivery record of one alert, given the sink's `answer`, and stores it if it has
+    /// changed.
+    ///
+    /// A delivered problem also opens its group. A delivered recovery causes the subject's other
+    /// incidents of the same kind to be sent again.
     fn update_record(
         &mut self,
         sink: &Sink,
@@ -343,7 +388,8 @@ impl Alerts {
         }
     }
 
-    /// Deletes the stored recovery of a group that no longer needs to be closed at the sink.
+    /// Deletes the recovery that was kept for closing `group` at the sink
+    /// ([`Delivery::left_open`]), if there is one. Sends nothing.
     pub(super) fn forget_left_open(&mut self, sink: &Sink, delivery: &mut Delivery, group: u64) {
         if delivery.left_open.remove(&group).is_some() {
             self.write(Key::OpenGroup(Arc::clone(&sink.name), group), None);
@@ -385,8 +431,8 @@ impl Alerts {
         }
     }
 
-    /// Stores that `node` has failed to reach the sink. `node` may also be one of the marks in
-    /// `sender.rs`.
+    /// Stores a failure to reach the sink, under a node's name or as a mark. Writes nothing if it
+    /// is unchanged.
     pub(super) fn set_failure(
         &mut self,
         sink: &Sink,
@@ -421,7 +467,7 @@ impl Alerts {
         self.clear_failure(sink, delivery, now, Arc::clone(&self.me));
     }
 
-    /// Deletes what [`Self::set_failure`] has stored for `node`, if anything.
+    /// Deletes what [`Self::set_failure`] has stored under this name, if anything.
     pub(super) fn clear_failure(
         &mut self,
         sink: &Sink,
@@ -467,8 +513,8 @@ enum Reach<'a> {
     Only(&'a [u64]),
 }
 
-/// The record that replaces the `stored` one after `alert` was delivered; `None` if it is to be
-/// deleted.
+/// The record that replaces the `stored` one after `alert` has reached all or some of its remaining
+/// recipients; `None` if the record is to be deleted.
 fn record_after_delivery(
     alert: &Alert,
     stored: Option<&DeliveryRecord>,
@@ -477,6 +523,7 @@ fn record_after_delivery(
 ) -> Option<DeliveryRecord> {
     let mut record = alert.record.clone();
     record.doubt = None;
+    // `reached` lists the recipients that a resend can skip. It is empty if none is needed.
     match reach {
         Reach::All => record.reached.clear(),
         Reach::Only(recipients) => {
@@ -487,6 +534,7 @@ fn record_after_delivery(
     }
 
     match alert.act {
+        // Everyone has the recovery, so the incident needs no record any more.
         Act::Ends if reach == Reach::All => None,
         // Keep the record until the other recipients have the recovery too.
         Act::Ends => Some(DeliveryRecord {

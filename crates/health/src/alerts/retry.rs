@@ -1,11 +1,22 @@
 //! Decides when failed alerts are retried, and in which messages.
 //!
-//! A temporary error does not show whether the sink or the message is at fault. A message that keeps failing
-//! is therefore split in half repeatedly, with a growing back-off. Once any message succeeds, the sink is
-//! known to work, so the remaining parts are merged and sent again. If the merged message fails too, the
-//! message is at fault. It is then split without back-off until the undeliverable alerts are isolated.
+//! A temporary error does not show whether the sink or the message is at fault. A message that
+//! keeps failing is therefore split in half repeatedly, with a growing back-off. Once any message
+//! succeeds, the sink is known to work, so the remaining parts are merged and sent again. If the
+//! merged message fails too, the message is at fault. It is then split without back-off until the
+//! undeliverable alerts are isolated.
 //!
-//! This state affects only timing and batching, so it is not stored. A new sender starts without it.
+//! - An *alert* is one notification about one incident, and a *batch* is the alerts of one message.
+//! - The *back-off* is the pause of all retries to a sink after a failure. First attempts ignore
+//!   it.
+//! - An alert is *suspect* once the sink has accepted another message since the alert first failed.
+//! - A message is `Rejected` if the sink does not accept it, `Partial` if it has reached only some
+//!   recipients, and `Lost` if its result is unknown.
+//! - A *group* is the incidents that were first sent in one message (`Ring::Own`), and those that
+//!   have joined them later so that a pager does not ring again.
+//!
+//! This state affects only timing and batching, so it is not stored. A node that takes over as the
+//! *sender*, the one node that sends to the sink, starts without it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -180,7 +191,7 @@ impl Retries {
         }
     }
 
-    /// Ends the back-off after the sink has accepted a message, and forgets the `delivered` alerts.
+    /// Forgets the `delivered` alerts and ends the back-off, after the sink has accepted a message.
     pub(super) fn record_success(&mut self, delivered: &[Alert]) {
         for alert in delivered {
             self.alerts.remove(&alert.key());
@@ -188,6 +199,8 @@ impl Retries {
         self.note_sink_works();
     }
 
+    /// Ends the back-off, because a message has got through. If messages have just been failing,
+    /// their alerts become suspect, and are retried at once.
     pub(super) fn note_sink_works(&mut self) {
         self.not_before = Time::ZERO;
         if self.failures_in_a_row == 0 {
@@ -195,9 +208,8 @@ impl Retries {
         }
         self.failures_in_a_row = 0;
 
-        // The sink works again. Merge the failed alerts that were not suspect yet into one message,
-        // which is due at once. They become suspect, so another failure is blamed on them and not
-        // on the sink.
+        // The failures may have been the sink's fault, so give the alerts that are not suspect yet
+        // a fresh start in one merged message. If that fails too, the alerts are blamed.
         self.last_batch_number += 1;
         for retry in self.alerts.values_mut() {
             retry.blames_sink = false;
@@ -210,7 +222,10 @@ impl Retries {
         }
     }
 
-    /// Schedules retries for the alerts of a failed message, and returns the likely cause of the failure.
+    /// Schedules the retries of a failed message, and returns the likely cause of the failure.
+    ///
+    /// Counts the failure, decides whether the sink or the message is to blame, and starts the
+    /// back-off. The message is then retried either whole or in two halves.
     pub(super) fn record_failure(
         &mut self,
         batch: &Batch,
@@ -238,11 +253,14 @@ impl Retries {
 
         let diagnosis = self.diagnose(message_fault, will_split, &retry);
         self.back_off(diagnosis, retry.failures, now);
+        // Outage alerts go first in the queue. If they keep failing, they must not use up every
+        // retry, so let one other message skip the back-off.
         self.may_skip_back_off |= batch.priority == Priority::Outage;
 
         match message_fault {
+            // The sink is at fault, so the back-off is the only delay.
             None => {}
-            // The halves are tried at once. Having no failures marks them as untried.
+            // The halves get no delay of their own. Having no failures marks them as untried.
             Some(_) if will_split => retry.failures = 0,
             Some(message_fault) => retry.postpone(message_fault, now),
         }
@@ -255,6 +273,12 @@ impl Retries {
         diagnosis
     }
 
+    /// The likely cause of a failure. `message_fault` is `None` if nothing points to the message,
+    /// and `will_split` says that its halves are sent next.
+    ///
+    /// While parts of a split message are untried, the result is `Splitting`, so that this node
+    /// remains the sender. Another node would start again with the whole message. [`BURST`] ends
+    /// this if every part fails.
     fn diagnose(
         &self,
         message_fault: Option<MessageFault>,
@@ -269,7 +293,8 @@ impl Retries {
         }
     }
 
-    /// Whether a suspect message other than `batch` has not failed since it was split or merged.
+    /// Whether some suspect message, other than the one with this number, has not failed since it
+    /// was split or merged.
     fn has_untried_part(&self, batch_number: u64) -> bool {
         self.alerts.values().any(|retry| {
             retry.is_suspect && retry.failures == 0 && retry.batch_number != batch_number
@@ -300,6 +325,8 @@ impl Retries {
         self.last_batch_number += 1;
         retry.batch_number = self.last_batch_number;
         for alert in alerts {
+            // An alert that was to join an existing group must look for one again, because it may
+            // be too late to join by the time of the retry.
             let group = match alert.record.ring {
                 Ring::Own(_) => alert.record.group,
                 Ring::Shared | Ring::Recheck(_) => NO_GROUP,

@@ -1,5 +1,12 @@
 //! Suppresses the outage alerts of targets whose dependency is down, so that a sink is notified
 //! only of the cause.
+//!
+//! If a database is down, and with it ten services that list it in `depends_on`, the sink gets one
+//! alert, about the database. The services are its *dependents*. If this sink is not told about the
+//! database, for example because of a silence, it gets the alerts about the services instead.
+//!
+//! A *subject* is a target or a node. `self.due` holds the alerts that the search has found so far,
+//! and a *delivery record* is the stored note that the sink has or may have received an alert.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +16,7 @@ use crate::alerts::delivery::Delivery;
 use crate::alerts::{Graph, Incident, Kind, Subject};
 use crate::defect::Defect;
 
-/// A target or index that has an outage.
+/// A target or node that has an outage.
 struct Outage<'a> {
     id: &'a Arc<str>,
     subject: &'a Subject,
@@ -26,7 +33,8 @@ impl Outage<'_> {
 }
 
 impl Evaluation<'_> {
-    /// Drops a target's outage alert if the sink was or is being notified of a dependency's outage.
+    /// Drops a target's outage alert if the sink was, is being or is about to be notified of a
+    /// dependency's outage. Lists all such targets in [`Delivery::suppressed_dependents`].
     pub(super) fn suppress_dependents(&mut self, delivery: &mut Delivery) {
         delivery.suppressed_dependents.clear();
         if !self.due.has_dependents {
@@ -55,7 +63,8 @@ impl Evaluation<'_> {
             .map(|alert| &alert.id)
             .collect();
         let counts_as_notified = |outage: &Outage<'_>| {
-            // The result of a dependency's check decides whether its dependents need an alert.
+            // If the alert about a dependency waits for a check, its dependents wait too. The
+            // result decides whether they need alerts of their own.
             outage.subject.awaits_check
                 || being_sent.contains(outage.id)
                 || self.due.imminent.contains(outage.id)
@@ -78,13 +87,15 @@ impl Evaluation<'_> {
         outages: &[Outage<'_>],
         is_notified: impl Fn(&Outage<'_>) -> bool,
     ) -> BTreeSet<Arc<str>> {
-        // The nodes of the graph are indices into `outages`, and a index's parents are its dependencies.
+        // The graph refers to each outage by its index in `outages`. The parents of an outage are
+        // those of its dependencies.
         let dependencies = outages
             .iter()
             .map(|outage| (&**outage.id, &*outage.subject.depends_on));
         let mut graph = Graph::new(dependencies);
-        // A dependency that no node can check may be healthy. Such a dependency therefore suppresses only the
-        // alerts of dependents that no node can check either.
+        // A dependency that no node can check may be healthy, so it does not explain why a
+        // dependent is down. Keep the edges to it only for the dependents that no node can check
+        // either.
         let is_unchecked = |index: usize| outages[index].subject.is_unchecked;
         graph.retain(|index, parent| is_unchecked(index) || !is_unchecked(parent));
 
@@ -92,11 +103,11 @@ impl Evaluation<'_> {
         let mut is_known = vec![false; outages.len()];
         let mut dependents = BTreeSet::new();
 
-        // The components list each dependency before its dependents.
+        // A component is one target, or all targets of a dependency cycle. The components of
+        // dependencies come first, so their `is_known` is final when a dependent reads it.
         for component in graph.components() {
-            // `component` is one target, or all targets of a dependency cycle. Read `is_known` for
-            // all component before writing it for any, so that the targets in a cycle cannot suppress
-            // each other's alerts.
+            // Read `is_known` for the whole component before writing it for any of its targets. The
+            // targets of a cycle would otherwise suppress each other, and none would be reported.
             let mut parents = component.iter().flat_map(|index| graph.parents(*index));
             let has_known_cause = parents.any(|parent| is_known[*parent])
                 || (component.len() > 1 && Defect::CyclesSuppress.is_in(self.defect));

@@ -1,7 +1,20 @@
 //! Finds the recoveries and periodic repeats that are due, by visiting a sink's delivery records.
 //!
-//! The same pass rebuilds the sink's *groups*, which are the incidents that share the key of one
-//! first message.
+//! The same pass rebuilds what this node knows about the sink's groups.
+//!
+//! - A *subject* is a target or a node. An *incident* is one thing that is wrong with it: an
+//!   outage, or a *warning*, such as an expiring certificate.
+//! - A *delivery record* is the stored note that a sink has received, or may have received, an
+//!   alert. It is written before the first request, and deleted once the recovery is delivered.
+//! - A *repeat* is for a sink such as Alertmanager, which forgets an open incident unless it is
+//!   sent again in every *round*.
+//! - A *group* is the incidents that were first sent in one message, and those that joined them
+//!   later. It is *open* while one of its delivered incidents has not ended.
+//! - A pager *rings* for the first message of a group. A later outage that may have the same cause
+//!   joins the group and *shares its ring*, so it wakes nobody. The sharing ends after a while. The
+//!   target then gets a *recheck*, and rings again in a new group if it still fails.
+//! - A target is *flapping* if it has gone down three times in ten minutes. It is *stable* again
+//!   after ten minutes without a change of state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,8 +29,12 @@ use crate::alerts::record::{DeliveryRecord, Ring};
 use crate::alerts::{Act, CERTAIN, FLAPS_FOR, Kind, Subject, is_node};
 
 impl Evaluation<'_> {
-    /// Visits the delivery records of the next `slice_size` targets and nodes. A record whose incident has ended
-    /// needs a recovery, and any other may need a repeat. Returns whether all have now been visited.
+    /// Visits the delivery records of the next `slice_size` subjects, and returns whether all have
+    /// now been visited. A record whose incident has ended needs a recovery, and any other may need
+    /// a repeat.
+    ///
+    /// Also adds each record to the summaries of its group: `Due::groups`, [`Delivery::open_kinds`]
+    /// and the group's members.
     pub(super) fn find_recoveries_and_repeats(
         &mut self,
         delivery: &mut Delivery,
@@ -38,8 +55,8 @@ impl Evaluation<'_> {
                 // Every group that has a record gets an entry, even if all of its incidents have ended.
                 let open_kind = delivery.open_kinds.entry(record.group).or_default();
 
-                // A peer's record may have arrived before its incident, which is then still
-                // awaited.
+                // A peer's record may arrive before its incident. While that incident is awaited,
+                // count it as open, so that no false recovery is sent.
                 let is_open = delivery.awaited_incidents.contains_key(id)
                     || self.is_still_open(id, subject, record);
                 if !is_open {
@@ -47,6 +64,8 @@ impl Evaluation<'_> {
                     continue;
                 }
 
+                // An incident keeps its group open only if the sink is known to have received its
+                // alert. If a retry succeeds later, that reopens the group.
                 let was_ever_delivered = record.times > 0;
                 if was_ever_delivered {
                     let most_severe = open_kind.map_or(record.kind, |kind| kind.min(record.kind));
@@ -69,16 +88,19 @@ impl Evaluation<'_> {
     /// Adds the recovery of `record` to the alerts that are due.
     fn push_recovery(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
         let mut record = record.clone();
-        // Unless `is_ending` is set, `reached` lists the recipients of the alert, which need the recovery too.
+        // `reached` lists the recipients that can be skipped, because they have the last message.
+        // If that was the alert and not this recovery (`is_ending`), they need the recovery too.
         if !record.is_ending {
             record.reached.clear();
         }
         self.push(id, Act::Ends, record);
     }
 
-    /// Adds the record of an outage to its group. If the outage has shared the group's ring and
-    /// that sharing has ended, the record first gets the time at which its target is checked again.
-    /// `rechecks` has those times by group.
+    /// Adds the record of an outage to the summary of its group.
+    ///
+    /// `rechecks` has the time of the recheck for each group whose sharing has just ended. A record
+    /// that has shared such a group's ring gets that time first, and is listed in `Due::rechecks`
+    /// to be stored.
     fn add_to_group(
         &mut self,
         id: &Arc<str>,
@@ -100,7 +122,8 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Whether the incident of a record is still open.
+    /// Whether the incident of a record is still open, so that no recovery may be sent. `subject`
+    /// is `None` if this node does not know the target or node `id`.
     fn is_still_open(
         &mut self,
         id: &Arc<str>,
@@ -120,6 +143,7 @@ impl Evaluation<'_> {
             return true;
         }
 
+        // The subject no longer has the incident. That ends it, unless the target is flapping.
         match record.kind {
             // A flapping incident lasts while the target is down or has not been stable long enough.
             Kind::Flapping => {
@@ -134,13 +158,16 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Whether the alert about an earlier outage stays open, because its target is flapping.
+    /// Whether the alert about an outage that has ended stays open, because its target is flapping.
+    /// The sink thus gets one alert and one recovery, instead of a pair for each short outage.
     fn awaits_stability(
         &mut self,
         id: &Arc<str>,
         subject: &Subject,
         record: &DeliveryRecord,
     ) -> bool {
+        // `floor` separates the outage that made the target flap, and all later ones, from those
+        // before.
         let is_part_of_flapping = subject
             .flapping
             .is_some_and(|flapping| record.began >= flapping.floor);
@@ -148,11 +175,14 @@ impl Evaluation<'_> {
         if !is_confirmed || !is_part_of_flapping {
             return false;
         }
-        // A lasting outage or a gap has its own alert, but a recovery of the earlier one would be false.
+        // The target is down again or cannot be checked. That has an alert of its own, but a
+        // recovery of the earlier outage would tell the sink that the target is up.
         if subject.state != State::Up {
             return true;
         }
 
+        // The target is up. Outages during a silence or maintenance are expected, and do not delay
+        // the recovery.
         let Some(flapping) = self.unsilenced_flapping(id, subject) else {
             return false;
         };
