@@ -1,12 +1,27 @@
 //! Decides which open alerts are acknowledged.
 //!
-//! A target's status separates one outage from the next. Nothing does that for gaps, lost nodes and most
-//! warnings, and their start differs between nodes and after a restart. Two rules keep an acknowledgement from
-//! suppressing the next such incident:
+//! An operator *acknowledges* an alert to stop further notifications about that incident. The
+//! acknowledgement is stored as a [`Silence`], whose [`Scope`] names the alert. It must never
+//! suppress the next incident of the same target, node or zone (the *subject*). It comes in three
+//! forms:
 //!
-//! - The incident, or one of its delivery records, must have begun before it was acknowledged.
-//! - A failing sink keeps its record into the next incident, so a sender ends the acknowledgement as soon as a
-//!   recovery is due.
+//! - That of a target's outage *follows the status*. The status separates one outage from the next
+//!   by a time, the *floor*: whatever began before the floor belongs to an earlier outage.
+//! - That of any other incident: a lost node or zone, a warning, or a *gap*, which is a time in
+//!   which no node can check a target.
+//! - An *inherited* one is written for a dependent target when the operator acknowledges its
+//!   *cause*, which is the dependency or zone whose outage suppresses the dependent's alert.
+//!
+//! Gaps, lost nodes and most warnings have no useful floor, and their start differs between nodes
+//! and after a restart. Two rules keep an acknowledgement from suppressing the next such incident:
+//!
+//! - The incident, or one of its *delivery records*, must have begun before it was acknowledged.
+//!   Such a record says what a sink was sent, and is deleted once the recovery is delivered.
+//! - A failing sink keeps its record into the next incident, so the sink's *sender* (the node that
+//!   sends to it) ends the acknowledgement as soon as a recovery is due.
+//!
+//! A *group* is the set of alerts that a sink knows under one key. An *evaluation* is one search
+//! for the alerts that are due.
 
 mod stored;
 
@@ -29,8 +44,8 @@ pub(super) struct Acknowledgements<'a> {
 }
 
 impl<'a> Acknowledgements<'a> {
-    /// Collects the acknowledgements that have expired on neither the wall clock nor the monotonic
-    /// clock.
+    /// Collects the acknowledgements that have not expired. The expiry is tested on the monotonic
+    /// clock too, so that a wall clock that is behind cannot prolong one.
     pub(super) fn new(alerts: &'a Alerts, now: Time, wall: Wall) -> Self {
         let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for silence in alerts.quiet.silences.values() {
@@ -57,65 +72,83 @@ impl<'a> Acknowledgements<'a> {
 
     /// Whether any of the acknowledgements suppresses `alert`.
     pub(super) fn suppress(&self, alert: &OpenAlert) -> bool {
-        // A notified dependent has reached a sink that its dependency's acknowledgement does not
-        // suppress.
+        // An inherited acknowledgement does not cover a dependent that was notified. That alert has
+        // gone to a sink at which the cause does not suppress it, perhaps that of another team.
         self.named(&alert.id.name)
-            .filter(|(scope, _)| scope.cause.is_none() || alert.keys.is_empty())
+            .filter(|(scope, _)| !scope.is_inherited() || !alert.is_notified())
             .any(|(scope, silence)| self.applies(scope, silence, alert))
     }
 
     /// Whether the acknowledgement `silence`, whose scope is `scope`, suppresses `alert`.
     fn applies(&self, scope: &Scope, silence: &Silence, alert: &OpenAlert) -> bool {
-        let subject = &alert.subject;
-        let kind = alert.id.kind.incident();
-        // A target's status tells whether this is still the acknowledged outage.
+        // The acknowledgement of a target's outage is matched like an ordinary silence, and the
+        // target's status tells whether this is still the same outage.
         if scope.follows_status() {
-            return silence.suppresses(subject, kind, self.wall, self.alerts.quiet.patterns);
+            let kind = alert.id.kind.incident();
+            let patterns = self.alerts.quiet.patterns;
+            return silence.suppresses(&alert.subject, kind, self.wall, patterns);
         }
         if scope.alert != alert.id {
             return false;
         }
 
-        // The acknowledgement of a dependent ends with that of its dependency.
+        // An inherited acknowledgement ends with that of its cause, so that a dependent which stays
+        // down is still notified.
         if let Some(cause) = &scope.cause
             && !self.is_cause_acknowledged(cause)
         {
             return false;
         }
-        // For a certificate or a domain, `began` is the expiry, which a renewal changes.
-        if kind.asset().is_some() {
-            return scope.began == alert.began;
-        }
-
-        // The acknowledgement must not suppress the next incident; see the module documentation.
-        // For an outage, `Subject::floor` suffices to tell the two apart. Any other incident must
-        // also have begun before it was acknowledged.
-        let is_current = subject
-            .incident(kind)
-            .is_none_or(|incident| scope.began >= subject.floor(incident));
-        let had_begun = alert.earliest_start <= scope.began.max(silence.from);
-        is_current && (had_begun || alert.id.kind == AlertKind::Outage)
+        is_same_incident(scope, silence.from, alert)
     }
 
-    /// Whether a dependency is still out, and has an acknowledgement of its own.
+    /// Whether the dependency or zone `cause` still has its outage, and an acknowledgement of it
+    /// that is not inherited.
     fn is_cause_acknowledged(&self, cause: &AlertId) -> bool {
         let Some(alert) = self.alerts.open_alert(cause, self.wall) else {
             return false;
         };
         let mut own = self
             .named(&cause.name)
-            .filter(|(scope, _)| scope.cause.is_none());
+            .filter(|(scope, _)| !scope.is_inherited());
         alert.subject.incident(Kind::Outage).is_some()
             && own.any(|(scope, silence)| self.applies(scope, silence, &alert))
     }
 }
 
+/// Whether `alert` is about the incident that was acknowledged at `acknowledged_at`, and not about
+/// a later one of the same kind and subject.
+fn is_same_incident(scope: &Scope, acknowledged_at: Wall, alert: &OpenAlert) -> bool {
+    let subject = &alert.subject;
+    let kind = alert.id.kind.incident();
+    // For a certificate or a domain, `began` is the expiry, which a renewal changes.
+    let is_expiry_warning = kind.asset().is_some();
+    if is_expiry_warning {
+        return scope.began == alert.began;
+    }
+
+    let was_for_earlier_incident = subject
+        .incident(kind)
+        .is_some_and(|incident| scope.began < subject.floor(incident));
+    if was_for_earlier_incident {
+        return false;
+    }
+
+    // Only for an outage does the floor suffice. Any other incident must also have begun before it
+    // was acknowledged. The start that was stored then counts too, in case the clocks differ.
+    alert.id.kind == AlertKind::Outage || alert.earliest_start <= scope.began.max(acknowledged_at)
+}
+
 impl Alerts {
-    /// Sorts the acknowledgements into those that apply, those that no longer do (*lapsed*), and
-    /// those to end because their incident is over. Call this before each evaluation.
+    /// Decides the fate of each unexpired acknowledgement. Call this before each evaluation.
     ///
-    /// Skips the acknowledgements of plain outages, which `silences.rs` matches like any silence;
-    /// see [`Scope::follows_status`].
+    /// - If the recovery of its incident is due, it is ended, here and in the store.
+    /// - If it applies to an open alert, it goes into `silences.acknowledged`, where the evaluation
+    ///   finds it.
+    /// - Otherwise it goes into `lapsed`, which tells the API that it has no effect.
+    ///
+    /// Skips those that follow a target's status, because `silences.rs` matches them like any
+    /// silence.
     pub(super) fn review_acknowledgements(&mut self, now: Time, wall: Wall) {
         let acknowledgements = Acknowledgements::new(self, now, wall);
         let mut acknowledged: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -127,10 +160,10 @@ impl Alerts {
                 continue;
             }
 
-            let id = scope.alert.subject();
+            let subject_id = scope.alert.subject();
             let kind = scope.alert.kind.incident();
             let alert = self.open_alert(&scope.alert, wall);
-            if self.is_recovery_due(&id, kind, now) {
+            if self.is_recovery_due(&subject_id, kind, now) {
                 ended.push(Silence {
                     until: wall,
                     updated: wall.max(silence.updated),
@@ -141,13 +174,18 @@ impl Alerts {
                     title: Arc::clone(silence.title()),
                     cause: scope.cause.as_ref().map(AlertId::subject),
                 };
-                acknowledged.entry((id, kind)).or_default().push(applied);
+                acknowledged
+                    .entry((subject_id, kind))
+                    .or_default()
+                    .push(applied);
             } else {
                 lapsed.insert(Arc::clone(&silence.id));
             }
         }
 
         self.silences.acknowledged = acknowledged;
+        // Keep the old `Arc` if nothing has changed, because a new one causes a new status to be
+        // published.
         if *self.lapsed != lapsed {
             self.lapsed = Arc::new(lapsed);
         }
@@ -160,7 +198,10 @@ impl Alerts {
         }
     }
 
-    /// The alerts that acknowledge a group at its sink, because all of its open alerts are acknowledged here.
+    /// The alerts that pass acknowledgements on to a sink that supports them, such as a pager. The
+    /// sink acknowledges a whole group at once, so a group is included only if operators have
+    /// acknowledged all of its open alerts. It then gets one alert for each member whose
+    /// acknowledgement the sink has not received yet.
     pub(super) fn due_acknowledgements(
         &self,
         sink: &Sink,
@@ -182,9 +223,10 @@ impl Alerts {
             let Some(alert) = self.alert_of(id, record.kind, wall) else {
                 return false;
             };
-            // An older release would send the outage after such a gap under the same key, which
-            // must therefore stay unacknowledged. Only a marked gap gets the spare record that
-            // prevents this.
+            // A gap's record lacks `is_gap` if an older release wrote it. After a rollback, that
+            // release would send the outage after the gap under the same key. If the key were
+            // acknowledged, that outage would wake nobody. `record.rs` prevents this only for
+            // records with the flag.
             let is_unmarked_gap = alert.id.kind == AlertKind::Gap && !record.is_gap;
             !is_unmarked_gap && acknowledgements.suppress(&alert)
         };
@@ -193,6 +235,7 @@ impl Alerts {
                 continue;
             }
 
+            // A record's flag says that the sink has received the acknowledgement.
             let unsent = delivery
                 .members(group)
                 .filter(|(_, record)| !record.is_acknowledged);
@@ -206,14 +249,16 @@ impl Alerts {
         alerts
     }
 
-    /// Whether the incident of this kind is over, and this node is responsible for ending its alert
-    /// at some sink. For a removed sink, every node is.
+    /// Whether the subject `id` no longer has an incident of this kind, and this node is
+    /// responsible for ending its alert at some sink. That is the sink's sender, or every node if
+    /// the sink was removed from the config.
     fn is_recovery_due(&self, id: &str, kind: Kind, now: Time) -> bool {
         let is_over = self
             .subjects
             .get(id)
             .is_some_and(|subject| subject.incident(kind).is_none());
-        // An incident only seems to be over while this node does not know all of them.
+        // After a start, a stall or a reconnection, an incident may be missing only because this
+        // node has not learned of it yet.
         let knows_all_incidents = self.is_complete && now >= self.catch_up_until;
         if !is_over || !knows_all_incidents {
             return false;
@@ -225,6 +270,8 @@ impl Alerts {
                 .iter()
                 .any(|record| record.kind == kind);
             let is_removed = !delivery.is_configured();
+            // A peer's record can arrive before the incident itself. The incident is then awaited,
+            // and no recovery is sent.
             let sends_recovery =
                 || self.is_sender(delivery) && !delivery.awaited_incidents.contains_key(id);
             has_record && (is_removed || sends_recovery())

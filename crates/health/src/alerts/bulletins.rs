@@ -1,11 +1,19 @@
 //! Decides what a status page sends to one sink, when, and from which node.
 //!
-//! A *bulletin* is one such message, about a notice or about planned maintenance. No node is
-//! elected to send it. Instead, each waits longer than the one before it, and sends only if the
-//! shared record still lacks it.
+//! A *bulletin* is one message to the subscribers of a page. It reports one of these:
 //!
-//! `docs/internals/bulletins.md` has the specification. Start reading at [`Subscription::handle`]. It does not
-//! know the texts, and runs beside the node instead of inside it.
+//! - An *update* ([`Post`]) of a notice that an operator has put on the page.
+//! - A *period* of maintenance, which is one occurrence of a maintenance *window*. A period is
+//!   *announced* when it appears on the page, and *withdrawn* if it leaves before its end.
+//!
+//! Every node has the page, but subscribers should get each bulletin once. The *record*
+//! ([`Record`]) lists what has been sent, and the result of the latest attempt. Each node keeps a
+//! copy, and merges it with the one in the replicated store. No node is elected to send. Instead,
+//! each has a *turn*, which is later than that of the node before it, and sends only if the record
+//! still lacks the bulletin by then.
+//!
+//! `docs/internals/bulletins.md` has the specification. Start reading at [`Subscription::handle`].
+//! It does not know the texts, and runs beside the node instead of inside it.
 
 mod record;
 #[cfg(test)]
@@ -51,11 +59,12 @@ pub struct Planned {
     pub span: Span,
     /// Identifies its window.
     pub window: u64,
-    /// How many windows have these times. Another number makes the period news again.
+    /// How many windows have these times. If the number changes, the period is announced again.
     pub parts: u32,
     /// When the window was last written, if that is known.
     pub written: Option<Wall>,
-    /// If not, the period only keeps an earlier announcement of its window from being withdrawn.
+    /// Whether the period needs an announcement. Later occurrences of a daily window do not, for
+    /// example. They only keep an earlier announcement of their window from being withdrawn.
     pub is_news: bool,
 }
 
@@ -74,7 +83,8 @@ pub struct Snapshot {
     pub nodes: Vec<Arc<str>>,
     /// The sink's timeout; `None` if this node cannot send.
     pub timeout: Option<Duration>,
-    /// The node was interrupted, so the record of a peer that has taken over may not have arrived yet.
+    /// The node was interrupted, so the record of a peer that has taken over may not have arrived
+    /// yet.
     pub is_unsettled: bool,
 }
 
@@ -92,7 +102,8 @@ pub enum News {
 /// An event for a [`Subscription`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// The present state. Only this starts a delivery, so that nothing is sent that has left the page.
+    /// The present state. Only this starts a delivery, so that nothing is sent that has left the
+    /// page.
     Seen(Box<Snapshot>),
     /// The result of the last [`Output::Send`].
     Answered(Wall, Answer),
@@ -118,6 +129,7 @@ pub enum Output {
 #[derive(Debug)]
 pub struct Subscription {
     node: Arc<str>,
+    /// When the subscription began. A new record treats everything earlier as sent.
     began: Wall,
     /// This node's copy of what has been sent.
     record: Option<Record>,
@@ -128,6 +140,7 @@ pub struct Subscription {
     /// Nothing is sent before this time, because `nodes` has changed.
     settled_at: Time,
     waiting: Option<Waiting>,
+    /// This node's turn to send the next bulletin, while that is in the future.
     deadline: Option<Time>,
     /// The ID and the content of the bulletin that is being sent.
     in_flight: Option<(u64, News)>,
@@ -139,7 +152,7 @@ pub struct Subscription {
 struct Waiting {
     /// The ID of the bulletin.
     id: u64,
-    /// The serial number of the latest attempt by any node.
+    /// The serial number of the latest attempt by any node. Each recorded attempt raises it.
     serial: u64,
     /// Since when both are unchanged.
     since: Time,
@@ -189,10 +202,17 @@ impl Subscription {
         self.deadline
     }
 
-    /// Merges the stored record into this node's, and starts a delivery if one is due.
+    /// Takes in the present state, and starts a delivery if one is due.
     fn apply_snapshot(&mut self, now: Time, snapshot: &Snapshot) {
         self.deadline = None;
+        self.sync_record(now, snapshot);
+        self.update_nodes(now, &snapshot.nodes);
+        self.send_if_due(now, snapshot);
+    }
 
+    /// Merges the stored record into this node's copy, or creates the first record. Writes the
+    /// result to the store if it differs from what is there.
+    fn sync_record(&mut self, now: Time, snapshot: &Snapshot) {
         if let Some(stored) = &snapshot.stored {
             match &mut self.record {
                 Some(own) => own.merge(stored),
@@ -204,23 +224,27 @@ impl Subscription {
             // The subscription is new, so what the page already shows counts as sent.
             self.record = Some(Record::new(self.began, periods));
         }
-        // Write back whatever the store lacks, because a concurrent write may have replaced it.
+
+        // Of two concurrent writes the store keeps only one, so it may have lost this node's.
         if self.record != snapshot.stored {
             self.store(now);
         }
+    }
 
-        // A node may have returned, so wait for the records of what was sent in the meantime.
-        if self.nodes != snapshot.nodes {
-            let starts_alone = self.nodes.is_empty() && snapshot.nodes == [Arc::clone(&self.node)];
-            self.settled_at = if starts_alone {
-                now
-            } else {
-                now + BULLETIN_SETTLE
-            };
-            self.nodes.clone_from(&snapshot.nodes);
+    /// Notes which nodes can send. If that has changed, nothing is sent for a while: a node may
+    /// have returned from a partition, and the records of what each side has sent must meet first.
+    fn update_nodes(&mut self, now: Time, nodes: &[Arc<str>]) {
+        if self.nodes == nodes {
+            return;
         }
 
-        self.send_if_due(now, snapshot);
+        let starts_alone = self.nodes.is_empty() && nodes == [Arc::clone(&self.node)];
+        self.settled_at = if starts_alone {
+            now
+        } else {
+            now + BULLETIN_SETTLE
+        };
+        nodes.clone_into(&mut self.nodes);
     }
 
     /// Writes the record, unless the same one was written recently.
@@ -250,7 +274,8 @@ impl Subscription {
             return;
         };
 
-        // The wait begins again if another bulletin is next, or if any node has recorded an attempt.
+        // The wait begins again if another bulletin is next, or if any node has recorded an
+        // attempt.
         let serial = record.attempt.serial;
         let since = match waiting {
             Some(waiting) if waiting.id == id && waiting.serial == serial => waiting.since,
@@ -258,18 +283,14 @@ impl Subscription {
         };
         self.waiting = Some(Waiting { id, serial, since });
 
-        // Each node leaves the nodes before it enough time to send the bulletin and to record the result.
-        let attempt = record.attempt.progress_of(id);
-        let delay = match news {
-            News::Post(_) => BULLETIN_DELAY,
-            News::Planned(..) | News::Withdrawn(_) => BULLETIN_SETTLE,
-        };
-        let first_turn = (since + delay.max(attempt.pause)).max(self.settled_at);
-        let own_turn = first_turn + (timeout + BULLETIN_TAKEOVER) * self.rank(attempt.failures);
+        let attempt = record.attempt.for_bulletin(id);
+        let own_turn = self.own_turn(news, &attempt, since, timeout);
         if now < own_turn {
             self.deadline = Some(own_turn);
             return;
         }
+        // This node was interrupted. A peer may have sent the bulletin meanwhile, and its record
+        // may still be on its way.
         if snapshot.is_unsettled {
             return;
         }
@@ -279,9 +300,25 @@ impl Subscription {
         self.outputs.push_back(Output::Send { id, news, reached });
     }
 
-    /// How many nodes have their turn before this one. Each failure moves the first node to the back, and a
-    /// node that is not listed comes last.
-    fn rank(&self, failures: u32) -> u32 {
+    /// When this node may send `news`, for which it has waited `since` this time. `attempt` has the
+    /// bulletin's earlier failures, and `timeout` is the longest that a delivery takes.
+    fn own_turn(&self, news: News, attempt: &Attempt, since: Time, timeout: Duration) -> Time {
+        // Maintenance waits longer, because an operator may edit a window in several steps.
+        let delay = match news {
+            News::Post(_) => BULLETIN_DELAY,
+            News::Planned(..) | News::Withdrawn(_) => BULLETIN_SETTLE,
+        };
+        let first_turn = (since + delay.max(attempt.pause)).max(self.settled_at);
+
+        // Each node before this one gets the time to send the bulletin and to record the result.
+        let time_per_node = timeout + BULLETIN_TAKEOVER;
+        first_turn + time_per_node * self.nodes_ahead(attempt.failures)
+    }
+
+    /// How many nodes have their turn before this one. Each of the bulletin's `failures` moves the
+    /// first node to the back, because another may be able to reach the sink. A node that is not
+    /// listed comes last.
+    fn nodes_ahead(&self, failures: u32) -> u32 {
         let count = self.nodes.len() as u32;
         match self.nodes.iter().position(|node| *node == self.node) {
             Some(index) => (index as u32 + count - failures % count) % count,
@@ -290,7 +327,7 @@ impl Subscription {
     }
 }
 
-/// The next bulletin, with its ID.
+/// The next bulletin, with its ID. Updates come first, then announcements, then withdrawals.
 fn next_bulletin(record: &Record, snapshot: &Snapshot) -> Option<(u64, News)> {
     let oldest = record.since.max(Wall(snapshot.wall.0 - AGE_MAX_MS));
     let is_due = |post: &&Post| post.at >= oldest && !record.posts.contains_key(&post.id);
@@ -298,79 +335,91 @@ fn next_bulletin(record: &Record, snapshot: &Snapshot) -> Option<(u64, News)> {
         return Some((post.id, News::Post(*post)));
     }
 
-    next_maintenance_bulletin(record, snapshot.periods.as_ref()?, snapshot.wall)
+    let shown = snapshot.periods.as_ref()?;
+    next_announcement(record, shown, snapshot.wall)
+        .or_else(|| next_withdrawal(record, shown, snapshot.wall))
 }
 
-/// The next bulletin about maintenance, with its ID. New periods are announced before any is withdrawn.
-fn next_maintenance_bulletin(
-    record: &Record,
-    shown: &[Planned],
-    wall: Wall,
-) -> Option<(u64, News)> {
-    let unended = record
-        .periods
-        .iter()
-        .filter(|((_, until), _)| *until > wall);
-    let has_space = unended.clone().count() < record::PERIODS_MAX;
-    // These periods were announced, but the page no longer shows them.
-    let mut gone = unended.filter(|(span, announcement)| {
-        announcement.is_announced() && shown.iter().all(|period| period.span != **span)
-    });
+/// The bulletin, with its ID, that announces the first of the `shown` periods that needs one.
+fn next_announcement(record: &Record, shown: &[Planned], wall: Wall) -> Option<(u64, News)> {
+    // A full record could not remember the announcement, which would then be sent again and again.
+    let is_record_full = record.unended_periods(wall).count() >= record::PERIODS_MAX;
+    if is_record_full {
+        return None;
+    }
 
-    let needs_announcement = |period: &&Planned| {
-        let announcement = record
+    let period = shown.iter().find(|period| {
+        let sent = record
             .periods
             .get(&period.span)
             .copied()
             .unwrap_or_default();
-        period.is_news && !announcement.includes(period) && announcement.count < MESSAGES_PER_PERIOD
-    };
-    if has_space && let Some(period) = shown.iter().find(needs_announcement) {
-        // If a period of the same window is gone, this one announces its new times.
-        let replaced = gone
-            .find(|(_, announcement)| announcement.window == period.window)
-            .map(|(span, _)| *span);
-        return Some((
-            period_id(record, period.span),
-            News::Planned(*period, replaced),
-        ));
-    }
+        period.is_news && !sent.is_up_to_date(period) && sent.count < MESSAGES_PER_PERIOD
+    })?;
 
-    // Withdraw a period that is gone, unless its window continues with one that needs no
-    // announcement.
-    let is_continued = |window| {
+    // If an announced period of the same window has left the page, the window was moved. One
+    // bulletin then gives both the old and the new times.
+    let replaced = removed_periods(record, shown, wall)
+        .find(|(_, announcement)| announcement.window == period.window)
+        .map(|(span, _)| *span);
+    let id = period_id(record, period.span);
+    Some((id, News::Planned(*period, replaced)))
+}
+
+/// The bulletin, with its ID, that withdraws an announced period that is no longer `shown`.
+fn next_withdrawal(record: &Record, shown: &[Planned], wall: Wall) -> Option<(u64, News)> {
+    // The window may go on with a period that gets no announcement. A withdrawal would then leave
+    // subscribers to believe that there is no maintenance.
+    let goes_on_unannounced = |window| {
         shown
             .iter()
             .any(|period| period.window == window && !period.is_news)
     };
-    let (span, _) = gone.find(|(_, announcement)| !is_continued(announcement.window))?;
+    let (span, _) = removed_periods(record, shown, wall)
+        .find(|(_, announcement)| !goes_on_unannounced(announcement.window))?;
     Some((period_id(record, *span), News::Withdrawn(*span)))
 }
 
-/// The ID of the next bulletin about a period. It includes the count, so that each further message has its own.
+/// The periods that are announced and have not ended, but are not among those `shown` on the page.
+fn removed_periods<'a>(
+    record: &'a Record,
+    shown: &[Planned],
+    wall: Wall,
+) -> impl Iterator<Item = (&'a Span, &'a Announcement)> {
+    record.unended_periods(wall).filter(|(span, announcement)| {
+        announcement.is_announced() && shown.iter().all(|period| period.span != **span)
+    })
+}
+
+/// The ID of the next bulletin about a period. It includes the count, so that each further message
+/// has its own.
 fn period_id(record: &Record, span: Span) -> u64 {
     let (from, until) = span;
     let text = format!("{} {} {}", from.0, until.0, record.count(span));
     hash64(text.as_bytes())
 }
 
-/// Records the result of an attempt to send the bulletin `id`: when to try again, or that it needs
-/// no further attempt.
+/// Records the sink's `answer` to an attempt to send the bulletin `id`. Either the bulletin is
+/// marked as sent, because it was delivered or is given up, or the record says when to try again.
+/// Also updates the sink's latest error and the time of its last delivery, which operators see.
 fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer) {
+    // Prepare for a retry whatever the answer is. If none follows, these values are never used.
+    let previous = record.attempt.for_bulletin(id);
+    let failures = previous.failures + 1;
     let mut attempt = Attempt {
         serial: record.attempt.serial + 1,
         id,
-        failure: record.attempt.failure.clone(),
-        ..record.attempt.progress_of(id)
+        failures,
+        pause: Duration::from_secs(1 << failures.min(16)).min(BULLETIN_RETRY_MAX),
+        reached: previous.reached,
+        failure: None,
     };
-    // Assume a failure. After a success, the bulletin is no longer due, so its count and pause are not used.
-    attempt.failures += 1;
-    attempt.pause = Duration::from_secs(1 << attempt.failures.min(16)).min(BULLETIN_RETRY_MAX);
 
-    let (is_over, error) = match answer {
+    let (is_finished, error) = match answer {
         Answer::Delivered => (true, None),
         // A rejected bulletin is skipped, because it would delay all later ones.
         Answer::Rejected(why) => (true, Some(why)),
+        // Some recipients have the bulletin, so it is given up after a few attempts.
         Answer::Partial(reached, why) | Answer::Doubtful(reached, why) => {
             attempt.reached = reached;
             (attempt.failures >= PARTIAL_ATTEMPTS, Some(why))
@@ -383,27 +432,31 @@ fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: A
         Answer::Refused(why) | Answer::Lost(why) => (false, Some(why)),
     };
 
-    // Consecutive failures keep the time of the first, and a delivery clears it.
-    let since = attempt.failure.take().map_or(wall, |(since, _)| since);
-    match error {
-        Some(why) => attempt.failure = Some((since, why)),
-        None => record.delivered = record.delivered.max(Some(wall)),
+    if let Some(why) = error {
+        // Consecutive failures keep the time of the first, even if they are of different bulletins.
+        let earlier_failure = record.attempt.failure.as_ref();
+        let failing_since = earlier_failure.map_or(wall, |(since, _)| *since);
+        attempt.failure = Some((failing_since, why));
+    } else {
+        record.delivered = record.delivered.max(Some(wall));
     }
     record.attempt = attempt;
 
-    if is_over {
+    if is_finished {
         mark_sent(record, news, wall);
     }
     record.trim();
 }
 
-/// Records that a bulletin needs no further attempt, as of the time `at`.
+/// Records that a bulletin needs no further attempt, as of the time `at`. Also advances
+/// `record.since`, before which updates are neither sent nor listed, so that the record stays
+/// small.
 fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
     match news {
         News::Post(post) => {
             record.posts.insert(post.id, post.at);
-            // Use the earlier of two clocks, so that one wrong clock cannot move `record.since` too
-            // far.
+            // If this node's clock were far ahead, `record.since` would move into the future, and
+            // no further update would be sent. So use the time of the post if that is earlier.
             at = at.min(post.at);
         }
         News::Planned(period, replaced) => {
@@ -415,14 +468,13 @@ fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
         News::Withdrawn(span) => mark_withdrawn(record, span),
     }
 
-    // Older updates are no longer news, so the record need not list them.
     record.since = record.since.max(Wall(at.0 - AGE_MAX_MS));
 }
 
 fn mark_announced(record: &mut Record, period: &Planned) {
     let announcement = record.periods.entry(period.span).or_default();
-    if !announcement.includes(period) {
-        // An odd count means that the period is announced.
+    if !announcement.is_up_to_date(period) {
+        // The count must grow, so that it wins a merge, and be odd, which means announced.
         let next_odd = (announcement.count + 1) | 1;
         *announcement = Announcement::of(period, next_odd);
     }

@@ -1,9 +1,14 @@
-//! Faults of the checker itself, which would otherwise appear only in its log.
+//! Turns faults of the checker itself, such as a full disk, into warnings. They would otherwise
+//! appear only in its log.
 //!
-//! The agent detects each [`Fault`] and reports whether it is present. Once a fault has lasted for [`FAULT_GRACE`],
-//! the node publishes it under its own store key. Every node turns these entries into warnings, so that
-//! whichever node sends to a sink can send them. A warning ends only when the agent reports that the fault is
-//! over, or when the node is removed.
+//! 1. The *agent*, which is the part of this process that does the I/O, *reports* whether each
+//!    [`Fault`] is present.
+//! 2. Once a fault has lasted for [`FAULT_GRACE`], the node *publishes* it in its *entry*, which is
+//!    its own value in the replicated store.
+//! 3. Every node turns each published fault into a [`Subject`] with a warning. A subject is what
+//!    alerts are about. Whichever node sends to a sink can thus send the warning.
+//!
+//! A warning ends only when the agent reports that the fault is over, or when the node is removed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +23,9 @@ use crate::timing::{FAULT_GRACE, GATHER, NEWS_MAX};
 /// The longest description, in bytes.
 const TEXT_MAX: usize = 2_000;
 
+/// The tag of the field that holds one fault in a stored entry.
+const FAULT_TAG: u64 = 1;
+
 /// One node's published faults, each with its start and description.
 type Entry = BTreeMap<Fault, (Wall, Arc<str>)>;
 
@@ -28,7 +36,8 @@ struct Report {
     text: Option<Arc<str>>,
     /// When the fault last appeared or disappeared.
     changed: Time,
-    /// When the fault began. This is reset only if the fault returns after being over for at least [`FAULT_GRACE`].
+    /// When the fault began; `None` if it has never been present. This is reset only if the fault
+    /// returns after being over for at least [`FAULT_GRACE`].
     first_failure: Option<Time>,
 }
 
@@ -43,6 +52,7 @@ pub(crate) struct Faults {
 
 impl Faults {
     /// Records the agent's report about a fault: its description, or `None` if the fault is absent.
+    /// Also tracks since when the fault has lasted, and when it last appeared or disappeared.
     pub(crate) fn report(&mut self, now: Time, fault: Fault, text: Option<&str>) {
         let report = self.reports.entry(fault).or_insert(Report {
             text: None,
@@ -64,16 +74,17 @@ impl Faults {
         report.text = text.map(|text| text[..text.floor_char_boundary(TEXT_MAX)].into());
     }
 
-    /// Restarts the wait before a failure of target discovery raises a warning. Call this while the node is
-    /// disconnected: discovery is expected to fail then, and the warning could only arrive after the fault.
+    /// Restarts the wait before a failure of target discovery raises a warning. Call this while the
+    /// node is disconnected: discovery is expected to fail then, and the warning could only arrive
+    /// after the fault.
     pub(crate) fn disconnected(&mut self, now: Time) {
         if let Some(report) = self.reports.get_mut(&Fault::Discovery) {
-            report.first_failure = report.first_failure.and(Some(now));
+            report.first_failure = report.first_failure.map(|_| now);
         }
     }
 
-    /// The new value of this node's store entry, if its faults have changed. After a restart, a stored fault
-    /// stays in the entry until the agent reports that it is over.
+    /// The new value of this node's entry, if the agent's reports call for a change. After a
+    /// restart, a published fault stays in the entry until the agent reports that it is over.
     pub(crate) fn changed_entry(&self, me: &str, now: Time, wall: Wall) -> Option<Vec<u8>> {
         let before = self.entries.get(me).cloned().unwrap_or_default();
         let mut entry = before.clone();
@@ -84,7 +95,7 @@ impl Faults {
                 // A published fault continues, perhaps with another description.
                 (Some(text), Some((_, published_text))) => *published_text = Arc::clone(text),
                 // A new fault has lasted long enough to be published.
-                (Some(text), None) if lasted >= FAULT_GRACE && !self.is_shared(*fault, text) => {
+                (Some(text), None) if lasted >= FAULT_GRACE && !self.is_duplicate(*fault, text) => {
                     let millis = i64::try_from(lasted.as_millis()).unwrap_or(i64::MAX);
                     let began = Wall(wall.0.saturating_sub(millis));
                     entry.insert(*fault, (began, Arc::clone(text)));
@@ -93,6 +104,7 @@ impl Faults {
                 (None, Some(_)) if report.is_over(now) => {
                     entry.remove(fault);
                 }
+                // The fault is too recent, a duplicate, only just gone, or was never published.
                 (Some(_), None) | (None, _) => {}
             }
         }
@@ -100,14 +112,18 @@ impl Faults {
         (entry != before).then(|| encode(&entry))
     }
 
-    /// Whether another node has already published the same discovery fault, so that one warning suffices.
-    fn is_shared(&self, fault: Fault, text: &Arc<str>) -> bool {
+    /// Whether another node has already published the same fault of target discovery, so that one
+    /// warning suffices.
+    fn is_duplicate(&self, fault: Fault, text: &Arc<str>) -> bool {
         let mut published = self.entries.values().filter_map(|entry| entry.get(&fault));
         fault == Fault::Discovery && published.any(|(_, other)| other == text)
     }
 
-    /// Applies the stored values of a node's entry. Returns the alert id and the new state of each fault that
-    /// has changed. The state is `None` if the node was removed.
+    /// Replaces the known entry of `node` with its `values` in the store. There are several after
+    /// concurrent writes, and none if the entry was deleted because the node was removed.
+    ///
+    /// Returns the id and the new subject of each fault that has changed. The subject is `None` if
+    /// the node was removed.
     pub(crate) fn apply_stored(
         &mut self,
         node: &Arc<str>,
@@ -116,7 +132,8 @@ impl Faults {
     ) -> Vec<(Arc<str>, Option<Arc<Subject>>)> {
         let mut entry = Entry::new();
         for value in values {
-            // If the value is corrupt, ignore the error and keep the faults decoded up to that point.
+            // If the value is corrupt, ignore the error and keep the faults decoded up to that
+            // point.
             let _ = decode_into(&mut entry, value);
         }
 
@@ -129,11 +146,12 @@ impl Faults {
             }
             let mut subject = match entry.get(&fault) {
                 Some((began, text)) => subject_with_fault(node, fault, *began, text),
+                // The fault is over. A subject that is up and has no incident ends the warning.
                 None => Subject::returned_node(node, wall),
             };
             subject.rises_in = GATHER;
-            let state = (!is_removed).then(|| Arc::new(subject));
-            subjects.push((fault_id(node, fault), state));
+            let subject = (!is_removed).then(|| Arc::new(subject));
+            subjects.push((fault_id(node, fault), subject));
         }
 
         if !is_removed {
@@ -147,8 +165,8 @@ impl Faults {
         self.entries.contains_key(node)
     }
 
-    /// The nodes whose entries are to be deleted because they have not been members for
-    /// [`NEWS_MAX`], for example after a rename.
+    /// Notes which nodes have an entry but are not members, for example after a rename. Returns
+    /// those for which that has been so for [`NEWS_MAX`], whose entries are to be deleted.
     pub(crate) fn orphans(&mut self, now: Time, is_member: impl Fn(&str) -> bool) -> Vec<Arc<str>> {
         let since = |node| self.orphans.get(node).copied().unwrap_or(now);
         let unknown = self.entries.keys().filter(|node| !is_member(node));
@@ -163,11 +181,13 @@ impl Faults {
 }
 
 impl Report {
+    /// Whether the fault has been absent for long enough that its warning ends.
     fn is_over(&self, now: Time) -> bool {
         self.text.is_none() && now.since(self.changed) >= FAULT_GRACE
     }
 }
 
+/// The subject for a node that is up, and whose only incident is the warning about `fault`.
 fn subject_with_fault(node: &Arc<str>, fault: Fault, began: Wall, text: &Arc<str>) -> Subject {
     Subject {
         state: State::Up,
@@ -180,7 +200,7 @@ fn subject_with_fault(node: &Arc<str>, fault: Fault, began: Wall, text: &Arc<str
 fn encode(entry: &Entry) -> Vec<u8> {
     let mut w = Writer::new();
     for (fault, (began, text)) in entry {
-        w.field(1, |w| {
+        w.field(FAULT_TAG, |w| {
             w.number(Kind::Fault(*fault).number());
             w.signed(began.0);
             w.bytes(text.as_bytes());
@@ -189,11 +209,12 @@ fn encode(entry: &Entry) -> Vec<u8> {
     w.finish()
 }
 
-/// Decodes a stored value and adds its faults to `entry`. Among concurrent values, the earliest start wins.
+/// Decodes a stored value and adds its faults to `entry`. Among concurrent values, the earliest
+/// start wins.
 fn decode_into(entry: &mut Entry, value: &[u8]) -> Result<(), DecodeError> {
     let mut r = Reader::new(value);
     while let Some((tag, mut field)) = r.field()? {
-        if tag != 1 {
+        if tag != FAULT_TAG {
             continue;
         }
         if let Some(Kind::Fault(fault)) = Kind::from_number(field.number()?) {

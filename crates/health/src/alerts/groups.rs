@@ -1,12 +1,30 @@
 //! Keeps failures with one cause in one group, and reports the changes of a group in few messages.
 //!
-//! Targets with a long interval go down minutes after their cause was notified. Such a target joins
-//! the open group and *shares its ring*: it is sent with the group's key, so that a pager does not
-//! ring again. `sharing.rs` decides who may join, and until when. Afterwards, each target that has
-//! joined gets a *recheck*, and a key of its own if it still fails.
+//! Suppose that a switch fails. The targets that are checked every 10 seconds go down together, and
+//! one message wakes the operator. Those that are checked every five minutes go down much later,
+//! and must not wake the operator again. They also should not cause one message each.
 //!
-//! Each evaluation derives the groups from delivery records and statuses, so a new sender continues
-//! where the last one stopped. Start reading at [`Groups::arrange`].
+//! - A *group* is the set of outages that a sink knows under one *key*, which is the number in
+//!   [`DeliveryRecord::group`]. Its *members* are their targets. It is *open* while it has a
+//!   delivered alert whose outage has not ended.
+//! - A pager *rings* once for each key, at the group's first message.
+//! - A later outage with the same cause *joins* the group and *shares its ring*: it is sent with
+//!   the group's key, so the pager does not ring again. `sharing.rs` decides who may join, and
+//!   until when.
+//! - When the sharing has ended, each target that has joined is checked once more. If it fails this
+//!   *recheck*, it gets a key of its own, and so a new ring.
+//! - A *change* of a group is a member's recovery, or an alert that a target has joined or is now
+//!   confirmed as down. Changes [`Wait`] for further ones, so that one message reports them all.
+//! - A *gap* is a time in which no node can check a target. It counts as an unconfirmed outage.
+//!
+//! An [`Alert`] is any notification about one incident: [`Act::Begins`] reports a problem, and
+//! [`Act::Ends`] its recovery. A [`Subject`] is the current state of a target or node. [`Delivery`]
+//! is the state of one sink, and its *delivery records* say what the sink may have received.
+//!
+//! An *evaluation* is one search for the alerts that are due. Each builds a new [`Groups`] from the
+//! delivery records and the subjects, so a new sender continues where the last one stopped. An
+//! alert that is removed because it must wait is found again by a later evaluation. Start reading
+//! at [`Groups::arrange`].
 
 mod correlation;
 mod sharing;
@@ -24,7 +42,7 @@ use crate::defect::Defect;
 use crate::timing::{
     BATCH_WAIT_MAX, CLOCK_TOLERANCE, GATHER, GROUP_QUIET, OVERDUE, RECOVERIES_WAIT_MAX,
 };
-use sharing::{Causes, Sharing};
+use sharing::{OutagesByCause, Sharing};
 
 /// A smaller group causes few messages even if its targets recover one by one.
 const LARGE_GROUP: usize = 5;
@@ -33,9 +51,10 @@ const LARGE_GROUP: usize = 5;
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     by_key: BTreeMap<u64, Group>,
-    causes: Causes,
-    /// Whether any alert could join a group. If not, `causes` is not needed.
-    has_candidates: bool,
+    by_cause: OutagesByCause,
+    /// Some outage is about to be sent for the first time, and so could join a group. If not,
+    /// `by_cause` is not needed and stays empty.
+    has_new_outages: bool,
     defect: Option<Defect>,
 }
 
@@ -44,17 +63,19 @@ struct Group {
     /// The number of delivery records.
     size: usize,
     sharing: Sharing,
+    /// The sink has been told that the group is acknowledged.
     is_acknowledged: bool,
     /// The first failed check of any member.
-    failed_at: Option<Wall>,
+    first_failed_at: Option<Wall>,
     /// The last passed check of any member.
-    passed_at: Option<Wall>,
+    last_passed_at: Option<Wall>,
     /// Some member has an unconfirmed outage, and may still go down.
-    has_undecided: bool,
-    /// The waiting alerts of targets that have joined, or that prove to be down.
-    alerts: Option<Wait>,
-    /// The waiting recoveries of members.
-    recoveries: Option<Wait>,
+    has_unconfirmed_member: bool,
+    /// The wait of the due alerts about targets that join or are confirmed as down; `None` if there
+    /// are no such alerts.
+    alert_wait: Option<Wait>,
+    /// The wait of the members' due recoveries; `None` if there are none that can wait.
+    recovery_wait: Option<Wait>,
 }
 
 /// Changes that wait until no further one has come for a while.
@@ -78,8 +99,9 @@ impl Wait {
         }
     }
 
-    /// When the wait ends, unless it is over. A change that a wrong clock has dated does not wait.
-    fn end(self, wall: Wall) -> Option<Wall> {
+    /// When the wait ends; `None` if it is over. It also counts as over if the last change seems to
+    /// be in the future, because a wrong clock must not delay an alert.
+    fn pending_until(self, wall: Wall) -> Option<Wall> {
         let end = self.quiet_at.min(self.deadline);
         let is_plausible = self.last_change <= after(wall, CLOCK_TOLERANCE);
         (is_plausible && wall < end).then_some(end)
@@ -89,7 +111,7 @@ impl Wait {
 impl Groups {
     pub(super) fn new(due: &[Alert], defect: Option<Defect>) -> Self {
         Self {
-            has_candidates: due
+            has_new_outages: due
                 .iter()
                 .any(|alert| alert.is_first && alert.record.kind == Kind::Outage),
             defect,
@@ -105,20 +127,26 @@ impl Groups {
         group.sharing.add(record, subject);
 
         if let Some(onset) = subject.onset {
-            group.failed_at = earlier(group.failed_at, Some(onset.failed_at));
-            group.passed_at = group.passed_at.max(Some(onset.passed_at));
+            group.first_failed_at = earlier(group.first_failed_at, Some(onset.failed_at));
+            group.last_passed_at = group.last_passed_at.max(Some(onset.passed_at));
         }
-        group.has_undecided |= subject
+        group.has_unconfirmed_member |= subject
             .incident(Kind::Outage)
             .is_some_and(|outage| outage.level.max(record.level) < CERTAIN);
 
-        if self.has_candidates {
-            self.causes.add(record, subject);
+        if self.has_new_outages {
+            self.by_cause.add(record, subject);
         }
     }
 
-    /// Assigns new outages to open groups, and removes the alerts that wait for more changes of their
-    /// group. Returns when the first of those waits ends.
+    /// Applies the groups to the due `alerts` of one sink:
+    ///
+    /// 1. Lets each new outage join an existing group, if one has the same cause.
+    /// 2. Removes the alerts and recoveries that still wait for more changes of their group.
+    /// 3. Lists in `delivery.rechecks` the groups whose sharing has ended.
+    ///
+    /// Also drops the obsolete entries of `delivery.gaps_ended`. Returns when the next evaluation
+    /// is needed, because a wait or a sharing ends or a recheck is due.
     pub(super) fn arrange(
         mut self,
         sink: &Sink,
@@ -135,38 +163,51 @@ impl Groups {
             return None;
         }
 
-        self.index_causes(delivery, alerts, wall);
+        self.index_joinable_groups(delivery, alerts, wall);
 
-        // Take out all alerts that may wait, because the end of a group's wait depends on all of its changes.
-        let mut cursor = Cursor::new(subjects);
-        let changes: Vec<Alert> = alerts
-            .extract_if(.., |alert| {
-                let (Kind::Outage, Some(subject)) = (alert.record.kind, cursor.find(&alert.id))
-                else {
-                    return false;
-                };
-                if !alert.record.has_group() {
-                    self.join(alert, subject, subjects, delivery, wall);
-                }
-                self.collect_change(sink, delivery, alert, subject, wall)
-            })
-            .collect();
-
-        // Put back those whose wait is over.
-        let mut next = self.end_sharing(delivery, wall);
+        // The end of a group's wait depends on all of its changes. So first take them all out, and
+        // only then put back those whose wait is over.
+        let changes = self.take_changes(sink, delivery, subjects, alerts, wall);
+        let mut next_evaluation = self.schedule_rechecks(delivery, wall);
         for alert in changes {
             let key = alert.record.group;
             match self.by_key[&key].wait_until(alert.act, delivery.is_open(key), wall) {
-                Some(end) => next = earlier(next, Some(end)),
+                Some(end) => next_evaluation = earlier(next_evaluation, Some(end)),
                 None => alerts.push(alert),
             }
         }
-        next
+        next_evaluation
     }
 
-    /// Adds an alert about an outage to its group's wait for more changes. Returns false if the
-    /// alert is sent without waiting, as a retry and the first message of a new group are.
-    fn collect_change(
+    /// Lets each new outage in `alerts` join a group if it can. Removes and returns the alerts that
+    /// are changes of a group, after adding each to that group's wait.
+    fn take_changes(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        subjects: &BTreeMap<Arc<str>, Arc<Subject>>,
+        alerts: &mut Vec<Alert>,
+        wall: Wall,
+    ) -> Vec<Alert> {
+        let mut subjects_by_id = Cursor::new(subjects);
+        alerts
+            .extract_if(.., |alert| {
+                let subject = subjects_by_id.find(&alert.id);
+                let (Kind::Outage, Some(subject)) = (alert.record.kind, subject) else {
+                    return false;
+                };
+                if !alert.record.has_group() {
+                    self.try_join(alert, subject, subjects, delivery, wall);
+                }
+                self.add_to_wait(sink, delivery, alert, subject, wall)
+            })
+            .collect()
+    }
+
+    /// If `alert` is a change of an existing group, extends that group's wait and returns true.
+    /// Returns false for an alert that is sent without waiting, such as a retry or the first
+    /// message of a new group.
+    fn add_to_wait(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
@@ -182,42 +223,48 @@ impl Groups {
         };
 
         match alert.act {
-            Act::Begins => group.collect_alert(alert, subject, sink.after),
+            Act::Begins => group.extend_alert_wait(alert, subject, sink.after),
             Act::Ends => {
                 let Some(at) = recovered_at(alert, subject, delivery, wall) else {
                     return false;
                 };
-                group.collect_recovery(subject, at);
+                group.extend_recovery_wait(subject, at);
                 true
             }
             Act::Repeats | Act::Acknowledges => false,
         }
     }
 
-    /// Prepares `causes` for finding the groups that new outages can still join.
-    fn index_causes(&mut self, delivery: &Delivery, alerts: &[Alert], wall: Wall) {
-        if !self.has_candidates {
+    /// Reduces `by_cause` to the groups that a new outage can still join, and prepares it for
+    /// searching.
+    fn index_joinable_groups(&mut self, delivery: &Delivery, alerts: &[Alert], wall: Wall) {
+        if !self.has_new_outages {
             return;
         }
 
-        // The sink may already have closed these groups, and a key is never opened twice.
-        let retries = alerts
+        // A group is closing if it is no longer open and one of its recoveries has been attempted
+        // or is in flight. The sink may then have closed the key already, and a key is never opened
+        // twice, so a new outage must not join.
+        let attempted = alerts
             .iter()
             .filter(|alert| !delivery.is_unattempted(alert));
-        let closing: BTreeSet<u64> = retries
+        let closing: BTreeSet<u64> = attempted
             .chain(delivery.in_flight())
             .filter(|alert| alert.act == Act::Ends)
             .map(|alert| alert.record.group)
-            .filter(|id| !delivery.is_open(*id))
+            .filter(|key| !delivery.is_open(*key))
             .collect();
 
-        let is_joinable =
-            |id| !closing.contains(&id) && self.by_key[&id].sharing.ring_for_joiner(wall).is_some();
-        self.causes.index(is_joinable);
+        let is_joinable = |key| {
+            let sharing = &self.by_key[&key].sharing;
+            !closing.contains(&key) && sharing.ring_for_joiner(wall).is_some()
+        };
+        self.by_cause.index(is_joinable);
     }
 
-    /// Gives a first alert the key of a group whose ring it may share, if there is one.
-    fn join(
+    /// Lets a new outage join a group that may have the same cause, by giving `alert` that group's
+    /// key and a shared ring. If there is no such group, the alert is unchanged, and will ring.
+    fn try_join(
         &self,
         alert: &mut Alert,
         subject: &Subject,
@@ -225,14 +272,16 @@ impl Groups {
         delivery: &Delivery,
         wall: Wall,
     ) {
-        // A target cannot join a group twice, nor one whose ring it has outlasted.
+        // A target that is already a member has this first alert because it needs a new key, so it
+        // must not join the same group again. Nor may a target join if another explanation for its
+        // failure, such as a silence, has ended since the group's first message.
         let own_records = delivery.records(&alert.id);
         let may_join = |key: &u64| {
             let is_member = own_records.iter().any(|record| record.group == *key);
-            !is_member && !self.by_key[key].sharing.is_outlasted_by(subject)
+            !is_member && !self.by_key[key].sharing.has_resumed_since_ring(subject)
         };
         let Some(key) = self
-            .causes
+            .by_cause
             .find(subject, subjects, self.defect)
             .find(may_join)
         else {
@@ -243,29 +292,34 @@ impl Groups {
         if let Some(ring) = group.sharing.ring_for_joiner(wall) {
             alert.record.group = key;
             alert.record.ring = ring;
-            // A gap under an acknowledged key is marked too, so that it gets the spare record that
-            // `record.rs` writes for older releases.
+            // After a rollback, an older release would send the outage that follows a gap under the
+            // gap's key. If that key is acknowledged, the outage would wake nobody. The flag makes
+            // `record.rs` store a second record that prevents this.
             alert.record.is_acknowledged = alert.record.is_gap && group.is_acknowledged;
         }
     }
 
-    /// Adds the groups whose sharing has ended to [`Delivery::rechecks`]. Returns the next time at
-    /// which the sharing of a group ends, or its recheck is due.
-    fn end_sharing(&self, delivery: &mut Delivery, wall: Wall) -> Option<Wall> {
+    /// Finds the groups whose sharing has ended, but whose joined targets have no time for their
+    /// recheck yet. Puts that time into [`Delivery::rechecks`], from where the next evaluation
+    /// copies it into their delivery records.
+    ///
+    /// Returns the next time at which the sharing of a group ends, or its recheck is due.
+    fn schedule_rechecks(&self, delivery: &mut Delivery, wall: Wall) -> Option<Wall> {
         let mut next = None;
-        for (id, group) in &self.by_key {
+        for (key, group) in &self.by_key {
             let sharing = &group.sharing;
             // The end matters only if some target has joined the group, or is about to.
-            let has_joiners = sharing.lacks_recheck() || group.alerts.is_some();
+            let has_joiners = sharing.has_joiner_without_recheck() || group.alert_wait.is_some();
             if !has_joiners || Defect::SharingNeverEnds.is_in(self.defect) {
                 continue;
             }
 
+            // The recheck has no time while the sharing lasts.
             let recheck_at = sharing.recheck_at(wall);
-            if sharing.lacks_recheck()
+            if sharing.has_joiner_without_recheck()
                 && let Some(at) = recheck_at
             {
-                delivery.rechecks.insert(*id, at);
+                delivery.rechecks.insert(*key, at);
             }
 
             let changes_at = recheck_at.unwrap_or_else(|| sharing.ends_at(wall));
@@ -286,8 +340,11 @@ fn forget_ended_gaps(delivery: &mut Delivery, subjects: &BTreeMap<Arc<str>, Arc<
     });
 }
 
-/// When the target of a due recovery was found to be up. `None` if it has failed again, because its next alert
-/// must follow this recovery.
+/// When the target of the due recovery `alert` recovered, which is when that recovery begins to
+/// wait. For a gap, this time is also noted in `delivery.gaps_ended`.
+///
+/// Returns `None` if the recovery must not wait, because the target was deleted or is not up. If it
+/// has failed again, for example, its next alert cannot be sent before this recovery.
 fn recovered_at(
     alert: &Alert,
     subject: &Subject,
@@ -298,15 +355,17 @@ fn recovered_at(
         return None;
     }
 
-    let has_changed_state = subject.since >= alert.record.began;
-    if has_changed_state {
+    // After an ordinary outage, the status says since when the target is up.
+    let came_up_after_alert = subject.since >= alert.record.began;
+    if came_up_after_alert {
         return Some(subject.since);
     }
     if subject.incident(Kind::Outage).is_some() {
         return None;
     }
 
-    // A gap ends without a change of state, so use the time at which this node first saw its end.
+    // The target has counted as up all along, so the alert was about a gap. No status records the
+    // end of a gap, so use the time at which this node first saw it.
     let ended_at = delivery
         .gaps_ended
         .entry(Arc::clone(&alert.id))
@@ -316,76 +375,100 @@ fn recovered_at(
 
 impl Group {
     /// Extends the wait of the group's recoveries, because a member has recovered at `at`.
-    fn collect_recovery(&mut self, subject: &Subject, at: Wall) {
+    fn extend_recovery_wait(&mut self, subject: &Subject, at: Wall) {
         let wait = Wait {
             last_change: at,
-            // Machines that boot together are found up to an interval apart.
+            // Machines that boot together are found to be up at their own next checks. `falls_in`
+            // is the time until such a check has a result: about an interval and a timeout.
             quiet_at: after(at, subject.falls_in.clamp(GROUP_QUIET, GROUP_QUIET * 2)),
             deadline: after(at, RECOVERIES_WAIT_MAX),
         };
-        self.recoveries = Some(wait.merged_with(self.recoveries));
+        self.recovery_wait = Some(wait.merged_with(self.recovery_wait));
     }
 
-    /// Extends the wait of the group's alerts by a due alert about a member. Returns false if that
-    /// alert does not wait: only those of targets that join, or that prove to be down, do. `delay`
-    /// is the sink's `after`.
-    fn collect_alert(&mut self, alert: &Alert, subject: &Subject, delay: Duration) -> bool {
-        // When an unconfirmed outage is confirmed, its count of deliveries starts again at zero.
-        let proves_down = alert.record.times == 0 && self.has_undecided;
-        let may_wait = alert.is_first || proves_down;
+    /// Extends the wait of the group's alerts by `alert`, and returns true, if its target joins the
+    /// group or is now confirmed as down. Returns false for any other alert, such as a reminder.
+    /// `sink_delay` is the sink's setting `after`, which delays the first alert about an outage.
+    fn extend_alert_wait(
+        &mut self,
+        alert: &Alert,
+        subject: &Subject,
+        sink_delay: Duration,
+    ) -> bool {
+        // `times` counts the deliveries, and is reset when an unconfirmed outage is confirmed. A
+        // confirmation is worth delaying only if those of other members may follow.
+        let is_confirmation = alert.record.times == 0;
+        let may_wait = alert.is_first || (is_confirmation && self.has_unconfirmed_member);
         if !may_wait {
             return false;
         }
+        // The deadline counts from the first failed check, which is not known for a job.
         let Some(onset) = subject.onset else {
             return false;
         };
 
-        // The sink's `after` delays only the first alert about an incident.
         let delay = if alert.is_first {
-            delay
+            sink_delay
         } else {
             Duration::ZERO
         };
-        let last_change = after(alert.record.began, delay).max(subject.since);
-
-        // Wait at most until the cause has had time to bring down all targets with the same
-        // settings. If this target went down later than that, checks were missed, so allow one more
-        // short wait.
-        let failed_at = self.began_to_fail_at(onset.failed_at);
-        let mut deadline = after(failed_at, subject.down_within + GATHER + delay);
-        if deadline < last_change {
-            deadline = after(last_change, subject.falls_in.min(BATCH_WAIT_MAX));
-        }
-
-        // Targets that fail alike go down within one interval, however long their timeout is.
-        let spread = (subject.interval + GATHER).max(OVERDUE);
+        let became_due = after(alert.record.began, delay).max(subject.since);
+        let cause_began = self.cause_began_at(onset.failed_at);
         let wait = Wait {
-            last_change,
-            quiet_at: after(last_change, GROUP_QUIET),
-            deadline: deadline.min(after(last_change, spread)),
+            last_change: became_due,
+            quiet_at: after(became_due, GROUP_QUIET),
+            deadline: alert_deadline(subject, cause_began, became_due, delay),
         };
-        self.alerts = Some(wait.merged_with(self.alerts));
+        self.alert_wait = Some(wait.merged_with(self.alert_wait));
         true
     }
 
-    /// The first failed check of the members and of a further target, which first failed at `failed_at`.
-    fn began_to_fail_at(&self, failed_at: Wall) -> Wall {
-        let earliest = self.failed_at.map_or(failed_at, |at| at.min(failed_at));
-        // A new owner estimates the first failed check, and dates it too early after extra checks.
-        self.passed_at.map_or(earliest, |at| at.max(earliest))
+    /// Estimates when the group's cause began: at the first failed check of any member, or of a
+    /// further target that first failed at `failed_at`.
+    fn cause_began_at(&self, failed_at: Wall) -> Wall {
+        let earliest = self
+            .first_failed_at
+            .map_or(failed_at, |at| at.min(failed_at));
+        // A node that takes over a failing target only estimates the first failed check, perhaps
+        // too early. The cause cannot have begun before a member last passed a check.
+        self.last_passed_at.map_or(earliest, |at| at.max(earliest))
     }
 
-    /// Until when the collected alerts or recoveries wait. `is_open` says that a member still fails.
+    /// Until when the group's alerts ([`Act::Begins`]) or recoveries ([`Act::Ends`]) wait; `None`
+    /// if they are sent now. `is_open` says that a member still fails.
     fn wait_until(&self, act: Act, is_open: bool, wall: Wall) -> Option<Wall> {
-        match act {
-            // New alerts do not wait if the recoveries of all members are waiting for them.
-            Act::Begins if is_open || self.recoveries.is_none() => self.alerts?.end(wall),
-            Act::Ends if is_open && self.size >= LARGE_GROUP => self.recoveries?.end(wall),
-            // These recoveries would close the group, so the targets that have joined it go first.
-            Act::Ends if !is_open && self.alerts.is_some() => self.recoveries?.end(wall),
+        // All members have recovered just as further targets join. The recoveries would close the
+        // key, so the alerts about those targets are sent at once, and the recoveries wait.
+        let has_alerts_and_recoveries = self.alert_wait.is_some() && self.recovery_wait.is_some();
+        let must_alerts_go_first = !is_open && has_alerts_and_recoveries;
+        let may_have_many_recoveries = is_open && self.size >= LARGE_GROUP;
+
+        let wait = match act {
+            Act::Begins if !must_alerts_go_first => self.alert_wait,
+            Act::Ends if must_alerts_go_first || may_have_many_recoveries => self.recovery_wait,
             Act::Begins | Act::Ends | Act::Repeats | Act::Acknowledges => None,
-        }
+        };
+        wait?.pending_until(wall)
     }
+}
+
+/// The latest time until which an alert about `subject` waits for alerts about other targets with
+/// the same cause and the same settings. `delay` is by how much the sink delays those alerts.
+fn alert_deadline(subject: &Subject, cause_began: Wall, became_due: Wall, delay: Duration) -> Wall {
+    // All such targets are down within `down_within`, and their nodes report within `GATHER`.
+    let all_due_by = after(cause_began, subject.down_within + GATHER + delay);
+    // If even this alert is later than that, checks were missed, and the others may be late too.
+    // Give them a short time for one more check.
+    let deadline = if all_due_by < became_due {
+        after(became_due, subject.falls_in.min(BATCH_WAIT_MAX))
+    } else {
+        all_due_by
+    };
+
+    // `down_within` allows for long timeouts. But targets that fail in the same way go down within
+    // one interval of each other, so a longer wait would be useless.
+    let spread = (subject.interval + GATHER).max(OVERDUE);
+    deadline.min(after(became_due, spread))
 }
 
 fn earlier(one: Option<Wall>, other: Option<Wall>) -> Option<Wall> {

@@ -1,4 +1,7 @@
 //! Warns of pauses without an expiry that are a week old, and so may have been forgotten.
+//!
+//! An operator *pauses* targets to stop their checks. A [`Row`] is one target on this node, and its
+//! [`Subject`] is the state from which its alerts are derived.
 
 use std::sync::Arc;
 
@@ -29,7 +32,8 @@ fn is_too_long(pause: &Pause, wall: Wall) -> bool {
     pause.until.is_none() && after(pause.since, PAUSE_TOO_LONG) <= wall
 }
 
-/// Adds a warning to `subject` about the oldest overly long pause of the target, if there is one.
+/// If the target has an overly long pause, adds a warning about the oldest to `subject`, and
+/// replaces the subject's detail with who has paused the target, and why.
 pub(crate) fn add_long_pause(subject: &mut Subject, pauses: &Pauses, row: &Row, wall: Wall) {
     let oldest = pauses
         .of(row)
@@ -48,7 +52,6 @@ pub(crate) fn add_long_pause(subject: &mut Subject, pauses: &Pauses, row: &Row, 
         .chain([incident])
         .collect();
 
-    // The detail says who has paused the target, and why.
     let parts: Vec<&str> = [&*pause.by, &*pause.comment]
         .into_iter()
         .filter(|part| !part.is_empty())

@@ -1,8 +1,17 @@
 //! Lists the open alerts, which an operator can acknowledge.
 //!
-//! Delivery records are replicated, so any node can respond. Nothing is maintained between searches. A search
-//! makes at most one pass over the records and one over the subjects, and its result is limited. Start reading
-//! at [`Alerts::open_alerts`].
+//! An alert is *open* while a *subject* (a target, node or zone) has an incident, whether or not a
+//! sink has been notified yet. An operator may select alerts by name, or by the *key* that a pager
+//! shows. The alerts that a sink knows under one key form a *group*.
+//!
+//! A *delivery record* says what one sink was sent about one incident, and with which key. Records
+//! are replicated, so any node can respond, and not only the sink's *sender*, which is the node
+//! that sends to it. A *gap* is a time in which no node can check a target. Gaps and lost nodes are
+//! incidents of [`Kind::Outage`] too, and [`AlertKind`] tells them apart. A target *flaps* if it
+//! goes down several times in a few minutes, and one alert then covers all those outages.
+//!
+//! Nothing is maintained between searches. A search makes at most one pass over the records and one
+//! over the subjects, and its result is limited. Start reading at [`Alerts::open_alerts`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,8 +54,9 @@ pub struct OpenAlert {
     pub(super) earliest_start: Wall,
     /// The key of its group at each sink that was notified.
     pub keys: Vec<u64>,
-    /// The dependency or zone that suppresses this alert. The acknowledgement ends with that one's, so that a
-    /// dependent which stays down is still notified. It applies only to the sinks that receive the cause's alert.
+    /// The dependency or zone that suppresses this alert. The acknowledgement ends with that one's,
+    /// so that a dependent which stays down is still notified. It applies only to the sinks that
+    /// receive the cause's alert.
     pub cause: Option<AlertId>,
     /// Whether an acknowledgement suppresses it.
     pub is_acknowledged: bool,
@@ -87,18 +97,43 @@ impl OpenAlert {
             return None;
         }
 
-        // Use the start of the latest outage.
+        // Use the start of the latest outage. `floor` is the earliest start that counts as part of
+        // this flapping.
         let began = subject.outages.starts().fold(flapping.floor, Wall::max);
         Some(Self::new(subject, AlertKind::Outage, began))
     }
 
-    /// Whether `record` is about this alert.
+    /// Whether any sink has, or may have, received this alert.
+    pub(super) const fn is_notified(&self) -> bool {
+        !self.keys.is_empty()
+    }
+
+    /// Adds the key and the start time from a delivery record that is about this alert.
+    fn add_record(&mut self, record: &DeliveryRecord) {
+        self.keys.push(record.group);
+        self.earliest_start = self.earliest_start.min(record.began);
+
+        // No shared status gives the start of these incidents, so each node has its own, and the
+        // sender's may be later. Use the later one, so that the sender does not take an
+        // acknowledgement for that of an earlier incident.
+        let is_dated_by_each_node = matches!(
+            self.id.kind,
+            AlertKind::Gap | AlertKind::Node | AlertKind::Zone
+        );
+        if is_dated_by_each_node {
+            self.began = self.began.max(record.began);
+        }
+    }
+
+    /// Whether `record` is about this alert, and not about an earlier incident or another kind.
     fn has_record(&self, record: &DeliveryRecord) -> bool {
         let kind = self.id.kind.incident();
         if let Some(incident) = self.subject.incident(kind) {
             return record.is_about(&self.subject, incident);
         }
 
+        // There is no incident while a flapping target is up. The record of any outage since the
+        // flapping began then counts.
         let predates_flapping = self
             .subject
             .flapping
@@ -158,16 +193,18 @@ impl Alerts {
         search.found
     }
 
+    /// The alert with exactly this kind and name, if it is open.
     pub(super) fn open_alert(&self, id: &AlertId, wall: Wall) -> Option<OpenAlert> {
         self.alert_of(&id.subject(), id.kind.incident(), wall)
             .filter(|alert| alert.id == *id)
     }
 
-    /// The open alert about an incident of the target or node `id`, with the keys of its delivery records.
+    /// The open alert about the incident of this kind of the subject `id`, with the keys under
+    /// which the configured sinks know it.
     pub(super) fn alert_of(&self, id: &str, kind: Kind, wall: Wall) -> Option<OpenAlert> {
         let subject = self.subjects.get(id)?;
-        let mut alert =
-            OpenAlert::of(subject, kind, wall).or_else(|| self.alert_of_peer(id, subject, kind))?;
+        let mut alert = OpenAlert::of(subject, kind, wall)
+            .or_else(|| self.alert_sent_by_peer(id, subject, kind))?;
 
         let records = self
             .deliveries
@@ -175,27 +212,18 @@ impl Alerts {
             .filter(|delivery| delivery.is_configured())
             .flat_map(|delivery| delivery.records(id));
         for record in records {
-            if !alert.has_record(record) {
-                continue;
-            }
-            alert.keys.push(record.group);
-            alert.earliest_start = alert.earliest_start.min(record.began);
-            // Each node dates these incidents by itself, and the sender's clock may be ahead of
-            // this node's.
-            if matches!(
-                alert.id.kind,
-                AlertKind::Gap | AlertKind::Node | AlertKind::Zone
-            ) {
-                alert.began = alert.began.max(record.began);
+            if alert.has_record(record) {
+                alert.add_record(record);
             }
         }
 
-        // A node that is merely suspected has an open alert only if some sink has a record of it.
-        let is_suspicion = subject.is_node
+        // The outage of a node is `PENDING` while it is undecided. It then has an open alert only
+        // if some sink was notified of it.
+        let is_undecided_node = subject.is_node
             && subject
                 .incident(kind)
                 .is_some_and(|incident| incident.level == PENDING);
-        if is_suspicion && alert.keys.is_empty() {
+        if is_undecided_node && !alert.is_notified() {
             return None;
         }
         Some(alert)
@@ -212,8 +240,15 @@ impl Alerts {
         dependents
     }
 
-    /// A gap or an absence that another node has notified, although this one does not observe it.
-    fn alert_of_peer(&self, id: &str, subject: &Arc<Subject>, kind: Kind) -> Option<OpenAlert> {
+    /// The alert about a gap or a lost node that another node has sent, although this one sees no
+    /// such incident. Each node detects these by itself, so they can disagree. The operator has
+    /// been notified all the same, and must be able to acknowledge the alert on any node.
+    fn alert_sent_by_peer(
+        &self,
+        id: &str,
+        subject: &Arc<Subject>,
+        kind: Kind,
+    ) -> Option<OpenAlert> {
         if kind != Kind::Outage || subject.is_gone {
             return None;
         }
@@ -234,7 +269,8 @@ impl Alerts {
             ));
         }
 
-        // A gap is unconfirmed, and does not change the target's state.
+        // Tell a gap from an outage that has ended. A gap is never confirmed (`CERTAIN`), and the
+        // target's state has not changed since it began.
         let is_gap = record.level < CERTAIN && record.began >= subject.since;
         is_gap.then(|| OpenAlert::new(subject, AlertKind::Gap, record.began))
     }
@@ -246,6 +282,7 @@ struct Search<'a> {
     acknowledgements: Acknowledgements<'a>,
     wall: Wall,
     seen: BTreeSet<AlertId>,
+    /// How many of the alerts in `seen` are not acknowledged. Only these count toward the limit.
     unacknowledged: usize,
     found: OpenAlerts,
 }
@@ -287,8 +324,8 @@ impl Search<'_> {
         }
     }
 
-    /// Adds the open alerts of the target or node `id`, except those that the acknowledgement of
-    /// its outage would suppress too.
+    /// Adds the open alerts of the subject `id`. Omits the warnings that the acknowledgement of its
+    /// outage would suppress too, because they need none of their own.
     fn add_subject(&mut self, id: &str) {
         let Some(subject) = self.alerts.subjects.get(id) else {
             return;
@@ -335,14 +372,19 @@ impl Search<'_> {
     }
 
     /// Adds the unsent alerts of the targets that depend on the outages found so far, directly or
-    /// not. They must be acknowledged too, because a sink that is never notified of an acknowledged
-    /// dependency would be notified of its dependents instead.
+    /// not, each with that outage as its `cause`.
+    ///
+    /// They must be acknowledged too. Suppose that a router's outage is acknowledged before a sink
+    /// has received it. The sink then never receives it, and would be notified of every server
+    /// behind the router instead.
     fn add_dependents(&mut self) {
+        // The second test excludes a flapping target that is up, whose alert is still open.
         let is_outage = |alert: &OpenAlert| {
             alert.id.kind.incident() == Kind::Outage
                 && alert.subject.incident(Kind::Outage).is_some()
         };
-        // Each entry is a subject whose dependents remain to be visited, and the alert that suppresses them.
+        // Each entry is a subject whose dependents remain to be visited, and the alert that
+        // suppresses them.
         let mut to_visit: Vec<(Arc<str>, AlertId)> = self
             .found
             .items
@@ -360,7 +402,8 @@ impl Search<'_> {
             let is_parent_unchecked = alerts.has_gap(&parent);
             // Removing the entry ensures that a dependency cycle is followed only once.
             for id in dependents.remove(&*parent).unwrap_or_default() {
-                // A dependency that no node can check suppresses only dependents that no node can check either.
+                // A parent's outage suppresses any outage of a dependent, but a parent's gap
+                // suppresses only a gap.
                 let is_suppressed =
                     alerts.has_outage(id) && (!is_parent_unchecked || alerts.has_gap(id));
                 if !is_suppressed {
@@ -370,7 +413,7 @@ impl Search<'_> {
 
                 // A dependent that was notified has an alert of its own, perhaps for another team.
                 if let Some(mut alert) = alerts.alert_of(id, Kind::Outage, self.wall)
-                    && alert.keys.is_empty()
+                    && !alert.is_notified()
                 {
                     alert.cause = Some(cause.clone());
                     self.add(alert);

@@ -1,5 +1,10 @@
 //! Answers the rest of the node's questions about the tracked incidents and the sinks. Changes
 //! nothing.
+//!
+//! `subjects` has the current state of each target, node or zone that has an incident or a delivery
+//! record. `deliveries` has the state of each sink. A *delivery record* says that the sink has
+//! received, or may have received, an alert whose recovery it has not received yet. A *gap* is a
+//! time in which no node can check a target, and counts as an outage here.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -27,7 +32,8 @@ impl Alerts {
             .any(|delivery| !delivery.attempts.is_empty())
     }
 
-    /// Whether a target or node is tracked: it has an incident, or a sink has a delivery record for it.
+    /// Whether a target or node is tracked: it has an incident, or a sink has a delivery record for
+    /// it.
     pub(crate) fn is_tracked(&self, id: &str) -> bool {
         let mut deliveries = self.deliveries.values();
         self.subjects.contains_key(id)
@@ -71,7 +77,8 @@ impl Alerts {
         self.has_outage(id) || records.any(|record| record.kind == Kind::Outage)
     }
 
-    /// Whether `id` has an outage whose first alert may be days away.
+    /// Whether `id` has an outage, and some sink that wants alerts about lost nodes is limited to
+    /// certain hours. The first alert may then be days away.
     pub(crate) fn may_await_hours(&self, id: &str) -> bool {
         let mut sinks = self.deliveries.values().flat_map(|delivery| &delivery.sink);
         self.has_outage(id) && sinks.any(|sink| sink.hours.is_some() && sink.subscriptions.unknown)
@@ -96,9 +103,11 @@ impl Alerts {
         outages.map(|record| record.began).max()
     }
 
-    /// When the target `id` must be checked next, because a ring that it shared has ended; see
-    /// `groups/sharing.rs`. Only the rechecks later than `checked_at` count, or all if it is
-    /// `None`.
+    /// When the target `id` is due for its next *recheck*. An outage that was sent under the key of
+    /// an earlier one has woken nobody. Its target is therefore checked again later, and gets an
+    /// alert of its own if it still fails; see `groups/sharing.rs`.
+    ///
+    /// Only the rechecks later than `checked_at` count, or all if it is `None`.
     pub(crate) fn next_recheck(&self, id: &str, checked_at: Option<Wall>) -> Option<Wall> {
         self.deliveries
             .values()
@@ -107,8 +116,8 @@ impl Alerts {
             .min()
     }
 
-    /// The ids of the nodes and zones that have an incident. This includes any node or zone that appears only
-    /// in a delivery record, because the sink has not been sent its recovery yet.
+    /// The ids of the nodes and zones that have an incident. This includes any node or zone that
+    /// appears only in a delivery record, because the sink has not been sent its recovery yet.
     pub(crate) fn nodes_with_incidents(&self) -> BTreeSet<Arc<str>> {
         // The ids of nodes and zones begin with U+0001, so they form one range of each map.
         let node_ids = (Bound::Included("\u{1}"), Bound::Excluded("\u{2}"));
@@ -136,7 +145,8 @@ impl Alerts {
         self.subjects.keys().chain(recorded)
     }
 
-    /// For each sink, its preferred sender and the next two, which are in different zones if possible.
+    /// For each sink, its preferred sender and the next two, which are in different zones if
+    /// possible.
     pub(crate) fn senders(&self) -> impl Iterator<Item = &Arc<str>> {
         self.deliveries
             .values()

@@ -1,10 +1,18 @@
 //! Delivery records: what a sink has received, or may have received, about a target or node.
 //!
 //! A record is written to the store before a message is sent, updated when it is delivered, and
-//! deleted when the incident's end is delivered. Any node can therefore take over as sender.
+//! deleted when the incident's end is delivered. Any node can therefore take over as sender. All
+//! records of one *subject* (a target or node) at one sink are stored as one value.
 //!
-//! The incidents that are first sent in one message form a *group*, and share a key. A pager
-//! *rings* once for each key that it has not seen.
+//! - The incidents that are first sent in one message form a *group*, and share a *key*. A pager
+//!   *rings* once for each key that it has not seen.
+//! - A later outage with the same cause may *join* the group and *share* its ring. When the sharing
+//!   ends, the target gets a *recheck*: one more check, and a key of its own if that fails.
+//! - A *gap* is a time in which no node can check a target. It is sent as an unconfirmed outage,
+//!   with a level below [`CERTAIN`].
+//!
+//! Releases up to 0.4.0, called *older releases* here, know neither rings nor flags. They must
+//! still be able to read these values during an upgrade, and after a rollback.
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Wall, hash64};
@@ -19,11 +27,31 @@ const RING_TAG: u64 = 2;
 /// The tag of an empty field that marks the preceding record as a [spare](DeliveryRecord::spare).
 const SPARE_TAG: u64 = 3;
 
+/// The stored numbers that say whether an alert was delivered.
+mod delivered {
+    pub(super) const NO: u64 = 0;
+    pub(super) const YES: u64 = 1;
+    /// Delivered, according to a record that was restored from a backup. Older releases read this
+    /// as not delivered, and resend the alert at once.
+    pub(super) const BEFORE_RESTORE: u64 = 2;
+}
+
+/// The stored numbers of the variants of [`Ring`].
+mod ring_variant {
+    pub(super) const OWN: u64 = 0;
+    pub(super) const SHARED: u64 = 1;
+    pub(super) const RECHECK: u64 = 2;
+}
+
+/// The bits of the stored flags.
+const GAP_FLAG: u64 = 1;
+const ACKNOWLEDGED_FLAG: u64 = 2;
+
 /// The [`DeliveryRecord::group`] of an incident that has not been sent or joined a group yet.
 pub(super) const NO_GROUP: u64 = 0;
 
-/// Which message has made the sink ring for an outage. Of two concurrent values, the later variant wins,
-/// because it leads to another ring.
+/// Which message has made the sink ring for an outage. Of two concurrent values, the later variant
+/// wins, because it leads to another ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Ring {
     /// The outage was in the first message of its group, which was sent at this time.
@@ -57,8 +85,10 @@ pub(crate) struct DeliveryRecord {
     pub(crate) reached: Vec<u64>,
     /// The partly delivered message that `reached` describes was a recovery, not an alert.
     pub(crate) is_ending: bool,
-    /// Set if the last message may have reached only some recipients.
+    /// Set if the sink could not tell which recipients the last message reached. It counts those
+    /// attempts, which are repeated only slowly.
     pub(crate) doubt: Option<Doubt>,
+    /// Whether the outage has rung by itself, or shares the ring of an earlier one.
     pub(crate) ring: Ring,
     /// The first alert said that the target cannot be checked, so an outage needs a key of its own.
     pub(crate) is_gap: bool,
@@ -87,8 +117,9 @@ impl DeliveryRecord {
         }
     }
 
-    /// Identifies the record among those of one target or node. `group` is part of the key because two nodes
-    /// may have sent one incident in different messages, and each message needs its own recovery.
+    /// Identifies the record among those of one target or node. `group` is part of the key because
+    /// two nodes may have sent one incident in different messages, and each message needs its own
+    /// recovery.
     pub(crate) const fn key(&self) -> (Kind, Wall, u64) {
         (self.kind, self.began, self.group)
     }
@@ -110,14 +141,20 @@ impl DeliveryRecord {
 
     /// Whether the sink needs no new key for `incident`, because it has this record's.
     ///
-    /// An outage outgrows the alert about a gap, the ring that it has shared, and the alert about its target's
-    /// flapping ([`Subject::floor`]). It then gets a second record, and both end when the target recovers.
+    /// An outage must ring again, with a new key, in three cases. It then gets a second record, and
+    /// both end when the target recovers.
+    ///
+    /// - The record is about a gap, and the target can be checked again and turns out to be down.
+    /// - The outage has shared a ring, and the target has failed its recheck.
+    /// - The record is about the short outages of a flapping target, and this outage lasts.
+    ///   [`Self::is_about`] is then false.
     pub(crate) fn suffices_for(&self, subject: &Subject, incident: &Incident) -> bool {
         let has_left_gap = (self.is_gap || self.is_unmarked_gap(subject)) && !subject.is_unchecked;
         self.is_about(subject, incident) && !has_left_gap && !self.has_outlasted_sharing(subject)
     }
 
-    /// Whether an older release, which does not mark gaps, has sent this alert before the outage began.
+    /// Whether this record is about a gap although `is_gap` is not set, because an older release
+    /// wrote it. That is so if its alert was unconfirmed, and began before the target's outage did.
     fn is_unmarked_gap(&self, subject: &Subject) -> bool {
         // Such a release stores no ring, which `decode` replaces with this value.
         let is_from_older_release = self.kind == Kind::Outage && self.ring == Ring::Own(self.began);
@@ -135,21 +172,26 @@ impl DeliveryRecord {
         }
     }
 
-    /// Whether the target's recheck has led to another of its `records`. Unlike that check, this survives a restart.
+    /// Whether the target has failed the recheck of this record, and so has a later one among its
+    /// `records`. The records are stored, so a restarted node that has not seen that check knows
+    /// this too.
     pub(crate) fn is_replaced(&self, records: &[Self]) -> bool {
         let is_later = |other: &Self| other.kind == self.kind && other.began > self.began;
         self.recheck_at().is_some() && records.iter().any(is_later)
     }
 
-    /// Whether the target has failed after its recheck was due. The outage is pending during that check.
+    /// Whether the target still fails after its recheck was due. This is already true while that
+    /// check runs, but the outage is undecided then, so nothing is sent.
     pub(crate) fn has_outlasted_sharing(&self, subject: &Subject) -> bool {
+        // `resumed` is set to the time of the recheck once that is due.
         let failed_at = subject
             .resumed
             .map_or(subject.since, |at| at.max(subject.since));
         self.recheck_at().is_some_and(|at| at <= failed_at)
     }
 
-    /// Whether this record is about the target's current gap or its latest outage, which may have ended.
+    /// Whether this record is about the target's current gap or its latest outage, which may have
+    /// ended.
     pub(crate) fn is_about_latest_outage(&self, subject: &Subject) -> bool {
         if self.is_gap || subject.is_unchecked {
             let are_both_gaps = self.is_gap && subject.is_unchecked;
@@ -157,11 +199,14 @@ impl DeliveryRecord {
             return are_both_gaps && gap.is_some_and(|gap| self.is_about(subject, gap));
         }
 
+        // `None` compares as less than any time. So this is true if the target has no recent
+        // outage, and otherwise false if the record is about no outage at all.
         let latest_start = subject.outages.starts().next();
         latest_start <= subject.outage_start(self.began, self.level)
     }
 
-    /// Encodes the records of one target or node as one value of the store.
+    /// Encodes the records of one target or node as one value of the store. An acknowledged gap is
+    /// followed by a [spare](Self::spare) record for older releases.
     pub(crate) fn encode_all(all: &[Self]) -> Vec<u8> {
         let mut w = Writer::new();
         for record in all {
@@ -176,10 +221,12 @@ impl DeliveryRecord {
         w.finish()
     }
 
-    /// A record with an unused key, which only releases up to 0.4.0 read.
+    /// For an acknowledged gap, a second record with an unused key, which only older releases read.
     ///
-    /// They send the outage after a gap with the key of the latest record. If that key were acknowledged at the
-    /// pager, the outage would wake nobody after a rollback. A pager ignores the recovery of an unused key.
+    /// They send the outage after a gap with the key of the latest record. If that key were
+    /// acknowledged at the pager, the outage would wake nobody after a rollback. The spare is 1 ms
+    /// later, so they use its key instead. If no outage follows, a pager ignores the recovery of
+    /// the unused key.
     fn spare(&self) -> Option<Self> {
         (self.is_gap && self.is_acknowledged).then(|| Self {
             at: Wall(self.at.0.saturating_add(1)),
@@ -194,19 +241,17 @@ impl DeliveryRecord {
         w.signed(self.began.0);
         w.number(u64::from(self.level));
 
-        // Write 0 if the alert was not delivered, 1 if it was, and 2 if it was and the record comes
-        // from a backup. Older releases read 2 as not delivered, and resend the alert at once.
-        let delivery = match (self.is_delivered, self.is_restored) {
-            (false, _) => 0,
-            (true, false) => 1,
-            (true, true) => 2,
-        };
-        w.number(delivery);
+        w.number(match (self.is_delivered, self.is_restored) {
+            (false, _) => delivered::NO,
+            (true, false) => delivered::YES,
+            (true, true) => delivered::BEFORE_RESTORE,
+        });
         w.signed(self.at.0);
         w.number(u64::from(self.times));
         w.number(self.group);
 
-        // Write `is_ending`, `reached` and `doubt` last, because older releases ignore trailing values.
+        // Write `is_ending`, `reached` and `doubt` last, because older releases ignore trailing
+        // values.
         if self.is_partly_delivered() || self.doubt.is_some() {
             w.number(u64::from(self.is_ending));
             w.number(self.reached.len() as u64);
@@ -225,13 +270,15 @@ impl DeliveryRecord {
     /// shorter.
     fn encode_ring(&self, w: &mut Writer) {
         let (variant, at) = match self.ring {
-            Ring::Own(at) => (0, at),
-            Ring::Shared => (1, self.began),
-            Ring::Recheck(at) => (2, at),
+            Ring::Own(at) => (ring_variant::OWN, at),
+            Ring::Shared => (ring_variant::SHARED, self.began),
+            Ring::Recheck(at) => (ring_variant::RECHECK, at),
         };
         w.number(variant);
         w.signed(at.0.wrapping_sub(self.began.0));
-        w.number(u64::from(self.is_gap) | u64::from(self.is_acknowledged) << 1);
+
+        let flag = |is_set, bit| if is_set { bit } else { 0 };
+        w.number(flag(self.is_gap, GAP_FLAG) | flag(self.is_acknowledged, ACKNOWLEDGED_FLAG));
     }
 
     /// The inverse of [`Self::encode_ring`].
@@ -241,12 +288,12 @@ impl DeliveryRecord {
         let flags = r.number()?;
 
         self.ring = match variant {
-            0 => Ring::Own(at),
-            2 => Ring::Recheck(at),
+            ring_variant::OWN => Ring::Own(at),
+            ring_variant::RECHECK => Ring::Recheck(at),
             _ => Ring::Shared,
         };
-        self.is_gap = flags & 1 != 0;
-        self.is_acknowledged = flags & 2 != 0;
+        self.is_gap = flags & GAP_FLAG != 0;
+        self.is_acknowledged = flags & ACKNOWLEDGED_FLAG != 0;
         Ok(())
     }
 
@@ -258,8 +305,6 @@ impl DeliveryRecord {
         };
         let began = Wall(r.signed()?);
         let level = r.small("level")?;
-        // This is 0 if not delivered, 1 if delivered, and 2 if delivered and restored from a
-        // backup.
         let delivery = r.number()?;
         let at = Wall(r.signed()?);
         let times = r.small("times")?;
@@ -287,16 +332,16 @@ impl DeliveryRecord {
             kind,
             began,
             level,
-            is_delivered: delivery > 0,
-            is_restored: delivery == 2,
+            is_delivered: delivery != delivered::NO,
+            is_restored: delivery == delivered::BEFORE_RESTORE,
             at,
             times,
             group,
             is_ending,
             reached,
             doubt,
-            // `decode_ring` replaces these three. An older sender does not say which outages have
-            // joined a group, so its alerts do not ring again.
+            // `decode_ring` replaces these three, unless an older release wrote the record. Its
+            // outage then counts as having rung by itself, so it does not ring again.
             ring: Ring::Own(began),
             is_gap: false,
             is_acknowledged: false,
@@ -304,6 +349,9 @@ impl DeliveryRecord {
     }
 
     /// Decodes the records of one value, and skips those that are damaged or unknown.
+    ///
+    /// The field of each record is followed by one with its ring, by one that marks it as a
+    /// [spare](Self::spare), or by neither if an older release wrote it.
     fn decode_value(value: &[u8]) -> impl Iterator<Item = Self> {
         let mut r = Reader::new(value);
         let mut fields = std::iter::from_fn(move || r.field().ok()?).peekable();
@@ -314,14 +362,13 @@ impl DeliveryRecord {
                     continue;
                 };
 
-                // The field after a record either marks it as a spare, which only older releases need, or
-                // holds its ring. Older releases write neither.
+                // A spare is a copy that only older releases need.
                 let is_spare = fields.next_if(|(tag, _)| *tag == SPARE_TAG).is_some();
                 if is_spare {
                     continue;
                 }
-                // A damaged ring counts as shared, because that leads to another ring if the outage
-                // lasts.
+                // If the ring is damaged, assume that it is shared. The target then gets a recheck
+                // and may ring twice, which is better than not at all.
                 if let Some((_, field)) = fields.next_if(|(tag, _)| *tag == RING_TAG)
                     && record.decode_ring(field).is_err()
                 {
@@ -332,7 +379,8 @@ impl DeliveryRecord {
         })
     }
 
-    /// Merges a concurrently written record with the same key into this one.
+    /// Merges a record of the same incident and group, which another node has written concurrently,
+    /// into this one. Each value keeps the greater of the two, except for the recipients.
     fn absorb(&mut self, other: &Self) {
         self.level = self.level.max(other.level);
         self.is_delivered |= other.is_delivered;
@@ -351,7 +399,7 @@ impl DeliveryRecord {
         self.is_acknowledged |= other.is_acknowledged;
     }
 
-    /// Merges concurrently written values of a key into one value.
+    /// Merges concurrently written values of the store into one value.
     pub(crate) fn merge<'a>(entries: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
         Self::encode_all(&Self::decode_all(entries))
     }

@@ -1,7 +1,16 @@
 //! Ends and deletes old silences, and deletes the records of removed sinks.
 //!
-//! A deletion reaches all nodes and cannot be undone. This node's wall clock may be wrong, so a silence is
-//! deleted only if the monotonic clock or the timestamps of other silences confirm its age.
+//! This node's wall clock may be wrong. If it is behind, a silence would last too long and hide an
+//! outage. If it is ahead, the node would delete a silence that is still needed, and a deletion
+//! reaches all nodes and cannot be undone. This file therefore also uses two *proven times*, which
+//! the true time has certainly reached:
+//!
+//! - The time at which a silence was written, plus how long this process has known it according to
+//!   the monotonic clock. A silence has *elapsed* once this time reaches its end.
+//! - The time at which many other silences were written.
+//!
+//! A [`Delivery`] is the state of one sink. An *evaluation* is one search for the alerts that are
+//! due.
 
 use std::sync::Arc;
 
@@ -14,16 +23,21 @@ use crate::defect::Defect;
 
 /// How long an ended silence stays in the store.
 const KEPT: Duration = Duration::from_hours(5 * 24);
-/// A node that restarts often cannot measure [`KEPT`] on its monotonic clock. It accepts a silence as old
-/// enough to delete once this many other silences were written more than [`KEPT`] after that silence ended.
+/// A node that restarts often cannot measure [`KEPT`] on its monotonic clock. It accepts a silence
+/// as old enough to delete once this many other silences were written more than [`KEPT`] after that
+/// silence ended.
 const LATER_SILENCES: usize = 100;
 /// The most records of removed sinks that are deleted at once.
 const DELETIONS_MAX: usize = 1_000;
 
 impl Alerts {
-    /// Returns the store keys to delete, of the sinks that no node has had for `kept`, and forgets
-    /// the sinks that have no keys left. If `kept` is `None`, this only tracks since when each sink
-    /// has been removed. `is_announced` returns whether any node can send to a sink.
+    /// Cleans up after the sinks that are neither in this node's config nor usable by any node,
+    /// which `is_announced` tells. Once a sink has been unused for `kept`, returns its store keys
+    /// for the caller to delete, at most [`DELETIONS_MAX`] in all. Forgets the sink when it has no
+    /// keys left.
+    ///
+    /// `kept` is `None` while nothing may be deleted, because this node's knowledge may be
+    /// incomplete. This then only tracks since when each sink has been unused.
     pub(super) fn expire_sinks(
         &mut self,
         now: Time,
@@ -53,11 +67,11 @@ impl Alerts {
         expired
     }
 
-    /// Updates the active silences. A silence also ends when its duration has passed on the
-    /// monotonic clock, so a wall clock that is behind cannot suppress a later outage.
+    /// Updates which silences are active, and schedules an evaluation for when the next one
+    /// elapses. An elapsed silence is not active, even if the wall clock has not reached its end.
     pub(super) fn refresh_silences(&mut self, now: Time, wall: Wall) {
-        // At least as much time has passed since a silence was written as since this node received
-        // it. Windows are not received from the store, so they give `None`.
+        // The time until a silence elapses. This is `None` for a maintenance window, which is not
+        // received from the store, and so ends only by the wall clock.
         let millis_left = |silence: &Silence| {
             let known_for = now.since(*self.silences_received.get(&silence.id)?);
             let proven_time = after(silence.updated, known_for);
@@ -67,7 +81,6 @@ impl Alerts {
             |silence: &Silence| millis_left(silence).is_some_and(|millis| millis <= 0);
         self.silences.refresh(&self.quiet, wall, has_elapsed);
 
-        // Search again when the next active silence elapses.
         let next_end = self
             .quiet
             .silences
@@ -88,7 +101,9 @@ impl Alerts {
         Some(Time(received.0.saturating_add(span)))
     }
 
-    /// Deletes the silences that have provably ended more than [`KEPT`] ago.
+    /// Deletes the silences that have ended more than [`KEPT`] ago, both here and in the store, if
+    /// this node is the one that does so. The wall clock and one of the proven times must agree on
+    /// the age.
     pub(super) fn forget_old_silences(&mut self, now: Time, wall: Wall) {
         let kept_until = |silence: &Silence| after(silence.until, KEPT);
         let mut old: Vec<Arc<Silence>> = self
@@ -102,10 +117,10 @@ impl Alerts {
             return;
         }
 
-        // The wall clock may be wrong, so the monotonic clock or later silences must confirm the age.
         let time_by_silences = self.time_proven_by_silences();
         old.retain(|silence| {
             let known_for = now.since(self.silences_received[&silence.id]);
+            // If the silence was written after its end, count from the end, which is more cautious.
             let time_by_clock = after(silence.updated.min(silence.until), known_for);
             kept_until(silence) < time_by_clock
                 || time_by_silences.is_some_and(|at| kept_until(silence) < at)

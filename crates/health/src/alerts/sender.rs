@@ -1,8 +1,12 @@
-//! Chooses the node that sends to a sink.
+//! Chooses the *sender* of a sink, which is the one node that sends to it.
 //!
-//! All nodes order the live members by rendezvous hashing on the sink's name, and the first one sends. A node
-//! that fails to reach the sink records that in the store and moves to the back for a while. If all nodes
-//! fail, they take turns.
+//! All nodes order the live members by rendezvous hashing on the sink's name, and the first one
+//! sends. A node that fails to reach the sink stores a [`Failure`] under its own name, and so moves
+//! to the back for a while. If all nodes fail, they take turns.
+//!
+//! Three facts about the sink as a whole are stored in the same way, so that all nodes learn of
+//! them. These *marks* use names that no node can have: [`REJECTED`], [`THROTTLED`] and
+//! [`FAILING`]. Those names are in no order of senders, so a mark never changes which node sends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,13 +18,14 @@ use ownership::Member;
 
 use crate::timing::PASSED_OVER_FOR;
 
-/// The sink's latest rejection of a message is stored like a node's failure, under this placeholder name.
+/// The sink's latest rejection of a message is stored like a node's failure, under this placeholder
+/// name.
 pub(super) const REJECTED: &str = "";
-/// The placeholder node name under which a pause requested by the sink is stored. Storing the pause under the
-/// sender's own name would make another node take over.
+/// The placeholder node name under which a pause requested by the sink is stored. Storing the pause
+/// under the sender's own name would make another node take over.
 pub(super) const THROTTLED: &str = " ";
-/// A failure is stored under this placeholder node name once all nodes have failed to reach a sink. The sink
-/// then stays marked as failing even if a new node joins that has not tried the sink yet.
+/// A failure is stored under this placeholder node name once all nodes have failed to reach a sink.
+/// The sink then stays marked as failing even if a new node joins that has not tried the sink yet.
 pub(super) const FAILING: &str = "  ";
 
 /// The tags of the stored fields.
@@ -120,13 +125,15 @@ pub(crate) fn order(sink: &str, members: &[Member]) -> Vec<Arc<str>> {
 
 /// The failure records of one sink by node, each with the time at which this node received it.
 ///
-/// The sender is chosen from these records alone, without reading a clock. Two nodes whose clocks differ
-/// could otherwise each conclude that the other node is the sender.
+/// The sender is chosen from these records alone, without reading a clock. Two nodes whose clocks
+/// differ could otherwise each conclude that the other node is the sender.
 #[derive(Debug, Default)]
 pub(super) struct Failures(BTreeMap<Arc<str>, (Failure, Time)>);
 
 impl Failures {
-    /// When the sink began to fail. Records from before this node's last delivery describe an earlier failure.
+    /// When the sink began to fail, according to the newest record. A rejected message does not
+    /// count. Returns `None` if this node has delivered a message since then, at `delivered_at`,
+    /// because the record then describes an earlier failure.
     pub(super) fn since(&self, delivered_at: Option<Wall>) -> Option<Wall> {
         let newest = self
             .0
@@ -158,7 +165,8 @@ impl Failures {
         true
     }
 
-    /// The timestamp for a new failure record: later than all others, even if this node's clock is behind.
+    /// The timestamp for a new failure record: later than all others, even if this node's clock is
+    /// behind.
     pub(super) fn timestamp(&self, wall: Wall) -> Wall {
         let later = self
             .0
@@ -174,14 +182,17 @@ impl Failures {
             .min()
     }
 
-    /// The node that sends: the first in `order` without a failure, or else the one that failed longest ago.
+    /// The node that sends: the first in `order` without a failure, or else the one that failed
+    /// longest ago.
     pub(super) fn sender<'a>(&self, order: &'a [Arc<str>]) -> Option<&'a Arc<str>> {
+        // `None` is less than any time, and of equal nodes the first is chosen.
         order
             .iter()
             .min_by_key(|node| self.get(node).map(|failure| failure.at))
     }
 
-    /// The failure of the node that currently sends, if all nodes in `order` have failed to reach the sink.
+    /// The failure of the node that currently sends, if all nodes in `order` have failed to reach
+    /// the sink.
     pub(super) fn shared_by_all(&self, order: &[Arc<str>]) -> Option<&Failure> {
         let fails = |node: &Arc<str>| self.get(node).is_some_and(|failure| !failure.is_partial);
         let failure = self.get(self.sender(order)?)?;

@@ -1,8 +1,19 @@
 //! Matches many incidents against many silences without stalling the node.
 //!
-//! Each silence is indexed by a substring that a label's value must contain for the silence to match. Results
-//! are cached, so an incident is later matched only against new or changed silences. Each turn has a fixed
-//! work budget, and the remaining work continues in later turns.
+//! A [`Silence`] suppresses the alerts whose labels satisfy all of its *matchers*, such as
+//! `env="staging"`. Maintenance windows and acknowledgements are silences too. An incident belongs
+//! to a [`Subject`], which is a target or node. Trying thousands of silences on thousands of
+//! incidents would delay the checks, so three things limit the work:
+//!
+//! - An *index* lists each silence under a substring that a label's value must contain for the
+//!   silence to match.
+//! - A *cache* keeps the results. Each silence is held in a [`Rule`] with a *number*, and a new or
+//!   changed one gets a higher number than all before. If an incident has matched none up to number
+//!   40, only the rules from 41 on need to be tried later.
+//! - Each *turn*, which is one run of the alerts state machine, has a fixed [`BUDGET`]. The
+//!   remaining queries form the *backlog*, which later turns work off.
+//!
+//! Start reading at [`Silences::suppression`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,8 +25,12 @@ use super::{Kind, Labels, Patterns, Quiet, Quieting, Silence, Subject, after, is
 /// The most index lookups and matcher evaluations in one turn.
 pub(super) const BUDGET: usize = 50_000;
 
-/// If at most this many silences need matching, they are tried one by one, which is cheaper than the index.
+/// If at most this many silences need matching, they are tried one by one, which is cheaper than
+/// the index.
 const FEW: u64 = 16;
+
+/// Lower than the number of any rule.
+const BEFORE_ALL_RULES: u64 = 0;
 
 /// Whether an incident is silenced.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,7 +38,8 @@ pub(super) enum Suppression {
     Clear,
     /// The incident is suppressed by the silence with this title.
     Silenced(Arc<str>),
-    /// The answer is not known yet, because this turn has used up its `BUDGET` for matching silences.
+    /// The answer is not known yet, because this turn has used up its `BUDGET` for matching
+    /// silences.
     Unknown,
 }
 
@@ -31,30 +47,34 @@ pub(super) enum Suppression {
 #[derive(Debug)]
 pub(super) struct Acknowledged {
     pub(super) title: Arc<str>,
-    /// The id of the dependency or zone with which the alert was acknowledged.
+    /// Set if the operator has not acknowledged this alert itself, but that of the dependency or
+    /// zone with this id.
     pub(super) cause: Option<Arc<str>>,
 }
 
 /// A question about one incident of a subject: whether a silence suppresses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Query {
-    kind: Kind,
-    /// The past time that the question is about; `None` for the present.
-    at: Option<Wall>,
+pub(super) enum Query {
+    Now(Kind),
+    PastOutage(Wall),
 }
 
 impl Query {
     /// Asks whether an incident of this kind is suppressed now.
     pub(super) const fn now(kind: Kind) -> Self {
-        Self { kind, at: None }
+        Self::Now(kind)
     }
 
     /// Asks whether an outage that began `at` this time was in a silence or a maintenance window.
     /// Such an outage does not count towards flapping.
     pub(super) const fn past_outage(at: Wall) -> Self {
-        Self {
-            kind: Kind::Outage,
-            at: Some(at),
+        Self::PastOutage(at)
+    }
+
+    const fn kind(self) -> Kind {
+        match self {
+            Self::Now(kind) => kind,
+            Self::PastOutage(_) => Kind::Outage,
         }
     }
 }
@@ -70,29 +90,31 @@ impl Rule {
     /// Whether this rule suppresses the incident of `subject` that `query` asks about.
     fn suppresses(&self, subject: &Subject, query: Query, patterns: Patterns) -> bool {
         let silence = &self.silence;
-        match query.at {
-            // An acknowledged outage counts towards flapping, because an acknowledgement is for one
-            // outage.
-            Some(at) => {
-                let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
-                is_planned && silence.suppresses(subject, query.kind, at, patterns)
+        match query {
+            // `Silence::suppresses` tests both the time and the matchers. `is_active` has settled
+            // the time already, so pass one that is certain to be within the silence.
+            Query::Now(kind) => {
+                self.is_active && silence.suppresses(subject, kind, silence.from, patterns)
             }
-            // `is_active` has decided about the present, so pass a time that is within the silence.
-            None => {
-                self.is_active && silence.suppresses(subject, query.kind, silence.from, patterns)
+            // This asks whether the outage was expected. An acknowledged outage was not, and so
+            // still counts towards flapping.
+            Query::PastOutage(began) => {
+                let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
+                is_planned && silence.suppresses(subject, Kind::Outage, began, patterns)
             }
         }
     }
 }
 
-/// Maps a substring of a label's value to the silences that require it, given as keys of `Silences::rules`.
+/// Maps a substring of a label's value to the ascending numbers of the rules that require it.
 type ByText = BTreeMap<Box<[u8]>, Vec<u64>>;
 
 /// The answer to an earlier [`Query`].
 #[derive(Clone, Copy, Debug)]
 enum Cached {
-    /// The incident matches none of the silences in `Silences::rules` up to and including this key.
+    /// No rule up to and including this number suppresses the incident.
     ClearUpTo(u64),
+    /// The rule with this number suppresses the incident.
     SilencedBy(u64),
 }
 
@@ -100,15 +122,18 @@ enum Cached {
 #[derive(Debug, Default)]
 pub(super) struct Silences {
     pub(super) patterns: Patterns,
-    /// The acknowledgements that do not follow a status, by subject and incident.
+    /// The acknowledgements that cannot be matched like a silence, by subject and kind of incident.
+    /// These are all but those of a target's own outage. `acknowledgements.rs` fills this in.
     pub(super) acknowledged: BTreeMap<(Arc<str>, Kind), Vec<Acknowledged>>,
-    /// Active and recently ended silences, keyed by a counter. A changed silence gets a new, higher key.
+    /// Active and recently ended silences, by number.
     rules: BTreeMap<u64, Rule>,
-    /// The highest key that a rule has had. Keys start at 1.
+    /// The highest number that a rule has had. Numbers start at 1.
     last_number: u64,
     /// The silences that require a substring in a label, by (label name, length of the substring).
     indexed: BTreeMap<(Box<str>, usize), ByText>,
+    /// The numbers of the rules that require no substring, and so must always be tried.
     unindexed: Vec<u64>,
+    /// The answers to earlier queries, by the id of the subject.
     cache: BTreeMap<Arc<str>, Vec<(Query, Cached)>>,
     /// The queries that did not fit into a turn's budget.
     backlog: Vec<(Arc<str>, Query)>,
@@ -129,8 +154,11 @@ impl Silences {
         self.spent = 0;
     }
 
-    /// Rebuilds the rules from the silences and maintenance windows that are active or have recently ended.
-    /// `has_elapsed` returns whether a silence has ended on the monotonic clock.
+    /// Rebuilds the rules from the silences and maintenance windows that are active or have
+    /// recently ended, and the index if they have changed. `has_elapsed` returns whether a silence
+    /// has ended on the monotonic clock.
+    ///
+    /// Also drops the backlog, because the next search for due alerts repeats those queries.
     pub(super) fn refresh(
         &mut self,
         quiet: &Quiet,
@@ -145,6 +173,7 @@ impl Silences {
             .collect();
 
         for silence in quiet.silences.values().chain(&quiet.windows) {
+            // An ended silence is kept for a while, for queries about past outages.
             let is_long_over = after(silence.until, Silence::AFFECTS_FLAPPING) < wall;
             if wall < silence.from || is_long_over {
                 continue;
@@ -155,7 +184,8 @@ impl Silences {
                 is_active,
             };
 
-            // An unchanged rule keeps its number, so that the cached results remain valid.
+            // An unchanged rule keeps its number, so that the cached results remain valid. The
+            // occurrences of a window share an ID, and differ in `from`.
             let number = match old_numbers.get(&(&silence.id, silence.from)) {
                 Some(number) if before[number] == rule => *number,
                 _ => {
@@ -177,24 +207,24 @@ impl Silences {
         self.unindexed.clear();
 
         for (number, rule) in &self.rules {
-            // Each matcher that requires a substring is a place in the index where the rule could
-            // go.
-            let candidates = rule.silence.of.iter().filter_map(|matcher| {
+            // All matchers must hold, so the rule can be listed under any one that requires a
+            // substring.
+            let places = rule.silence.of.iter().filter_map(|matcher| {
                 let text = matcher.required_text().as_bytes();
-                let key = (matcher.name.clone(), text.len());
-                (!text.is_empty()).then_some((key, text))
+                let label_and_length = (matcher.name.clone(), text.len());
+                (!text.is_empty()).then_some((label_and_length, text))
             });
-            // Index the silence under the matcher that the fewest other silences are indexed under. A common
-            // matcher such as `env="production"` would not narrow the search.
-            let rarest = candidates.min_by_key(|(key, text)| {
-                let others = self.indexed.get(key).and_then(|texts| texts.get(*text));
-                others.map(Vec::len)
+            // Choose the place with the fewest other rules. A common matcher such as
+            // `env="production"` would not narrow the search.
+            let emptiest = places.min_by_key(|(label_and_length, text)| {
+                let by_text = self.indexed.get(label_and_length);
+                by_text.and_then(|by_text| by_text.get(*text)).map(Vec::len)
             });
 
-            match rarest {
-                Some((key, text)) => {
-                    let texts = self.indexed.entry(key).or_default();
-                    texts.entry(text.into()).or_default().push(*number);
+            match emptiest {
+                Some((label_and_length, text)) => {
+                    let by_text = self.indexed.entry(label_and_length).or_default();
+                    by_text.entry(text.into()).or_default().push(*number);
                 }
                 None => self.unindexed.push(*number),
             }
@@ -210,8 +240,8 @@ impl Silences {
         !self.backlog.is_empty()
     }
 
-    /// Looks up the incidents that were left as [`Suppression::Unknown`], until this turn's
-    /// [`BUDGET`] is spent.
+    /// Answers the queries in the backlog, until this turn's [`BUDGET`] is spent. The answers only
+    /// go into the cache, where the next search for due alerts finds them.
     pub(super) fn resume(&mut self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) {
         while self.spent < BUDGET
             && let Some((id, query)) = self.backlog.pop()
@@ -223,8 +253,9 @@ impl Silences {
         }
     }
 
-    /// Whether a silence suppresses an incident. If the cache has no answer and this turn's budget
-    /// is spent, the query is left for [`Self::resume`].
+    /// Whether a silence suppresses an incident of the subject `id`. Caches the answer. If the
+    /// cache has none and this turn's budget is spent, adds the query to the backlog for
+    /// [`Self::resume`], and returns [`Suppression::Unknown`].
     pub(super) fn suppression(
         &mut self,
         id: &Arc<str>,
@@ -237,16 +268,16 @@ impl Silences {
 
         let silenced = |rule: &Rule| Suppression::Silenced(Arc::clone(rule.silence.title()));
 
-        // Use the cached answer, or else find up to which key the rules are known not to match.
+        // Use the cached answer, or else find up to which number the rules are known not to match.
         let checked_up_to = match self.cached(id, query) {
             Some(Cached::ClearUpTo(last)) if last == self.last_number => return Suppression::Clear,
             Some(Cached::ClearUpTo(last)) => last,
             Some(Cached::SilencedBy(number)) => match self.rules.get(&number) {
                 Some(rule) => return silenced(rule),
                 // That silence has changed or is gone, so all others must be tried.
-                None => 0,
+                None => BEFORE_ALL_RULES,
             },
-            None => 0,
+            None => BEFORE_ALL_RULES,
         };
         if self.spent >= BUDGET {
             self.backlog.push((Arc::clone(id), query));
@@ -278,11 +309,12 @@ impl Silences {
         results.push((query, result));
     }
 
-    /// The title of the acknowledgement that suppresses an incident at one sink, which
-    /// [`Self::suppression`] omits.
+    /// The title of an entry in `acknowledged` that suppresses an incident of the subject `id` at
+    /// one sink. [`Self::suppression`] does not consider those entries.
     ///
-    /// The acknowledgement of a dependency or zone counts only if the sink `receives` its alert. Any other sink
-    /// may belong to another team, which knows of neither.
+    /// The operator may have acknowledged the alert itself, or that of a dependency or zone. The
+    /// latter counts only if the sink `receives` the alert of that dependency or zone. Any other
+    /// sink may belong to another team, which knows of neither the outage nor its acknowledgement.
     pub(super) fn acknowledgement(
         &self,
         id: &Arc<str>,
@@ -296,7 +328,9 @@ impl Silences {
             .flatten()
             .filter(|acknowledged| acknowledged.cause.as_deref().is_none_or(&receives));
 
-        // A lost zone is notified before the gaps that it causes become incidents, so those share its acknowledgement.
+        // A target that only a lost zone can check has that zone as a dependency. Its own alert
+        // arises later than the zone's, so it may not have existed when the operator acknowledged
+        // the zone. The zone's acknowledgement therefore covers it too.
         let of_zones = subject
             .depends_on
             .iter()
@@ -308,24 +342,23 @@ impl Silences {
             .map(|acknowledged| &acknowledged.title)
     }
 
-    /// Returns the key in `self.rules` of a silence that suppresses `subject`. Skips the keys up to
-    /// `checked_up_to`.
+    /// Returns the number of a rule that suppresses the incident, among those with a number above
+    /// `checked_up_to`. Adds the work to `spent`.
     fn search(&mut self, subject: &Subject, query: Query, checked_up_to: u64) -> Option<u64> {
-        let labels = Labels::of(subject, query.kind);
+        let labels = Labels::of(subject, query.kind());
 
-        // Collect the sorted lists of the silences that could match.
-        let few: Vec<u64>;
+        // Collect the rules that could match, as lists of ascending numbers. The set removes a list
+        // that is found twice.
+        let all_unchecked: Vec<u64>;
         let mut lists = BTreeSet::new();
         if self.last_number - checked_up_to <= FEW {
-            few = self
-                .rules
-                .range(checked_up_to + 1..)
-                .map(|(number, _)| *number)
-                .collect();
-            lists.insert(&few);
+            let unchecked = self.rules.range(checked_up_to + 1..);
+            all_unchecked = unchecked.map(|(number, _)| *number).collect();
+            lists.insert(&all_unchecked);
         } else {
-            // Look up each substring of the subject's labels that has the length of an indexed one.
             lists.insert(&self.unindexed);
+            // If some rules require a text of 4 bytes in the label `env`, for example, look up
+            // every 4 consecutive bytes of the subject's `env`.
             for ((label, length), by_text) in &self.indexed {
                 self.spent += 1;
                 let substrings = labels

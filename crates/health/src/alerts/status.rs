@@ -1,4 +1,11 @@
 //! Publishes the state of the sinks and the silences, for the API and the web UI.
+//!
+//! A [`Delivery`] is the internal state of one sink, and a [`Standing`] is what readers see of it.
+//!
+//! The status also controls the calls to a *dead man's switch*. That is an external monitor which
+//! raises an alarm unless it is regularly told that alerting works. The calls stop while this node
+//! cannot reach it, and while there may be a *backlog*: alerts that have piled up during a failure
+//! or a restart, and have not been sent yet.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,8 +18,8 @@ use super::{Alerts, Failure, Output, Quiet, sender};
 pub struct AlertStatus {
     /// The silences and maintenance windows.
     pub quiet: Arc<Quiet>,
-    /// The IDs of the unexpired acknowledgements that no longer apply, except those that
-    /// [follow a status](super::Scope::follows_status).
+    /// The IDs of the unexpired acknowledgements that no longer apply. Those of a target's own
+    /// outage are not listed, because its [status shows that](super::Scope::follows_status).
     pub lapsed: Arc<BTreeSet<Arc<str>>>,
     /// Every sink.
     pub sinks: Vec<Standing>,
@@ -38,13 +45,14 @@ pub struct Standing {
     pub failure: Option<Failure>,
     /// The latest error of a pending message that the sink does not accept.
     pub rejected: Option<Failure>,
-    /// This node should not report to the sink that alerting works. Either this node cannot reach the sink,
-    /// or it has just started or reconnected and does not know yet which alerts are due.
+    /// This node should not report to the sink that alerting works. Either this node cannot reach
+    /// the sink, or it has just started or reconnected and does not know yet which alerts are due.
     pub is_avoided: bool,
 }
 
 impl Alerts {
-    /// Outputs the state that readers see, if it has changed.
+    /// Outputs the state that readers see, if it has changed. `quiet` and `lapsed` get a new `Arc`
+    /// whenever they change, so comparing the pointers suffices.
     pub(super) fn publish_status(&mut self) {
         let sinks: Vec<Standing> = self
             .deliveries
@@ -70,9 +78,13 @@ impl Alerts {
 
     /// The state of one sink, as readers see it.
     fn standing(&self, name: &Arc<str>, delivery: &Delivery) -> Standing {
-        // Until the sink's backlog has been searched for, this node cannot say that alerting works.
-        let may_have_backlog = delivery.backlog_until.max(self.backlog_until) > self.evaluated_at;
+        // The calls to a dead man's switch are suspended until `backlog_until`, for this sink or
+        // for all. They resume only once a search for due alerts has begun after that time.
+        let suspended_until = delivery.backlog_until.max(self.backlog_until);
+        let may_have_backlog = self.evaluated_at < suspended_until;
+        // `sink` is `None` if only other nodes can send to it.
         let is_avoided = delivery.sink.as_ref().is_some_and(|sink| {
+            // The tests of this node's own network say that it cannot reach the sink reliably.
             let is_unreachable =
                 self.avoided.error(sink).is_some() || delivery.avoided_since.is_some();
             is_unreachable || may_have_backlog

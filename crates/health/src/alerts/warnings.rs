@@ -1,7 +1,16 @@
 //! Collects the warnings of one kind, so that one cause gives one message.
 //!
-//! Each target finds a shared cause, such as an expiring certificate, at its own next check. The first
-//! warning therefore waits for one interval, and all that are due by then are sent with it.
+//! Suppose that 50 targets use one certificate, which is about to expire. Each finds that at its
+//! own next check. The first warning therefore waits for one interval, and all that are due by then
+//! are sent with it. The recoveries after the renewal wait for each other in the same way.
+//!
+//! The alerts that wait for each other form a [`Collection`]. An [`Alert`] with [`Act::Begins`]
+//! reports a warning, and one with [`Act::Ends`] its recovery. Warnings that were sent in one
+//! message form a *group*, which is *open* while any of them lasts. A [`Delivery`] is the state of
+//! one sink.
+//!
+//! An *evaluation* is one search for the alerts that are due. It finds a waiting alert again each
+//! time, so only the start of each wait has to be remembered.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +24,8 @@ use crate::timing::{GATHER, WARNING_WAIT_MAX};
 pub(super) type Collection = (Act, Kind);
 
 impl Alerts {
-    /// Removes from `alerts` the warnings that still wait for others of their kind, and schedules
-    /// an evaluation for the end of each wait.
+    /// Removes from `alerts` the warnings and recoveries that still wait for others of their kind.
+    /// Notes in `delivery` when each wait began, and schedules an evaluation for its end.
     pub(super) fn collect_warnings(
         &mut self,
         sink: &Sink,
@@ -29,10 +38,14 @@ impl Alerts {
             return;
         }
 
-        // Keep the collections that are still waiting. Each has waited since its first warning became due.
+        // Forget the start of each wait that has no alerts left, so that the next one begins
+        // afresh.
         let mut waits = self.shortest_waits(delivery, alerts);
         let started = &mut delivery.warnings_waiting_since;
         started.retain(|collection, _| waits.contains_key(collection));
+
+        // A collection begins to wait when it is first seen here. Keep those whose wait is not
+        // over.
         waits.retain(|collection, wait| {
             let until = *started.entry(*collection).or_insert(now) + *wait;
             if now < until {
@@ -60,7 +73,8 @@ impl Alerts {
             let Some((act, kind)) = self.collection(delivery, alert) else {
                 continue;
             };
-            // A recovery has others to wait for only while its group is open.
+            // A recovery starts a wait only if other warnings of its group still last, because only
+            // then can further recoveries follow.
             if act == Act::Begins || delivery.is_open(alert.record.group) {
                 let wait = self.warning_wait(alert);
                 let shortest = waits.entry((act, kind)).or_insert(wait);
@@ -87,7 +101,9 @@ impl Alerts {
                 is_news.then_some((Act::Begins, kind))
             }
             Act::Ends => {
-                // If another warning replaces this one, both are sent at the same time.
+                // If the subject already has a new warning of this kind, the recovery of the old
+                // one waits in the same collection as that warning, so that both are sent at the
+                // same time.
                 let subject = self.subjects.get(&alert.id);
                 let is_replaced = subject.is_some_and(|subject| subject.incident(kind).is_some());
                 let act = if is_replaced { Act::Begins } else { Act::Ends };
@@ -97,8 +113,9 @@ impl Alerts {
         }
     }
 
-    /// How long a warning waits: until the other targets have been checked, or the other nodes have
-    /// reported.
+    /// How long a warning waits. A fault of a node, such as a full disk, waits until the other
+    /// nodes have reported theirs. A warning about a target waits until the other targets have had
+    /// their next check, which takes `falls_in`: about an interval and a timeout.
     fn warning_wait(&self, alert: &Alert) -> Duration {
         if alert.record.kind.is_fault() {
             let is_clustered = self.members.is_some();

@@ -1,8 +1,17 @@
 //! Names an alert, and stores its acknowledgement as a silence.
 //!
-//! The acknowledgement of a target's outage has one matcher, and [`Silence::suppresses`] applies
-//! it. Any other has further matchers, for labels that no alert has. Releases up to 0.3.0 therefore
-//! ignore it, instead of applying it to a later outage.
+//! An operator *acknowledges* an alert to stop further notifications about that incident. A
+//! [`Silence`] selects alerts by *matchers*, which are conditions on labels, and an acknowledgement
+//! uses them to store which alert it is for:
+//!
+//! - The acknowledgement of a target's outage has only the matcher `target="NAME"`, and
+//!   [`Silence::suppresses`] applies it.
+//! - That of any other kind of alert adds `__alert__="KIND"`.
+//! - An *inherited* one adds `__cause__="KIND/NAME"`. It is written for a dependent target when the
+//!   operator acknowledges its *cause*: the dependency or zone that suppresses its alert.
+//!
+//! No alert has those two labels. Releases up to 0.3.0 therefore ignore such an acknowledgement,
+//! instead of applying it to a later outage.
 
 use std::fmt;
 use std::sync::Arc;
@@ -135,9 +144,9 @@ impl fmt::Display for AlertId {
 pub struct Scope {
     /// The acknowledged alert.
     pub alert: AlertId,
-    /// See [`OpenAlert::began`].
+    /// When the acknowledged incident began, or when the certificate or domain expires.
     pub began: Wall,
-    /// See [`OpenAlert::cause`].
+    /// For an inherited acknowledgement, the dependency or zone that the operator has acknowledged.
     pub cause: Option<AlertId>,
 }
 
@@ -149,6 +158,7 @@ impl Scope {
         let Quieting::Acknowledgement(began) = silence.kind else {
             return None;
         };
+        // The first matcher has the name. Without further ones, the alert is a target's outage.
         let (target, further) = silence.of.split_first()?;
         let mut alert = AlertId {
             kind: AlertKind::Outage,
@@ -174,12 +184,18 @@ impl Scope {
     /// Whether the target's status alone decides if the acknowledgement applies.
     #[must_use]
     pub fn follows_status(&self) -> bool {
-        self.alert.kind == AlertKind::Outage && self.cause.is_none()
+        self.alert.kind == AlertKind::Outage && !self.is_inherited()
+    }
+
+    /// Whether the alert was acknowledged only as a dependent of another one.
+    pub(in crate::alerts) const fn is_inherited(&self) -> bool {
+        self.cause.is_some()
     }
 }
 
 impl OpenAlert {
-    /// The silence that acknowledges this alert.
+    /// The silence that acknowledges this alert. It gets the ID `id`, the author `by` and the
+    /// comment `why`.
     #[must_use]
     pub fn acknowledgement(&self, id: Arc<str>, by: &str, why: &str, now: Wall) -> Silence {
         let mut matchers = vec![Matcher::equal("target", &self.id.name)];
@@ -190,28 +206,33 @@ impl OpenAlert {
             matchers.push(Matcher::equal(CAUSE_LABEL, &cause.to_string()));
         }
 
-        let mut until = after(now, DURATION);
-        // For a certificate or a domain, `began` is the expiry, and the warning repeats `STEPS`
-        // days before it. End at the next step, or one acknowledgement could hide all remaining
-        // warnings.
-        if self.id.kind.incident().asset().is_some() {
-            let steps =
-                STEPS.map(|days| Wall(self.began.0.saturating_sub_unsigned(days * 86_400_000)));
-            until = steps
-                .into_iter()
-                .filter(|at| *at > now)
-                .fold(until, Wall::min);
-        }
-
         Silence {
             id,
             of: matchers.into(),
             from: now,
-            until,
+            until: self.acknowledgement_end(now),
             by: by.into(),
             why: why.into(),
             kind: Quieting::Acknowledgement(self.began),
             updated: now,
         }
+    }
+
+    /// When an acknowledgement that is made `now` expires.
+    fn acknowledgement_end(&self, now: Wall) -> Wall {
+        let latest = after(now, DURATION);
+        let is_expiry_warning = self.id.kind.incident().asset().is_some();
+        if !is_expiry_warning {
+            return latest;
+        }
+
+        // The warning about a certificate or a domain is repeated 14, 7, 3 and 1 days before the
+        // expiry. End at the next repeat, or one acknowledgement could hide all remaining warnings.
+        let expiry = self.began;
+        let repeats = STEPS.map(|days| Wall(expiry.0.saturating_sub_unsigned(days * 86_400_000)));
+        repeats
+            .into_iter()
+            .filter(|at| *at > now)
+            .fold(latest, Wall::min)
     }
 }

@@ -1,4 +1,12 @@
-//! What one page has sent to one sink. Copies of a record can be merged in any order.
+//! What one status page has sent to one sink.
+//!
+//! A *bulletin* is one message to the page's subscribers. It reports an *update* (or *post*) of a
+//! notice, or it announces or withdraws a *period* of maintenance. A period is one occurrence of a
+//! maintenance *window*, and is identified by its start and end.
+//!
+//! Any node may send a bulletin, so each keeps a copy of the [`Record`] and merges the others' into
+//! it. Copies can be merged in any order. The record is stored as one *item*, a replicated value of
+//! limited size.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,11 +47,14 @@ pub struct Record {
     pub delivered: Option<Wall>,
 }
 
+/// What subscribers were last told about one period. In a merge, the greater `count` wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Announcement {
     /// Grows with each message, and is odd while the period is announced.
     pub(super) count: u32,
+    /// Identifies the period's window.
     pub(super) window: u64,
+    /// How many windows had these times when the period was announced.
     pub(super) parts: u32,
 }
 
@@ -57,7 +68,7 @@ impl Announcement {
     }
 
     /// Whether `period` is announced in its current form.
-    pub(super) const fn includes(self, period: &Planned) -> bool {
+    pub(super) const fn is_up_to_date(self, period: &Planned) -> bool {
         self.is_announced() && self.parts == period.parts
     }
 
@@ -66,23 +77,26 @@ impl Announcement {
     }
 }
 
-/// The latest result.
+/// The result of the latest attempt by any node to send a bulletin.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Attempt {
+    /// Counts the attempts at all bulletins. In a merge, the greater number wins.
     pub(super) serial: u64,
-    /// The bulletin.
+    /// The ID of the bulletin.
     pub(super) id: u64,
+    /// How often this bulletin has failed.
     pub(super) failures: u32,
-    /// In whole seconds.
+    /// The wait before the next attempt, in whole seconds.
     pub(super) pause: Duration,
+    /// The recipients that have this bulletin already.
     pub(super) reached: Vec<u64>,
     /// The time of the first failure since a delivery, and the latest error.
     pub(super) failure: Option<(Wall, Arc<str>)>,
 }
 
 impl Attempt {
-    /// The progress of the bulletin `id`.
-    pub(super) fn progress_of(&self, id: u64) -> Self {
+    /// This attempt if it was at the bulletin `id`, or else an empty one without failures.
+    pub(super) fn for_bulletin(&self, id: u64) -> Self {
         if self.id == id {
             self.clone()
         } else {
@@ -92,7 +106,8 @@ impl Attempt {
 }
 
 impl Record {
-    /// Treats what the page showed at `since` as sent.
+    /// The first record of a subscription that began at `since`. The periods whose windows were
+    /// written before then, or at an unknown time, count as announced.
     pub(super) fn new(since: Wall, periods: &[Planned]) -> Self {
         let known = periods.iter().filter(|period| period.written < Some(since));
         let announced = |period: &Planned| (period.span, Announcement::of(period, 1));
@@ -112,6 +127,17 @@ impl Record {
         Some((since, why.into()))
     }
 
+    /// The periods that were announced or withdrawn, and end after `wall`.
+    pub(super) fn unended_periods(
+        &self,
+        wall: Wall,
+    ) -> impl Iterator<Item = (&Span, &Announcement)> {
+        self.periods
+            .iter()
+            .filter(move |((_, until), _)| *until > wall)
+    }
+
+    /// The [`Announcement::count`] of a period; 0 if nothing was sent about it.
     pub(super) fn count(&self, span: Span) -> u32 {
         self.periods
             .get(&span)
@@ -160,7 +186,8 @@ impl Record {
         self.posts.retain(|_, at| *at >= self.since);
     }
 
-    /// Drops the periods that have ended before `since`. If too many remain, drops those that end first.
+    /// Drops the periods that have ended before `since`. If too many remain, drops those that end
+    /// first.
     fn trim_periods(&mut self) {
         let mut spans = Vec::from_iter(self.periods.keys().copied());
         spans.sort_unstable_by_key(|&(from, until)| (until, from));

@@ -1,4 +1,13 @@
 //! Correlation keys: what two failing targets must share to have one cause.
+//!
+//! If a target in one subnet has woken the operator, a second target in that subnet that fails at
+//! the same time need not do so again. A *correlation key* is such a possible common cause. A
+//! target has several, and `sharing.rs` treats two outages as related if they have any in common.
+//!
+//! A [`Subject`] is the current state of a target or node. A *gap* is a time in which no node can
+//! check a target, and sets `is_unchecked`. A *job* is a program that sends heartbeats, instead of
+//! being checked. The *zones* in a key are those that the target's setting `from` lists, and tell
+//! different sites apart.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,13 +30,15 @@ pub(super) enum CorrelationKey {
     Target(Arc<str>),
     /// The host in the probe's address, if the check has not resolved it.
     Host(Box<str>, Option<Zones>),
-    /// Two sites may use the same private addresses, so a private subnet includes the target's `from`.
+    /// Two sites may use the same private addresses, so a private subnet includes the target's
+    /// `from`.
     Subnet(Network, Option<Zones>),
     /// A domain, and one of the [`DOMAIN_FAILURES`].
     Domain(Box<str>, Reason),
     /// The reason of a gap, and its detail unless that is about the target's own host.
     Gap(AlertReason, Option<Arc<str>>),
-    /// The silent networks of one site. Those behind one lost VPN each have their own detail.
+    /// The gaps of one site whose targets are in networks that do not respond at all. The detail is
+    /// left out, because it differs between the networks behind one lost VPN.
     SilentNetworks(Option<Zones>),
 }
 
@@ -49,47 +60,16 @@ pub(super) fn correlation_keys(subject: &Subject) -> Vec<CorrelationKey> {
     if subject.is_node || subject.is_job {
         return Vec::new();
     }
-
-    if subject.is_unchecked && subject.typed_reason == AlertReason::LostPath(LostPath::Network) {
-        return vec![CorrelationKey::SilentNetworks(subject.zones.clone())];
-    }
     if subject.is_unchecked {
-        // A detail that names the target's own host would set it apart from all others with this
-        // reason.
-        let names_target = |detail: &str| subject.host().is_some_and(|host| detail.contains(host));
-        let detail = subject
-            .detail
-            .clone()
-            .filter(|detail| !names_target(detail));
-        return vec![CorrelationKey::Gap(subject.typed_reason.clone(), detail)];
+        return vec![gap_key(subject)];
     }
 
     // The target itself is a key, so that it matches the targets that depend on it.
     let mut keys = Vec::with_capacity(subject.depends_on.len() + 3);
     keys.push(CorrelationKey::Target(Arc::clone(&subject.name)));
-    keys.extend(
-        subject
-            .depends_on
-            .iter()
-            .cloned()
-            .map(CorrelationKey::Target),
-    );
-
-    if let Some(address) = subject.onset.and_then(|onset| onset.address) {
-        let is_public = Scope::of(address) == Scope::Public;
-        let zones = if is_public {
-            None
-        } else {
-            subject.zones.clone()
-        };
-        keys.push(CorrelationKey::Subnet(Network::of(address), zones));
-    } else if let Some(host) = subject.host()
-        && subject.address.contains(':')
-    {
-        // The colon requires a scheme or a port. An address without either may be a plugin that
-        // checks many hosts.
-        keys.push(CorrelationKey::Host(host.into(), subject.zones.clone()));
-    }
+    let dependencies = subject.depends_on.iter().cloned();
+    keys.extend(dependencies.map(CorrelationKey::Target));
+    keys.extend(address_key(subject));
 
     if let AlertReason::Status(failure) = subject.typed_reason
         && DOMAIN_FAILURES.contains(&failure)
@@ -98,6 +78,42 @@ pub(super) fn correlation_keys(subject: &Subject) -> Vec<CorrelationKey> {
         keys.push(CorrelationKey::Domain(domain(host).into(), failure));
     }
     keys
+}
+
+/// The key of a gap, which is the reason why no node can check the target.
+fn gap_key(subject: &Subject) -> CorrelationKey {
+    if subject.typed_reason == AlertReason::LostPath(LostPath::Network) {
+        return CorrelationKey::SilentNetworks(subject.zones.clone());
+    }
+
+    // A detail that names the target's own host would set it apart from all others with this
+    // reason.
+    let names_target = |detail: &str| subject.host().is_some_and(|host| detail.contains(host));
+    let detail = subject
+        .detail
+        .clone()
+        .filter(|detail| !names_target(detail));
+    CorrelationKey::Gap(subject.typed_reason.clone(), detail)
+}
+
+/// The key for where a target is: the subnet of the IP address at which its check has failed, or
+/// else the host in its configured address.
+fn address_key(subject: &Subject) -> Option<CorrelationKey> {
+    if let Some(address) = subject.onset.and_then(|onset| onset.address) {
+        // A private subnet may exist at several sites, which the zones tell apart.
+        let is_public = Scope::of(address) == Scope::Public;
+        let zones = if is_public {
+            None
+        } else {
+            subject.zones.clone()
+        };
+        return Some(CorrelationKey::Subnet(Network::of(address), zones));
+    }
+
+    // An address with neither a scheme nor a port may name a plugin that checks many hosts.
+    let host = subject.host()?;
+    let has_scheme_or_port = subject.address.contains(':');
+    has_scheme_or_port.then(|| CorrelationKey::Host(host.into(), subject.zones.clone()))
 }
 
 /// A name without its first label, unless the rest may be a public suffix such as `org` or `co.uk`.

@@ -1,8 +1,21 @@
 //! Decides which outages share the ring of a group's first message, and for how long.
 //!
-//! A pager rings once for each key. A later outage may use an existing key only if it may have begun at the
-//! same moment as a related one ([`Causes::find`]). That cannot prove a common cause, so the sharing always
-//! ends ([`Sharing::recheck_at`]), and whatever still fails then gets a new key.
+//! A *group* is the set of outages that a sink knows under one *key*. A pager *rings* once for each
+//! key, at the group's first message. A later outage may *join* the group and *share* that ring: it
+//! is sent with the same key, and wakes nobody.
+//!
+//! An outage may join only if it is related to an outage of the group, and the two may have begun
+//! at the same instant ([`OutagesByCause::find`]). They are related if they have a
+//! [`CorrelationKey`] in common, such as a subnet. That cannot prove a common cause, so the sharing
+//! always ends:
+//!
+//! 1. It lasts while a target of the first message is down, but at most [`SHARING_MAX`].
+//! 2. The targets that have joined then get [`BOOT_WAIT`] to recover.
+//! 3. Each is then checked once more. If it fails this *recheck*, it gets a new key, and rings.
+//!
+//! A *delivery record* says what the sink was sent about one outage, and its [`Ring`] says whether
+//! the outage was in the first message or has joined. A [`Subject`] is the current state of a
+//! target or node. A *gap* is a time in which no node can check a target.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,18 +29,21 @@ use crate::alerts::{Kind, Subject, after};
 use crate::defect::Defect;
 use crate::timing::{BOOT_WAIT, CLOCK_TOLERANCE, SHARING_MAX};
 
-/// The time in which a target began to fail: from its last passed check to its first failed one.
+/// The range of time in which a target began to fail: after its last passed check, and no later
+/// than its first failed one.
 #[derive(Clone, Copy, Debug)]
-struct Moment {
+struct OnsetRange {
     passed_at: Wall,
     failed_at: Wall,
 }
 
-impl Moment {
+impl OnsetRange {
     /// When the target of an outage or gap began to fail; `None` if that is not known.
     fn of(subject: &Subject) -> Option<Self> {
         let onset = subject.onset?;
-        // An outage that follows a gap has the gap's start, unless the target may have passed elsewhere since.
+        // An outage that follows a gap takes over the gap's start, so the target may have been
+        // failing since then. That does not hold if the target may have passed a check on another
+        // node after that start.
         let failed_at = match subject.incident(Kind::Outage) {
             Some(outage) if outage.began >= onset.passed_at => outage.began.min(onset.failed_at),
             _ => onset.failed_at,
@@ -35,7 +51,8 @@ impl Moment {
 
         Some(Self {
             passed_at: onset.passed_at,
-            // A new owner estimates the first failed check, and dates it too early after extra checks.
+            // A node that takes over a failing target only estimates the first failed check,
+            // perhaps too early. The range must not end before it begins.
             failed_at: failed_at.max(onset.passed_at),
         })
     }
@@ -47,59 +64,62 @@ pub(super) struct Sharing {
     /// When the first message was sent.
     rang_at: Option<Wall>,
     /// A target of the first message is down.
-    is_cause_down: bool,
-    /// When the last of the other targets of that message recovered.
+    is_first_target_down: bool,
+    /// The latest recovery of a target of the first message.
     recovered_at: Option<Wall>,
-    /// The time of the recheck, if it has been decided.
-    recheck_at: Option<Wall>,
-    /// Some record shares the ring, and has no time for its recheck yet.
-    lacks_recheck: bool,
+    /// The time of the recheck, if a delivery record has it already.
+    stored_recheck: Option<Wall>,
+    /// Some target has joined, and its record has no time for the recheck yet.
+    has_joiner_without_recheck: bool,
 }
 
 impl Sharing {
+    /// Takes one of the group's delivery records into account.
     pub(super) fn add(&mut self, record: &DeliveryRecord, subject: &Subject) {
         match record.ring {
-            Ring::Shared => self.lacks_recheck = true,
-            Ring::Recheck(at) => self.recheck_at = self.recheck_at.max(Some(at)),
+            Ring::Shared => self.has_joiner_without_recheck = true,
+            Ring::Recheck(at) => self.stored_recheck = self.stored_recheck.max(Some(at)),
             Ring::Own(at) => {
                 self.rang_at = Some(self.rang_at.map_or(at, |other| other.min(at)));
-                self.add_cause(record, subject);
+                self.add_first_target(record, subject);
             }
         }
     }
 
     /// Notes whether a target of the first message is still down, or when it recovered.
-    fn add_cause(&mut self, record: &DeliveryRecord, subject: &Subject) {
+    fn add_first_target(&mut self, record: &DeliveryRecord, subject: &Subject) {
         if subject.is_node || !record.is_about_latest_outage(subject) {
             return;
         }
 
         if subject.incident(Kind::Outage).is_some() {
-            self.is_cause_down = true;
+            self.is_first_target_down = true;
         } else if subject.state == State::Up {
             self.recovered_at = self.recovered_at.max(Some(subject.since));
         }
     }
 
-    pub(super) const fn lacks_recheck(&self) -> bool {
-        self.lacks_recheck
+    pub(super) const fn has_joiner_without_recheck(&self) -> bool {
+        self.has_joiner_without_recheck
     }
 
     /// When the sharing ends, or has ended, according to what is known at `wall`. It lasts while a
     /// target of the first message is down, but at most [`SHARING_MAX`].
     pub(super) fn ends_at(&self, wall: Wall) -> Wall {
-        // End it now if no first message is known. Do the same if a wrong clock has dated that
-        // message, because it could otherwise be shared for any length of time.
+        // The sharing ends now if no first message is known. It also ends now if that message seems
+        // to be in the future, because a wrong clock could otherwise prolong it without limit.
         let latest_plausible = after(wall, CLOCK_TOLERANCE);
         let Some(rang_at) = self.rang_at.filter(|at| *at <= latest_plausible) else {
             return wall;
         };
 
         let limit = after(rang_at, SHARING_MAX);
-        if self.is_cause_down {
+        if self.is_first_target_down {
             return limit;
         }
-        self.recovered_at.unwrap_or(wall).min(wall).min(limit)
+        // No target of the first message is down, so the sharing has ended by now.
+        let recovered_at = self.recovered_at.map_or(wall, |at| at.min(wall));
+        recovered_at.min(limit)
     }
 
     /// When the targets that have joined are checked again; `None` while the sharing lasts.
@@ -109,8 +129,8 @@ impl Sharing {
 
         // A stored time takes precedence, but one from a wrong clock must not postpone the recheck.
         let latest = after(wall, BOOT_WAIT + CLOCK_TOLERANCE);
-        let decided = self.recheck_at.map(|at| at.min(latest));
-        decided.or(computed)
+        let stored = self.stored_recheck.map(|at| at.min(latest));
+        stored.or(computed)
     }
 
     /// The ring of a target that joins now; `None` if it is too late to join.
@@ -121,30 +141,36 @@ impl Sharing {
         }
     }
 
-    /// Whether the target has outlasted a silence, a dependency or another ring since the first message.
-    pub(super) fn is_outlasted_by(&self, subject: &Subject) -> bool {
+    /// Whether another explanation for the target's failure has ended since the group's first
+    /// message: a silence, a dependency's outage, or another shared ring. A target that still fails
+    /// after that must ring, instead of joining this group.
+    pub(super) fn has_resumed_since_ring(&self, subject: &Subject) -> bool {
         subject.resumed > self.rang_at
     }
 }
 
-/// The outages that a later one is compared with, by their possible causes. Each has the moment of
-/// its failure and the key of its group.
+/// The notified outages that a new one is compared with, by their possible causes. Each is given by
+/// the range in which it began, and the key of its group.
 #[derive(Debug, Default)]
-pub(super) struct Causes(BTreeMap<CorrelationKey, Vec<(Moment, u64)>>);
+pub(super) struct OutagesByCause(BTreeMap<CorrelationKey, Vec<(OnsetRange, u64)>>);
 
-impl Causes {
-    /// Adds a target of a first message, or one that waits for its recheck. The latter stands in for the
-    /// former, whose record is deleted once it has recovered, so that a booting rack rings only once more.
+impl OutagesByCause {
+    /// Adds the outage of `record` under each of its possible causes, if it was in a first message
+    /// or waits for its recheck.
+    ///
+    /// The second case matters while a rack boots. The targets of the first message have recovered,
+    /// and their records are deleted. A target that goes down only now can still join through one
+    /// that waits for its recheck, so that the rack rings only once more.
     pub(super) fn add(&mut self, record: &DeliveryRecord, subject: &Subject) {
         if record.ring == Ring::Shared || !record.is_about_latest_outage(subject) {
             return;
         }
-        let Some(moment) = Moment::of(subject) else {
+        let Some(range) = OnsetRange::of(subject) else {
             return;
         };
 
-        for key in correlation_keys(subject) {
-            self.0.entry(key).or_default().push((moment, record.group));
+        for cause in correlation_keys(subject) {
+            self.0.entry(cause).or_default().push((range, record.group));
         }
     }
 
@@ -152,34 +178,36 @@ impl Causes {
     pub(super) fn index(&mut self, is_joinable: impl Fn(u64) -> bool) {
         for outages in self.0.values_mut() {
             outages.retain(|(_, group)| is_joinable(*group));
-            outages.sort_unstable_by_key(|(moment, group)| (moment.passed_at, *group));
-            // A moment that lies within an earlier one overlaps nothing that the earlier one does not. Without
-            // those, the rest is sorted by both ends.
+            outages.sort_unstable_by_key(|(range, group)| (range.passed_at, *group));
+            // Drop each range that lies within an earlier one, because whatever overlaps it
+            // overlaps that one too. The remaining ranges are sorted by their ends as well as their
+            // starts.
             outages.dedup_by(|(later, _), (earlier, _)| later.failed_at <= earlier.failed_at);
         }
     }
 
-    /// The keys of the groups that `subject` may join. Such a group has a target with a common
-    /// correlation key, and the two may have failed at the same moment: neither passed a check
-    /// after the other's first failed one.
+    /// The keys of the groups that `subject` may join, at most one for each of its possible causes.
+    /// Such a group has an outage with the same possible cause, and an [`OnsetRange`] that overlaps
+    /// that of `subject`.
     pub(super) fn find<'a>(
         &'a self,
         subject: &Subject,
         subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
         defect: Option<Defect>,
     ) -> impl Iterator<Item = u64> + use<'a> {
-        let own = Moment::of(subject);
+        let own = OnsetRange::of(subject);
         correlation_keys(subject)
             .into_iter()
-            .filter_map(move |key| {
+            .filter_map(move |cause| {
                 let own = own?;
-                let outages = self.0.get(&key)?;
-                if !key.may_be_cause(subjects) {
+                let outages = self.0.get(&cause)?;
+                if !cause.may_be_cause(subjects) {
                     return None;
                 }
 
-                // The moments are sorted by both ends. Of those that begin before this one ends,
-                // the last ends latest, so no other can overlap if that one does not.
+                // Two ranges overlap if each begins before the other ends. Of the ranges that begin
+                // before `own` ends, the last one ends latest (see `index`), so it suffices to test
+                // that one.
                 let count = outages.partition_point(|(other, _)| other.passed_at <= own.failed_at);
                 let (other, group) = outages[..count].last()?;
                 let overlaps = own.passed_at <= other.failed_at;
