@@ -36,7 +36,7 @@ use crate::targets::Pauses;
 use crate::verdicts::{Verdicts, Warnings};
 use dependents::Dependents;
 use findings::Findings;
-use gaps::{Gaps, zone_loss};
+use gaps::{Gaps, zone_loss_key};
 use holds::{Holds, Sources};
 pub(crate) use nodes::Attendance;
 use recurrence::Recurrences;
@@ -63,9 +63,9 @@ pub(crate) struct Incidents {
     alerts: Alerts,
     /// Whether any sink is configured.
     has_sinks: bool,
-    /// The targets whose rows have changed since the last turn. `gone` names those that were removed.
+    /// The targets whose rows have changed since the last turn. `removed_targets` names those that were removed.
     touched: Vec<Slot>,
-    gone: Vec<Arc<str>>,
+    removed_targets: Vec<Arc<str>>,
     /// How many changed targets one turn may examine. The remaining targets are examined at `backlog_at`.
     slice: usize,
     backlog_at: Option<Time>,
@@ -80,7 +80,7 @@ pub(crate) struct Incidents {
     /// The targets whose incidents a check result may change.
     watches: BTreeMap<Slot, condition::Watch>,
     /// Down targets that need an early check after a partition, each with the time at which a peer returned.
-    rechecks: BTreeMap<Slot, Time>,
+    early_checks: BTreeMap<Slot, Time>,
     /// Targets that are down in one of their zones, each with the deadline for the owner's report of that.
     reports_due: BTreeMap<Slot, Time>,
     /// Down targets whose alerts wait for the verdict on a dependency.
@@ -93,7 +93,7 @@ pub(crate) struct Incidents {
     pending_writes: PendingWrites<Vec<u8>>,
     /// For each pending write of delivery records, the entries of peers that `alerts` had seen
     /// before it.
-    replaced: BTreeMap<Vec<u8>, Vec<Version>>,
+    seen_peer_entries: BTreeMap<Vec<u8>, Vec<Version>>,
     /// The writes that are not on a second disk yet, as store version to the write's number in
     /// `alerts`.
     unconfirmed: BTreeMap<Version, u64>,
@@ -110,7 +110,7 @@ pub(crate) struct Incidents {
     /// Members that report that they cannot reach any target.
     isolated: BTreeSet<Arc<str>>,
     /// The sinks that each node has announced it can send to.
-    able: BTreeMap<Arc<str>, Able>,
+    announced_sinks: BTreeMap<Arc<str>, Able>,
     /// The senders of the sinks must be chosen again.
     have_members_changed: bool,
     faults: Faults,
@@ -166,10 +166,10 @@ impl Incidents {
         self.findings.remove(slot);
         self.recurrences.forget(slot);
         self.watches.remove(&slot);
-        self.rechecks.remove(&slot);
+        self.early_checks.remove(&slot);
         self.relocated.remove(&slot);
         if self.has_sinks {
-            self.gone.push(name.into());
+            self.removed_targets.push(name.into());
         }
     }
 
@@ -223,14 +223,15 @@ impl Incidents {
         if let Some(at) = self.backlog_at {
             return at <= now;
         }
-        let has_changes =
-            self.have_members_changed || !self.touched.is_empty() || !self.gone.is_empty();
+        let has_changes = self.have_members_changed
+            || !self.touched.is_empty()
+            || !self.removed_targets.is_empty();
         has_changes || self.holds.is_busy() || self.alerts.deadline().is_some_and(|due| due <= now)
     }
 }
 
 /// Adds `node` to `nodes` if its store entry has `values`, and removes it if the entry was deleted.
-fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, values: &[Vec<u8>]) {
+fn update_node_set(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, values: &[Vec<u8>]) {
     if values.is_empty() {
         nodes.remove(node);
     } else {
@@ -252,7 +253,7 @@ impl Incidents {
         let had_sinks = self.has_sinks;
         self.has_sinks = self.alerts.has_sinks();
         if self.has_sinks && !had_sinks {
-            self.begin_watching(cx, verdicts);
+            self.touch_possible_incidents(cx, verdicts);
         }
 
         // Once the store has synced with the peers, this node knows all incidents.
@@ -263,7 +264,7 @@ impl Incidents {
 
     /// Marks every target that may need an alert for examination, because changes were not tracked
     /// until the first sink was added.
-    fn begin_watching(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
+    fn touch_possible_incidents(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
         let wall = cx.wall();
         for (slot, row) in cx.targets.rows().iter() {
             let may_be_flapping =
@@ -281,7 +282,7 @@ impl Incidents {
             if let Some(target) = cx.known(id) {
                 self.touched.push(target.slot);
             } else if is_target_id(id) {
-                self.gone.push(Arc::clone(id));
+                self.removed_targets.push(Arc::clone(id));
             }
         }
     }
@@ -349,7 +350,7 @@ impl Incidents {
                     self.write_record(cx, write, &key, value)
                 }
                 alerts::Output::Send(mut message) => {
-                    self.findings.date_gaps(cx, &mut message);
+                    self.findings.backdate_gaps(cx, &mut message);
                     message.dependents = self.dependents.count(&message);
                     self.effects.push_back(Effect::Send(message));
                 }
@@ -403,7 +404,7 @@ impl Incidents {
             .ownership
             .members()
             .filter_map(|member| {
-                let sinks = self.able.get(&member.name)?;
+                let sinks = self.announced_sinks.get(&member.name)?;
                 let incarnation = *incarnations.get(&*member.name)?;
                 // Ignore a sink list that the member published before its restart. Those sinks may
                 // be gone.
@@ -459,13 +460,16 @@ impl Incidents {
                 .filter(|version| store.claims(*version))
                 .collect();
             if !seen.is_empty() {
-                self.replaced.insert(key.clone(), seen);
+                self.seen_peer_entries.insert(key.clone(), seen);
             }
         }
 
-        let replaced = self.replaced.get(key).map_or(&[][..], Vec::as_slice);
+        let seen_peer_entries = self
+            .seen_peer_entries
+            .get(key)
+            .map_or(&[][..], Vec::as_slice);
         let unseen: Vec<&[u8]> = of_peers
-            .filter(|entry| !replaced.contains(&entry.version))
+            .filter(|entry| !seen_peer_entries.contains(&entry.version))
             .filter_map(|entry| entry.value)
             .collect();
         if unseen.is_empty() {
@@ -492,7 +496,7 @@ impl Incidents {
         if !self.pending_writes.settle(&bytes, &entries) {
             return;
         }
-        self.replaced.remove(&bytes);
+        self.seen_peer_entries.remove(&bytes);
 
         let values = entries
             .iter()
@@ -518,8 +522,8 @@ impl Incidents {
 
         match &key {
             Key::Warnings(target) => self.apply_warnings(cx, target, &values),
-            Key::Isolation(node) => mirror(&mut self.isolated, node, &values),
-            Key::Dropped(node) => mirror(&mut self.dropped, node, &values),
+            Key::Isolation(node) => update_node_set(&mut self.isolated, node, &values),
+            Key::Dropped(node) => update_node_set(&mut self.dropped, node, &values),
             Key::Able(node) => self.apply_sinks(node, &values),
             Key::Faults(node) => self.apply_faults(cx, node, &values),
             Key::Gaps(node) => self.apply_gaps(cx, node, &values),
@@ -568,8 +572,8 @@ impl Incidents {
     fn apply_sinks(&mut self, node: &Arc<str>, values: &[Vec<u8>]) {
         let announced = values.last().and_then(|bytes| Able::decode(bytes).ok());
         match announced {
-            Some(able) => self.able.insert(Arc::clone(node), able),
-            None => self.able.remove(node),
+            Some(able) => self.announced_sinks.insert(Arc::clone(node), able),
+            None => self.announced_sinks.remove(node),
         };
         self.members_are_old();
     }
@@ -584,8 +588,8 @@ impl Incidents {
         } else if !is_own && !cx.is_booting {
             let mut of_peer = Gaps::default();
             of_peer.restore(cx.now, value);
-            let key = zone_loss(&cx.members().membership.me().meta.zone);
-            self.zone_lost_at = of_peer.inherited(&key).or(self.zone_lost_at);
+            let key = zone_loss_key(&cx.members().membership.me().meta.zone);
+            self.zone_lost_at = of_peer.restored_time(&key).or(self.zone_lost_at);
         }
     }
 

@@ -24,10 +24,10 @@ pub(crate) struct Why {
 struct Absence {
     since: Wall,
     /// When the grace period ends and the absence may be notified.
-    report_at: Time,
+    grace_ends_at: Time,
     why: Why,
     /// The absence is confirmed, and its grace period has ended.
-    is_reported: bool,
+    is_notifiable: bool,
 }
 
 impl Absence {
@@ -36,7 +36,7 @@ impl Absence {
     /// A reason that changes before the absence is reported restarts the grace period. For example,
     /// the reason changes when a dead node returns but is late with its checks.
     fn continues_as(&self, why: &Why) -> bool {
-        self.why == *why || (self.is_reported && why.text.is_some())
+        self.why == *why || (self.is_notifiable && why.text.is_some())
     }
 
     /// Describes the absence to the alerts state machine. Its incident is pending until the grace
@@ -53,7 +53,7 @@ impl Absence {
             rises_in: RESTART,
             ..Subject::lost_node(name, self.since, description)
         };
-        if self.is_reported {
+        if self.is_notifiable {
             subject
         } else {
             subject.pending()
@@ -86,44 +86,46 @@ impl Absences {
     }
 
     /// The name, start and description of each absence that may be notified.
-    pub(crate) fn reported(&self) -> impl Iterator<Item = (&Arc<str>, Wall, &Arc<str>)> {
-        let reported = self.0.iter().filter(|(_, absence)| absence.is_reported);
-        reported
+    pub(crate) fn notifiable(&self) -> impl Iterator<Item = (&Arc<str>, Wall, &Arc<str>)> {
+        let notifiable = self.0.iter().filter(|(_, absence)| absence.is_notifiable);
+        notifiable
             .filter_map(|(name, absence)| Some((name, absence.since, absence.why.text.as_ref()?)))
     }
 
     /// Sets the nodes and zones that are absent now, and returns a [`Subject`] for each new or changed
-    /// absence. `inherited` looks up the start time of an absence that began before this node restarted.
+    /// absence. `restored_start` looks up the start time of an absence that began before this node restarted.
     pub(crate) fn update(
         &mut self,
         now: Time,
         wall: Wall,
         absent: BTreeMap<Arc<str>, Why>,
-        inherited: impl Fn(&str) -> Option<Wall>,
+        restored_start: impl Fn(&str) -> Option<Wall>,
     ) -> Vec<(Arc<str>, Subject)> {
         let mut before = std::mem::take(&mut self.0);
         let mut changed = Vec::new();
         for (name, why) in absent {
             let previous = before.remove(&name);
-            let (since, report_at) = match &previous {
+            let (since, grace_ends_at) = match &previous {
                 Some(previous) if previous.continues_as(&why) => {
-                    (previous.since, previous.report_at)
+                    (previous.since, previous.grace_ends_at)
                 }
                 // A new absence starts now, unless it began before this node restarted.
                 _ => {
-                    let since = inherited(&node_id(&name)).map_or(wall, |start| start.min(wall));
+                    let since =
+                        restored_start(&node_id(&name)).map_or(wall, |start| start.min(wall));
                     (since, now + grace_left(since, wall))
                 }
             };
             let absence = Absence {
                 since,
-                report_at,
-                is_reported: why.text.is_some() && report_at <= now,
+                grace_ends_at,
+                is_notifiable: why.text.is_some() && grace_ends_at <= now,
                 why,
             };
 
             let has_changed = previous.is_none_or(|previous| {
-                previous.is_reported != absence.is_reported || previous.why.zone != absence.why.zone
+                previous.is_notifiable != absence.is_notifiable
+                    || previous.why.zone != absence.why.zone
             });
             if has_changed {
                 changed.push((node_id(&name), absence.subject(&name)));

@@ -81,7 +81,7 @@ impl Watch {
     }
 
     /// The time from which a check counts as evidence: [`CONFIRM_MAX`] before the wait ends.
-    pub(super) fn held_since(&self) -> Option<Time> {
+    pub(super) fn evidence_from(&self) -> Option<Time> {
         self.until.map(|until| until - CONFIRM_MAX)
     }
 }

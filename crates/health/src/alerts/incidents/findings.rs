@@ -7,7 +7,6 @@ use base::{Duration, Slot, Time, Wall};
 
 use super::Incidents;
 use super::nodes::is_remembered;
-use super::targets::unmasked_row;
 use crate::alerts::{self, Kind, Message, PENDING, Subject};
 use crate::context::Context;
 use crate::history::journal::{Cause, Ending, GAPS_MAX, IncidentKind, Observed, Topic};
@@ -30,7 +29,7 @@ pub(super) struct Findings {
 struct FoundGap {
     observed: Observed,
     /// Whether this node's own connection causes the gap.
-    is_own: bool,
+    is_own_connection: bool,
 }
 
 impl Findings {
@@ -59,7 +58,7 @@ impl Findings {
     /// its peers.
     fn for_journal(&self, cx: &Context<'_>, gap: &FoundGap) -> Option<Observed> {
         let mut began = gap.observed.began;
-        if gap.is_own
+        if gap.is_own_connection
             && let Some(cut_off_at) = self.cut_off_at
         {
             // A node that has just reconnected needs time to learn its peers' results.
@@ -75,7 +74,7 @@ impl Findings {
     }
 
     /// Shows each gap in a message from the time at which its target first had no result.
-    pub(super) fn date_gaps(&self, cx: &Context<'_>, message: &mut Message) {
+    pub(super) fn backdate_gaps(&self, cx: &Context<'_>, message: &mut Message) {
         for item in message.items.iter_mut().filter(|item| item.is_gap) {
             if let Some(target) = cx.known(&item.subject.name) {
                 item.since = self.start(target.slot, item.since);
@@ -93,7 +92,7 @@ impl Incidents {
         verdicts: &Verdicts,
         slot: Slot,
     ) -> bool {
-        if unmasked_row(cx, slot).is_outage() {
+        if cx.unmasked_row(slot).is_outage() {
             self.gaps.close(slot);
         } else if self.gaps.is_open(slot) || verdicts.gap_cause(cx, slot).is_some() {
             return true;
@@ -126,10 +125,15 @@ impl Incidents {
             began: self.findings.start(slot, opened.max(subject.since)),
             cause: Cause::of(subject),
         };
-        let is_own = subject.lacks_uplink() || is_cut_off_detail(subject.detail.as_deref());
-        self.findings
-            .gaps
-            .insert(slot, FoundGap { observed, is_own });
+        let is_own_connection =
+            subject.lacks_uplink() || is_cut_off_detail(subject.detail.as_deref());
+        self.findings.gaps.insert(
+            slot,
+            FoundGap {
+                observed,
+                is_own_connection,
+            },
+        );
     }
 
     /// The incidents that this node observes. Call this once a second.
@@ -143,7 +147,7 @@ impl Incidents {
 
         let absences = self
             .absences
-            .reported()
+            .notifiable()
             .map(|(name, began, description)| Observed {
                 topic: topic_of_absence(name),
                 began,
@@ -206,7 +210,7 @@ impl Incidents {
             return (!may_be_defined).then(|| (cx.wall(), Ending::Deleted));
         };
 
-        let row = unmasked_row(cx, slot);
+        let row = cx.unmasked_row(slot);
         if row.is_paused() {
             return Some((cx.wall(), Ending::Paused));
         }

@@ -18,13 +18,13 @@ use crate::timing::{DOMAIN_GAP_GRACE, GAP_GRACE, JOB_GAP_GRACE, NEWS_MAX, PEER_T
 use crate::verdicts::{Cause, is_cut_off_detail};
 
 /// The key under which a node stores, next to its gaps, the time at which `zone` lost its last live node.
-pub(crate) fn zone_loss(zone: &str) -> Arc<str> {
+pub(crate) fn zone_loss_key(zone: &str) -> Arc<str> {
     format!("lost {zone}").into()
 }
 
 /// The key under which a node stores, next to its gaps, that a member has been absent since its own start.
 /// The value is the member's id instead of a time.
-pub(crate) fn unseen_member(name: &str) -> Arc<str> {
+pub(crate) fn unseen_member_key(name: &str) -> Arc<str> {
     format!("unseen {name}").into()
 }
 
@@ -43,7 +43,7 @@ struct Gap {
 
 /// A summary of the open gaps that share a reason. It is stored, so that they can resume after a restart.
 #[derive(Debug, Default)]
-struct Group {
+struct Summary {
     count: usize,
     /// The latest start among the gaps, so that none is dated too early after a restart.
     since: Wall,
@@ -52,9 +52,9 @@ struct Group {
     has_incident: bool,
 }
 
-impl Group {
+impl Summary {
     /// The form in which another time is stored next to the gaps.
-    const fn of_fact(since: Wall) -> Self {
+    const fn of_extra(since: Wall) -> Self {
         Self {
             count: 1,
             since,
@@ -67,7 +67,7 @@ impl Group {
 /// The summary of the gaps that were open before the restart.
 #[derive(Debug)]
 struct Inherited {
-    group: Group,
+    summary: Summary,
     /// Until this time, a new gap with the same reason takes over the stored start time.
     until: Time,
 }
@@ -136,7 +136,7 @@ pub(crate) struct Gaps {
     open: BTreeMap<Slot, Gap>,
     /// When each gap that is no incident yet becomes one.
     timers: BTreeSet<(Time, Slot)>,
-    groups: BTreeMap<AlertReason, Group>,
+    summaries: BTreeMap<AlertReason, Summary>,
     /// The summaries of the gaps that were open before the restart, by the description of their
     /// reason, which is their key in the store.
     inherited: BTreeMap<Arc<str>, Inherited>,
@@ -160,7 +160,7 @@ impl Gaps {
         let waits = Waits::of(definition, cause);
         if !self.is_open(slot) {
             let reason = cause.class();
-            let since = self.join_group(&reason, wall, earliest_start, definition, waits);
+            let since = self.add_to_summary(&reason, wall, earliest_start, definition, waits);
             let due = now + waits.left(since, wall);
             let gap = Gap {
                 since,
@@ -192,7 +192,7 @@ impl Gaps {
 
     /// Adds a new gap to the group of its reason, and returns the gap's start. That is `wall`,
     /// unless the gap continues one from before the restart.
-    fn join_group(
+    fn add_to_summary(
         &mut self,
         reason: &AlertReason,
         wall: Wall,
@@ -205,15 +205,15 @@ impl Gaps {
         let continued = self
             .inherited
             .get(&*reason.description())
-            .map(|inherited| &inherited.group)
+            .map(|inherited| &inherited.summary)
             .filter(|old| old.has_incident || after(old.since, max_age) > wall);
         let since = continued.map_or(wall, |old| old.since.max(earliest_start).min(wall));
 
-        let group = self.groups.entry(reason.clone()).or_default();
-        group.count += 1;
-        group.since = group.since.max(since);
-        group.found_within = group.found_within.max(definition.interval + waits.grace);
-        group.has_incident |= continued.is_some_and(|old| old.has_incident);
+        let summary = self.summaries.entry(reason.clone()).or_default();
+        summary.count += 1;
+        summary.since = summary.since.max(since);
+        summary.found_within = summary.found_within.max(definition.interval + waits.grace);
+        summary.has_incident |= continued.is_some_and(|old| old.has_incident);
         since
     }
 
@@ -228,30 +228,30 @@ impl Gaps {
         self.stored = value.to_vec();
 
         let mut reader = Reader::new(value);
-        while let Ok((key, group)) = decode_summary(&mut reader) {
-            let until = now + group.found_within;
-            self.inherited.insert(key, Inherited { group, until });
+        while let Ok((key, summary)) = decode_summary(&mut reader) {
+            let until = now + summary.found_within;
+            self.inherited.insert(key, Inherited { summary, until });
         }
     }
 
     /// The start time that the previous process stored under this key.
-    pub(crate) fn inherited(&self, key: &str) -> Option<Wall> {
+    pub(crate) fn restored_time(&self, key: &str) -> Option<Wall> {
         self.inherited
             .get(key)
-            .map(|inherited| inherited.group.since)
+            .map(|inherited| inherited.summary.since)
     }
 
-    /// Returns the encoded groups of gaps and `facts`, if they changed since the last call. `facts` are other
+    /// Returns the encoded groups of gaps and `extras`, if they changed since the last call. `extras` are other
     /// times that must survive a restart, such as the start of a node's absence. The encoding is empty if
     /// there are no gaps and no facts.
     pub(crate) fn take_change(
         &mut self,
         now: Time,
-        facts: Vec<(Arc<str>, Wall)>,
+        extras: Vec<(Arc<str>, Wall)>,
     ) -> Option<Vec<u8>> {
         self.inherited.retain(|_, inherited| inherited.until > now);
 
-        let encoded = self.encode(facts);
+        let encoded = self.encode(extras);
         if encoded == self.stored {
             return None;
         }
@@ -259,31 +259,31 @@ impl Gaps {
         Some(encoded)
     }
 
-    /// Encodes the summaries of the open and inherited gaps, and the other `facts`, sorted by key.
-    fn encode(&self, facts: Vec<(Arc<str>, Wall)>) -> Vec<u8> {
-        let facts: Vec<_> = facts
+    /// Encodes the summaries of the open and inherited gaps, and the other `extras`, sorted by key.
+    fn encode(&self, extras: Vec<(Arc<str>, Wall)>) -> Vec<u8> {
+        let extras: Vec<_> = extras
             .into_iter()
-            .map(|(key, since)| (key, Group::of_fact(since)))
+            .map(|(key, since)| (key, Summary::of_extra(since)))
             .collect();
 
         // What this process knows replaces what it has inherited under the same key.
-        let mut groups: BTreeMap<Cow<'_, str>, &Group> = BTreeMap::new();
+        let mut summaries: BTreeMap<Cow<'_, str>, &Summary> = BTreeMap::new();
         for (key, inherited) in &self.inherited {
-            groups.insert(Cow::Borrowed(key), &inherited.group);
+            summaries.insert(Cow::Borrowed(key), &inherited.summary);
         }
-        for (reason, group) in &self.groups {
-            groups.insert(reason.description(), group);
+        for (reason, summary) in &self.summaries {
+            summaries.insert(reason.description(), summary);
         }
-        for (key, group) in &facts {
-            groups.insert(Cow::Borrowed(key), group);
+        for (key, summary) in &extras {
+            summaries.insert(Cow::Borrowed(key), summary);
         }
 
         let mut writer = Writer::new();
-        for (key, group) in groups {
+        for (key, summary) in summaries {
             writer.bytes(key.as_bytes());
-            writer.signed(group.since.0);
-            writer.number(crate::timing::micros(group.found_within) / 1_000);
-            writer.number(group.has_incident.into());
+            writer.signed(summary.since.0);
+            writer.number(crate::timing::micros(summary.found_within) / 1_000);
+            writer.number(summary.has_incident.into());
         }
         writer.finish()
     }
@@ -308,20 +308,20 @@ impl Gaps {
             self.timers.remove(&(due, slot));
         }
 
-        let group = self
-            .groups
+        let summary = self
+            .summaries
             .get_mut(&gap.reason)
-            .expect("every open gap has a group");
-        group.count -= 1;
-        if group.count == 0 {
-            self.groups.remove(&gap.reason);
+            .expect("every open gap has a summary");
+        summary.count -= 1;
+        if summary.count == 0 {
+            self.summaries.remove(&gap.reason);
             self.inherited.remove(&*gap.reason.description());
         }
     }
 
     /// Turns the gaps that are due into incidents, and returns their targets. Other gaps with the same reason
     /// become incidents early, so that one notification covers them all.
-    pub(crate) fn poll(&mut self, now: Time) -> Vec<Slot> {
+    pub(crate) fn promote_due(&mut self, now: Time) -> Vec<Slot> {
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
         let due_reasons: BTreeSet<_> = expired
             .map(|(_, slot)| self.open[slot].reason.clone())
@@ -342,9 +342,9 @@ impl Gaps {
             .collect();
 
         for reason in due_reasons {
-            self.groups
+            self.summaries
                 .entry(reason)
-                .and_modify(|group| group.has_incident = true);
+                .and_modify(|summary| summary.has_incident = true);
         }
         for slot in &due {
             self.open
@@ -356,17 +356,17 @@ impl Gaps {
 }
 
 /// Reads one summary of gaps and its key, as [`Gaps::encode`] has written them.
-fn decode_summary(reader: &mut Reader<'_>) -> Result<(Arc<str>, Group), DecodeError> {
+fn decode_summary(reader: &mut Reader<'_>) -> Result<(Arc<str>, Summary), DecodeError> {
     let key = reader.text()?.into();
     let since = Wall(reader.signed()?);
     let found_within_ms = reader.number()?.min(u32::MAX.into());
     let has_incident = reader.number()? != 0;
 
-    let group = Group {
+    let summary = Summary {
         count: 0,
         since,
         found_within: Duration::from_millis(found_within_ms),
         has_incident,
     };
-    Ok((key, group))
+    Ok((key, summary))
 }

@@ -19,7 +19,6 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Wall};
 use model::{ProbeKinds, Push, between, split_zone};
 
-use super::targets::unmasked_row;
 use crate::alerts::{Alerts, Condition, Kind, PENDING, Subject, after};
 use crate::context::Context;
 use crate::heartbeats::{Heartbeats, Runs};
@@ -54,12 +53,12 @@ pub(crate) struct Sources<'a> {
 
 /// A target that an end can affect: a job, or a target with an outage or a gap.
 #[derive(Debug, Default)]
-struct Watched {
+struct Candidate {
     dependencies: Box<[Arc<str>]>,
     /// When the outage began.
-    outage: Option<Wall>,
+    outage_began: Option<Wall>,
     /// When the gap began.
-    gap: Option<Wall>,
+    gap_began: Option<Wall>,
     /// The [`End::number`] up to which ends have been applied.
     applied_up_to: u64,
     /// A window has excused the job's run, but the job is still suppressed by another one.
@@ -70,10 +69,10 @@ struct Watched {
     recheck_due: Option<Time>,
 }
 
-impl Watched {
+impl Candidate {
     /// When the outage or else the gap began.
     fn incident_began(&self) -> Option<Wall> {
-        self.outage.or(self.gap)
+        self.outage_began.or(self.gap_began)
     }
 }
 
@@ -89,18 +88,18 @@ struct Recovery {
 #[derive(Debug, Default)]
 pub(crate) struct Holds {
     suppressions: Suppressions,
-    watched: BTreeMap<Slot, Watched>,
+    candidates: BTreeMap<Slot, Candidate>,
     /// The watched targets by the names of their dependencies.
     dependents: BTreeSet<(Arc<str>, Slot)>,
     /// By name: the latest recovery of a target or of one of its dependencies.
     recoveries: BTreeMap<Arc<str>, Recovery>,
-    /// The start of each gap, as [`Self::apply`] has seen it.
-    gaps: BTreeMap<Slot, Wall>,
+    /// The start of each gap, as [`Self::mark_held_incidents`] has seen it.
+    gap_starts: BTreeMap<Slot, Wall>,
     holds: BTreeMap<Slot, Hold>,
     /// When to examine each target whose recheck lies ahead.
     rechecks: BTreeSet<(Time, Slot)>,
     /// The names of the targets whose delivery records have received the time of a recheck.
-    announced: Vec<Arc<str>>,
+    with_new_recheck: Vec<Arc<str>>,
     /// The targets to examine.
     queue: BTreeSet<Slot>,
     /// The work of this turn, counted in matches of a target against a suppression.
@@ -119,27 +118,30 @@ impl Holds {
     }
 
     pub(crate) fn row_changed(&mut self, row: &Row) {
-        if row.is_outage() || row.probe_tag() == Push::TAG || self.watched.contains_key(&row.slot) {
+        if row.is_outage()
+            || row.probe_tag() == Push::TAG
+            || self.candidates.contains_key(&row.slot)
+        {
             self.queue.insert(row.slot);
         }
     }
 
     pub(super) fn expect_recheck(&mut self, name: Arc<str>) {
-        self.announced.push(name);
+        self.with_new_recheck.push(name);
     }
 
     /// Forgets a deleted target. For its dependents, that is like a recovery.
     pub(super) fn remove(&mut self, slot: Slot, name: &str, wall: Wall) {
-        self.gaps.remove(&slot);
+        self.gap_starts.remove(&slot);
         self.queue.remove(&slot);
         self.holds.remove(&slot);
-        let before = self.unwatch(slot);
+        let before = self.take_candidate(slot);
         self.record_recovery(name, &before, EndTime::Local(wall));
     }
 
     /// Returns `subject` with its incidents marked as pending where a hold makes them wait. Also
     /// records whether the target has a gap.
-    pub(super) fn apply(
+    pub(super) fn mark_held_incidents(
         &mut self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
@@ -162,13 +164,13 @@ impl Holds {
         subject.resumed = subject.resumed.max(hold.map(|hold| hold.end));
         // A hold may also end without that write, as for a gap.
         let rechecked_at = self
-            .watched
+            .candidates
             .get(&slot)
-            .and_then(|watched| watched.rechecked_at);
+            .and_then(|candidate| candidate.rechecked_at);
         subject.resumed = subject.resumed.max(rechecked_at);
 
         match hold {
-            Some(hold) if hold.is_active => Subject {
+            Some(hold) if hold.blocks_alert => Subject {
                 // Other alerts wait for a check, but not for a job's run, which may be hours away.
                 awaits_check: !hold.is_for_run(),
                 ..subject.pending()
@@ -180,8 +182,8 @@ impl Holds {
     /// Records the start of the subject's gap, and queues the target if its gap has begun or ended.
     fn track_gap(&mut self, slot: Slot, subject: &Subject) {
         let has_changed = match subject.incident(Kind::Outage) {
-            Some(gap) if subject.is_unchecked => self.gaps.insert(slot, gap.began).is_none(),
-            _ => self.gaps.remove(&slot).is_some(),
+            Some(gap) if subject.is_unchecked => self.gap_starts.insert(slot, gap.began).is_none(),
+            _ => self.gap_starts.remove(&slot).is_some(),
         };
         if has_changed {
             self.queue.insert(slot);
@@ -193,20 +195,20 @@ impl Holds {
     /// recovered.
     fn holds_partial_warning(&self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
         let checks = verdicts.overalls().zone_checks(slot);
-        let is_down = |check: &Slot| unmasked_row(cx, *check).is_outage();
+        let is_down = |check: &Slot| cx.unmasked_row(*check).is_outage();
         let is_any_held = checks.iter().any(|check| self.is_held(*check));
         is_any_held || !checks.iter().any(is_down)
     }
 
     fn is_held(&self, slot: Slot) -> bool {
-        self.holds.get(&slot).is_some_and(|hold| hold.is_active)
+        self.holds.get(&slot).is_some_and(|hold| hold.blocks_alert)
     }
 
     /// Whether the target is on hold after a maintenance window, so that its time is not downtime.
     pub(crate) fn is_excused(&self, slot: Slot) -> bool {
         self.holds
             .get(&slot)
-            .is_some_and(|hold| hold.is_active && hold.is_excused)
+            .is_some_and(|hold| hold.blocks_alert && hold.is_excused)
     }
 
     /// Finds the suppressions that have ended, and examines up to `slice` of the targets that may
@@ -220,11 +222,11 @@ impl Holds {
     ) {
         let has_suppression_ended = self.suppressions.update(sources.alerts, cx.now, cx.wall());
         if has_suppression_ended {
-            self.queue.extend(self.watched.keys());
+            self.queue.extend(self.candidates.keys());
         }
 
         // Examine the targets whose shared ring has ended, with their per-zone checks.
-        for name in std::mem::take(&mut self.announced) {
+        for name in std::mem::take(&mut self.with_new_recheck) {
             if let Some(target) = cx.known(&name) {
                 self.queue.insert(target.slot);
                 self.queue
@@ -261,7 +263,7 @@ impl Holds {
         let mut to_advance = Vec::new();
         for (&slot, hold) in &self.holds {
             // A dead job keeps its hold until it succeeds, which changes its row.
-            let is_dead_job = hold.is_for_run() && !hold.is_active && cx.row(slot).is_outage();
+            let is_dead_job = hold.is_for_run() && !hold.blocks_alert && cx.row(slot).is_outage();
             if !is_dead_job {
                 to_advance.push(slot);
             }
@@ -272,36 +274,36 @@ impl Holds {
     }
 
     /// Starts to watch a target, to which all ends so far have been applied.
-    fn watch(&mut self, slot: Slot, mut watched: Watched) {
-        for name in &watched.dependencies {
+    fn add_candidate(&mut self, slot: Slot, mut candidate: Candidate) {
+        for name in &candidate.dependencies {
             self.dependents.insert((Arc::clone(name), slot));
         }
-        watched.applied_up_to = self.suppressions.last_number();
-        self.watched.insert(slot, watched);
+        candidate.applied_up_to = self.suppressions.last_number();
+        self.candidates.insert(slot, candidate);
     }
 
     /// Stops watching a target, and returns what was known of it.
-    fn unwatch(&mut self, slot: Slot) -> Watched {
-        let watched = self.watched.remove(&slot).unwrap_or_default();
-        for name in &watched.dependencies {
+    fn take_candidate(&mut self, slot: Slot) -> Candidate {
+        let candidate = self.candidates.remove(&slot).unwrap_or_default();
+        for name in &candidate.dependencies {
             self.dependents.remove(&(Arc::clone(name), slot));
         }
-        watched
+        candidate
     }
 
     /// Records that a target has recovered at `time`, if it had an outage or a gap `before`.
-    fn record_recovery(&mut self, name: &str, before: &Watched, time: EndTime) {
+    fn record_recovery(&mut self, name: &str, before: &Candidate, time: EndTime) {
         if let Some(from) = before.incident_began() {
             let recovery = Recovery {
                 end: End::of_recovery(from, time),
-                is_from_gap: before.outage.is_none(),
+                is_from_gap: before.outage_began.is_none(),
             };
-            self.pass_on(name.into(), recovery);
+            self.pass_on_recovery(name.into(), recovery);
         }
     }
 
     /// Applies a recovery to the dependents of the target `name`.
-    fn pass_on(&mut self, name: Arc<str>, mut recovery: Recovery) {
+    fn pass_on_recovery(&mut self, name: Arc<str>, mut recovery: Recovery) {
         // Ignore a recovery that is no later than the last. This also stops one from circling in a
         // dependency cycle.
         let latest = self.recoveries.get(&name);
@@ -329,16 +331,16 @@ impl Holds {
     ) {
         let slot = row.slot;
         let wall = cx.wall();
-        let before = self.unwatch(slot);
-        let outage = row.is_outage().then_some(row.status.since);
-        let gap = self.gaps.get(&slot).copied();
+        let before = self.take_candidate(slot);
+        let outage_began = row.is_outage().then_some(row.status.since);
+        let gap_began = self.gap_starts.get(&slot).copied();
 
-        let has_incident = outage.is_some() || gap.is_some();
+        let has_incident = outage_began.is_some() || gap_began.is_some();
         if !has_incident {
             // The end of an outage is in the replicated status, whereas each node derives gaps by
             // itself.
-            let time = if before.outage.is_some() {
-                EndTime::Shared(row.status.since)
+            let time = if before.outage_began.is_some() {
+                EndTime::Agreed(row.status.since)
             } else {
                 EndTime::Local(wall)
             };
@@ -353,45 +355,45 @@ impl Holds {
         // A per-zone check has the suppressions and the dependencies of its target.
         let parent = parent_row(cx, row);
         let subject = parent.as_ref().unwrap_or(row).subject(wall, probes);
-        let mut watched = Watched {
+        let mut candidate = Candidate {
             dependencies: subject.depends_on.clone(),
-            outage,
-            gap,
+            outage_began,
+            gap_began,
             ..before
         };
         // A job waits for its next run. Any other target waits for its next check, and so does a
         // job whose only incident is a gap.
-        let has_only_gap = gap.is_some() && outage.is_none();
+        let has_only_gap = gap_began.is_some() && outage_began.is_none();
         match sources.jobs.runs(cx, slot) {
             Some(runs) if !has_only_gap => {
-                self.examine_job(cx, sources, row, &subject, &mut watched, runs);
+                self.hold_for_run_if_affected(cx, sources, row, &subject, &mut candidate, runs);
             }
-            _ => self.examine_probe(cx, sources, row, &subject, &mut watched),
+            _ => self.hold_for_check_if_affected(cx, sources, row, &subject, &mut candidate),
         }
-        self.watch(slot, watched);
+        self.add_candidate(slot, candidate);
 
-        self.read_status(cx, sources, row);
+        self.follow_owner_status(cx, sources, row);
         self.advance_hold(cx, sources, slot);
     }
 
     /// Holds the target's alert until its next failed check, if a new end affects it.
-    fn examine_probe(
+    fn hold_for_check_if_affected(
         &mut self,
         cx: &Context<'_>,
         sources: &Sources<'_>,
         row: &OpenRow,
         subject: &Subject,
-        watched: &mut Watched,
+        candidate: &mut Candidate,
     ) {
-        let Some(began) = watched.incident_began() else {
+        let Some(began) = candidate.incident_began() else {
             return;
         };
 
         // Collect the ends since the incident began. The latest of them decides what to wait for.
-        let mut ends = self.new_ends(row, subject, watched, began);
-        while let Some(at) = self.take_due_recheck(cx, sources, row.slot, subject, watched) {
+        let mut ends = self.new_ends(row, subject, candidate, began);
+        while let Some(at) = self.take_due_recheck(cx, sources, row.slot, subject, candidate) {
             if at > began {
-                ends.push(End::of_sharing(at));
+                ends.push(End::of_recheck(at));
             }
         }
         let Some(latest) = ends.iter().max_by_key(|end| end.at) else {
@@ -400,7 +402,7 @@ impl Holds {
 
         // The wait after a maintenance window does not count as downtime.
         let is_excused = ends.iter().any(|end| end.is_window) || self.is_excused(row.slot);
-        let end = self.without_earlier_ends(*latest, began);
+        let end = self.starting_after_earlier_ends(*latest, began);
         self.begin_hold(row.slot, Hold::for_check(cx, row, &end, is_excused));
     }
 
@@ -412,26 +414,26 @@ impl Holds {
         sources: &Sources<'_>,
         slot: Slot,
         subject: &Subject,
-        watched: &mut Watched,
+        candidate: &mut Candidate,
     ) -> Option<Wall> {
         let at = sources
             .alerts
-            .next_recheck(&subject.name, watched.rechecked_at)?;
+            .next_recheck(&subject.name, candidate.rechecked_at)?;
         let wait = between(cx.wall(), at).min(BOOT_WAIT);
-        let due = *watched.recheck_due.get_or_insert(cx.now + wait);
+        let due = *candidate.recheck_due.get_or_insert(cx.now + wait);
         if cx.now < due {
             self.rechecks.insert((due, slot));
             return None;
         }
 
-        watched.recheck_due = None;
-        watched.rechecked_at = Some(at);
+        candidate.recheck_due = None;
+        candidate.rechecked_at = Some(at);
         Some(at)
     }
 
     /// Moves the start of `end` past the suppressions that ended between `began` and it. The
     /// owner's report about an earlier end must not be taken for one about this end.
-    fn without_earlier_ends(&self, mut end: End, began: Wall) -> End {
+    fn starting_after_earlier_ends(&self, mut end: End, began: Wall) -> End {
         let previous = self
             .suppressions
             .ended_after(began)
@@ -447,25 +449,25 @@ impl Holds {
     }
 
     /// Holds a job's alert until its next run is overdue, if a new end affects it.
-    fn examine_job(
+    fn hold_for_run_if_affected(
         &mut self,
         cx: &Context<'_>,
         sources: &Sources<'_>,
         row: &OpenRow,
         subject: &Subject,
-        watched: &mut Watched,
+        candidate: &mut Candidate,
         runs: Runs,
     ) {
         // The run in question is the one that has failed, or else the one that is due next.
         let missed = if runs.has_failed { runs.last } else { runs.due };
-        let began = watched.outage.unwrap_or(missed);
+        let began = candidate.outage_began.unwrap_or(missed);
         if began > cx.wall() {
             // No run is overdue, so there is nothing to excuse.
-            watched.is_excused = false;
+            candidate.is_excused = false;
         }
 
-        let mut ends = self.new_ends(row, subject, watched, began.min(missed));
-        ends.retain(|end| explains_missed_run(end, missed, &runs, watched));
+        let mut ends = self.new_ends(row, subject, candidate, began.min(missed));
+        ends.retain(|end| explains_missed_run(end, missed, &runs, candidate));
         let Some(latest) = ends.iter().max_by_key(|end| end.at) else {
             return;
         };
@@ -474,24 +476,24 @@ impl Holds {
         // it.
         let began_in_window = ends.iter().any(|end| end.is_window && end.from <= began);
         if began_in_window && sources.alerts.notified_outage_start(row.name()).is_none() {
-            watched.is_excused = true;
+            candidate.is_excused = true;
         }
 
         // A job gets one wait until it succeeds, or recurring windows could hide it for ever. So the wait
         // begins only when the last suppression has ended.
-        if !self.is_still_suppressed(subject, watched) {
-            self.hold_until_next_run(cx, sources, row, watched, latest);
+        if !self.is_still_suppressed(subject, candidate) {
+            self.hold_until_next_run(cx, sources, row, candidate, latest);
         }
     }
 
     /// Whether an active suppression selects a job. Once a window has excused the job's run, only
     /// windows count.
-    fn is_still_suppressed(&mut self, subject: &Subject, watched: &Watched) -> bool {
+    fn is_still_suppressed(&mut self, subject: &Subject, candidate: &Candidate) -> bool {
         let active = self.suppressions.active();
         let patterns = self.suppressions.quiet().patterns;
         self.work_done += active.len();
         active.iter().any(|suppression| {
-            let counts = is_window(suppression) || !watched.is_excused;
+            let counts = is_window(suppression) || !candidate.is_excused;
             counts && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
         })
     }
@@ -503,7 +505,7 @@ impl Holds {
         cx: &Context<'_>,
         sources: &Sources<'_>,
         row: &OpenRow,
-        watched: &mut Watched,
+        candidate: &mut Candidate,
         end: &End,
     ) {
         let earlier_wait = self.holds.get(&row.slot).filter(|hold| hold.is_for_run());
@@ -519,7 +521,7 @@ impl Holds {
         };
 
         // From here on, the hold carries the excuse.
-        let is_excused = std::mem::take(&mut watched.is_excused);
+        let is_excused = std::mem::take(&mut candidate.is_excused);
         let mut hold = Hold::for_run(cx, end.at, deadline, is_excused);
         hold.is_renewal = is_renewal;
         self.begin_hold(row.slot, hold);
@@ -531,24 +533,24 @@ impl Holds {
         &mut self,
         row: &Row,
         subject: &Subject,
-        watched: &Watched,
+        candidate: &Candidate,
         began: Wall,
     ) -> Vec<End> {
-        let is_new = |end: &End| end.number > watched.applied_up_to && end.at > began;
+        let is_new = |end: &End| end.number > candidate.applied_up_to && end.at > began;
         let mut ends = Vec::new();
 
-        for name in &watched.dependencies {
+        for name in &candidate.dependencies {
             let Some(&recovery) = self.recoveries.get(name) else {
                 continue;
             };
             // A dependency that cannot be checked suppresses only the alerts about gaps.
-            let was_suppressing = !recovery.is_from_gap || watched.gap.is_some();
+            let was_suppressing = !recovery.is_from_gap || candidate.gap_began.is_some();
             if is_new(&recovery.end) && was_suppressing {
                 ends.push(recovery.end);
                 // The recovery also reaches the targets that depend on this one, if this one is
                 // failing.
-                if watched.incident_began().is_some() {
-                    self.pass_on(row.shared_name(), recovery);
+                if candidate.incident_began().is_some() {
+                    self.pass_on_recovery(row.shared_name(), recovery);
                 }
             }
         }
@@ -573,7 +575,11 @@ impl Holds {
     }
 
     fn end_hold(&mut self, slot: Slot) {
-        if self.holds.remove(&slot).is_some_and(|hold| hold.is_active) {
+        if self
+            .holds
+            .remove(&slot)
+            .is_some_and(|hold| hold.blocks_alert)
+        {
             self.effects.push_back(Effect::Changed(slot));
         }
     }
@@ -588,11 +594,11 @@ fn parent_row(cx: &Context<'_>, row: &OpenRow) -> Option<OpenRow> {
 }
 
 /// Whether what has ended explains the run that a job `missed` or failed at this time.
-fn explains_missed_run(end: &End, missed: Wall, runs: &Runs, watched: &Watched) -> bool {
+fn explains_missed_run(end: &End, missed: Wall, runs: &Runs, candidate: &Candidate) -> bool {
     // A run that was due before a suppression, and whose grace ends after it, has not been missed
     // during it.
-    let was_down_before_end = watched.outage.is_some_and(|began| began < end.at);
-    let was_affected = end.from <= missed || was_down_before_end || watched.is_excused;
+    let was_down_before_end = candidate.outage_began.is_some_and(|began| began < end.at);
+    let was_affected = end.from <= missed || was_down_before_end || candidate.is_excused;
 
     // A dependency does not explain a failure that the job reported before its outage.
     let failed_before_dependency = end.is_recovery && runs.has_failed && runs.last < end.from;

@@ -7,7 +7,7 @@ use base::{Duration, NodeId, Wall};
 
 use super::Incidents;
 use super::absences::Why;
-use super::gaps::{Gaps, unseen_member};
+use super::gaps::{Gaps, unseen_member_key};
 use crate::alerts::{self, Able, Key, Subject};
 use crate::context::Context;
 use crate::timing::RESTART;
@@ -48,12 +48,14 @@ impl Incidents {
         // records.
         if self.absences.has_returned(&absent) {
             self.handle(cx, alerts::Input::Reconnected);
-            self.recheck_outages(cx);
+            self.schedule_early_checks(cx);
         }
 
         // Pass on the absences that are new or have changed.
-        let inherited = |id: &str| self.gaps.inherited(id);
-        let changed = self.absences.update(cx.now, cx.wall(), absent, inherited);
+        let restored_start = |id: &str| self.gaps.restored_time(id);
+        let changed = self
+            .absences
+            .update(cx.now, cx.wall(), absent, restored_start);
         for (id, subject) in changed {
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
         }
@@ -213,7 +215,11 @@ impl Incidents {
 
     /// Deletes the records of the sinks that no node has had for `kept`. With `None`, only the time is counted.
     pub(crate) fn sweep_sinks(&mut self, cx: &mut Context<'_>, kept: Option<Duration>) {
-        let is_announced = |sink: &str| self.able.values().any(|able| able.has_sink(sink));
+        let is_announced = |sink: &str| {
+            self.announced_sinks
+                .values()
+                .any(|able| able.has_sink(sink))
+        };
         for key in self.alerts.expire_sinks(cx.now, kept, is_announced) {
             self.write_entry(cx, key, None);
         }
@@ -260,7 +266,7 @@ impl Incidents {
 
         let incarnation = cluster.members().membership.me().incarnation.0;
         let able = Able::new(incarnation, self.alerts.sinks());
-        let is_outdated = match self.able.get(&me) {
+        let is_outdated = match self.announced_sinks.get(&me) {
             Some(published) => !published.is_current(&able),
             // A node without sinks publishes nothing, unless it has an entry to correct.
             None => self.has_sinks,
@@ -313,6 +319,6 @@ fn remembered_id(cx: &Context<'_>, peer: &Arc<str>, name: &str) -> Option<NodeId
     gaps.restore(cx.now, cx.cluster.store.get(&key)?);
 
     // The id is stored in place of a time.
-    let Wall(id) = gaps.inherited(&unseen_member(name))?;
+    let Wall(id) = gaps.restored_time(&unseen_member_key(name))?;
     Some(NodeId(id.cast_unsigned()))
 }

@@ -1,6 +1,6 @@
 //! Keeps a warning that comes and goes open under one key.
 //!
-//! A warning ends as soon as its cause is gone. If it begins again within [`CHECKS`] checks, it is *recurring*,
+//! A warning ends as soon as its cause is gone. If it begins again within [`RECURRENCE_CHECKS`] checks, it is *recurring*,
 //! and ends only after as many consecutive clean checks. That mark is stored with the warning. The counts are
 //! not, because losing one merely costs a message or delays an end.
 
@@ -13,7 +13,7 @@ use model::outcome::Probed;
 use crate::alerts::Warning;
 
 /// The checks within which a return makes a warning recurring, and the clean checks that then end it.
-const CHECKS: u8 = 20;
+const RECURRENCE_CHECKS: u8 = 20;
 
 /// What a warning is about. A target has at most one warning of each topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ pub(super) enum Topic {
 
 /// A target's warning of one topic, if it has any.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Standing {
+pub(super) struct TopicWarning {
     pub(super) warning: Option<Warning>,
     pub(super) is_recurring: bool,
 }
@@ -56,13 +56,13 @@ impl Recurrences {
     /// Counts a check, and returns the warning after it. That is the one that the check has
     /// `found`, except that a `stored` warning that is recurring stays until it has had enough
     /// clean checks.
-    pub(super) fn count(
+    pub(super) fn count_check(
         &mut self,
         probed: &Probed,
         topic: Topic,
-        stored: &Standing,
+        stored: &TopicWarning,
         found: Assessment,
-    ) -> Standing {
+    ) -> TopicWarning {
         let key = (probed.slot, topic);
         let is_conclusive = !matches!(probed.result, CheckResult::Inconclusive(_));
         let counted = self.0.remove(&key);
@@ -73,7 +73,8 @@ impl Recurrences {
         let ends = began(found.warning.as_ref()) > began(stored.warning.as_ref());
         let begins = began(found.warning.as_ref()) < began(stored.warning.as_ref());
 
-        let needs_more_clean_checks = stored.is_recurring && found.is_clean && checks < CHECKS;
+        let needs_more_clean_checks =
+            stored.is_recurring && found.is_clean && checks < RECURRENCE_CHECKS;
         if ends && needs_more_clean_checks {
             self.0.insert(key, checks);
             return stored.clone();
@@ -92,16 +93,16 @@ impl Recurrences {
         } else if is_recurring {
             // Count the consecutive clean checks.
             let continues = found.is_clean || !is_conclusive;
-            continues.then_some(checks.min(CHECKS))
+            continues.then_some(checks.min(RECURRENCE_CHECKS))
         } else {
-            let may_return = counted.is_some() && checks < CHECKS;
+            let may_return = counted.is_some() && checks < RECURRENCE_CHECKS;
             may_return.then_some(checks)
         };
         if let Some(count) = next_count {
             self.0.insert(key, count);
         }
 
-        Standing {
+        TopicWarning {
             warning: found.warning,
             is_recurring,
         }

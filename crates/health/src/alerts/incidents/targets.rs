@@ -10,12 +10,12 @@ use base::{Duration, NodeId, Slot, Time, Wall};
 use model::{InconclusiveReason, Onset, Reason, State, split_zone};
 
 use super::condition::{Condition, Facts, Gap, Outage, Watch, condition};
-use super::gaps::{unseen_member, zone_loss};
+use super::gaps::{unseen_member_key, zone_loss_key};
 use super::{Effect, Incidents};
 use crate::alerts::{self, Absences, Key, Subject, after};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::targets::{OpenRow, Pauses, Role, Row};
+use crate::targets::{OpenRow, Pauses, Role};
 use crate::timing::{CLOCK_AHEAD, CONFIRM_MAX, OLD_NEWS, ZONE_LOSS_KEPT};
 use crate::verdicts::{Cause, Verdicts};
 
@@ -23,14 +23,14 @@ impl Incidents {
     /// Stores the start times of gaps and absences, and re-examines pending incidents. Called once a second.
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.alerts.await_targets(cx.cluster.revision.is_pending);
-        self.touched.extend(self.gaps.poll(cx.now));
+        self.touched.extend(self.gaps.promote_due(cx.now));
 
         self.update_zone_losses(cx.now);
         self.store_start_times(cx);
 
         self.review_waiting_targets(cx, verdicts);
         self.touch_overdue_reports(cx.now);
-        self.request_rechecks(cx);
+        self.request_early_checks(cx);
     }
 
     /// Remembers the time at which each absent zone was lost, so that its nodes can read it when
@@ -40,7 +40,8 @@ impl Incidents {
             // An alert id is a one-character prefix followed by the name of the node.
             if let Some(zone) = alerts::node_as_zone(&id[1..]) {
                 let expiry = now + ZONE_LOSS_KEPT;
-                self.zone_losses.insert(zone_loss(zone), (since, expiry));
+                self.zone_losses
+                    .insert(zone_loss_key(zone), (since, expiry));
             }
         }
         self.zone_losses.retain(|_, (_, expiry)| *expiry > now);
@@ -66,7 +67,7 @@ impl Incidents {
         for (NodeId(id), name) in cx.members().unseen_members() {
             if self.is_node_out(name) {
                 // This fact holds the member's id in place of a time.
-                facts.push((unseen_member(name), Wall(id.cast_signed())));
+                facts.push((unseen_member_key(name), Wall(id.cast_signed())));
             }
         }
 
@@ -93,13 +94,13 @@ impl Incidents {
                 continue;
             }
 
-            let held_since = watch.held_since();
-            if held_since.is_some_and(|since| needs_check(cx, slot, since)) {
+            let evidence_from = watch.evidence_from();
+            if evidence_from.is_some_and(|since| needs_early_check(cx, slot, since)) {
                 self.effects.push_back(Effect::CheckSoon(slot));
             }
 
             let has_expired = watch.until.is_some_and(|until| until <= cx.now);
-            if !has_backlog && (has_expired || verdicts.has_result(cx, slot, held_since)) {
+            if !has_backlog && (has_expired || verdicts.has_result(cx, slot, evidence_from)) {
                 self.touched.push(slot);
             }
         }
@@ -111,12 +112,12 @@ impl Incidents {
         self.touched.extend(overdue.map(|(slot, _)| slot));
     }
 
-    /// Requests the early checks that [`Self::recheck_outages`] has scheduled.
-    fn request_rechecks(&mut self, cx: &Context<'_>) {
-        self.rechecks
+    /// Requests the early checks that [`Self::schedule_early_checks`] has scheduled.
+    fn request_early_checks(&mut self, cx: &Context<'_>) {
+        self.early_checks
             .retain(|_, returned_at| cx.now.since(*returned_at) < CONFIRM_MAX);
-        for (&slot, &returned_at) in &self.rechecks {
-            if needs_check(cx, slot, returned_at) {
+        for (&slot, &returned_at) in &self.early_checks {
+            if needs_early_check(cx, slot, returned_at) {
                 self.effects.push_back(Effect::CheckSoon(slot));
             }
         }
@@ -125,7 +126,7 @@ impl Incidents {
     /// After a partition, schedules early checks of this node's down targets. The node that notifies the
     /// sinks waits only [`CONFIRM_MAX`] for a check to confirm an outage. That wait may end before the next
     /// regular check.
-    pub(super) fn recheck_outages(&mut self, cx: &Context<'_>) {
+    pub(super) fn schedule_early_checks(&mut self, cx: &Context<'_>) {
         for (slot, active) in cx.active.iter() {
             // Consider the down targets that this node checks in any role. A target that is being
             // handed to the returned node comes back if that node yields it.
@@ -137,7 +138,7 @@ impl Incidents {
             let (target, _) = split_zone(cx.row(slot).name());
             let all_sinks_know = self.alerts.has_outage_by_sink(target).all(|knows| knows);
             if !all_sinks_know {
-                self.rechecks.entry(slot).or_insert(cx.now);
+                self.early_checks.entry(slot).or_insert(cx.now);
             }
         }
     }
@@ -160,7 +161,7 @@ impl Incidents {
         verdicts: &Verdicts,
         pauses: &Pauses,
     ) {
-        for name in std::mem::take(&mut self.gone) {
+        for name in std::mem::take(&mut self.removed_targets) {
             // Skip a removed target if a new one with the same name has been added since.
             if cx.known(&name).is_none() {
                 self.handle(cx, alerts::Input::Subject(name, None));
@@ -180,7 +181,7 @@ impl Incidents {
             };
 
             // After a suppression has ended, the alert may have to wait for a new failure.
-            let subject = self.holds.apply(cx, verdicts, slot, subject);
+            let subject = self.holds.mark_held_incidents(cx, verdicts, slot, subject);
             if self.has_sinks {
                 let name = Arc::clone(&subject.name);
                 self.handle(cx, alerts::Input::Subject(name, Some(Arc::new(subject))));
@@ -264,7 +265,7 @@ impl Incidents {
         let gap_began = self.gaps.incident_start(slot);
         let watch = self.watches.remove(&slot).unwrap_or_default();
 
-        let row = unmasked_row(cx, slot);
+        let row = cx.unmasked_row(slot);
         // A target that has no verdict yet, no alert and no gap cannot have an incident.
         let has_never_changed = row.transition() == 0;
         if has_never_changed && !self.alerts.is_tracked(row.name()) && cause.is_none() {
@@ -293,7 +294,7 @@ impl Incidents {
                 // not restart.
                 let earlier_start = gap_began
                     .or(self.alerts.known_outage_start(row.name()))
-                    .or(self.zone_lost_before(cx, slot, &row));
+                    .or(self.preceding_zone_loss(cx, slot, &row));
                 subject.continuing(earlier_start)
             }
             Condition::Gap(opened) | Condition::PendingGap(opened) => {
@@ -399,7 +400,7 @@ impl Incidents {
         // Only a check that has run since this node learned of an outage confirms it.
         let learned_at = outage
             .is_some()
-            .then(|| watch.held_since().unwrap_or(cx.now));
+            .then(|| watch.evidence_from().unwrap_or(cx.now));
         let has_result = cause.is_none() && verdicts.has_result(cx, slot, learned_at);
         let is_confirmed = has_result
             || cx.row(slot).is_paused()
@@ -505,19 +506,13 @@ impl Incidents {
     }
 
     /// When this node's zone was lost, if the target's first verdict since then is this node's.
-    fn zone_lost_before(&self, cx: &Context<'_>, slot: Slot, row: &OpenRow) -> Option<Wall> {
+    fn preceding_zone_loss(&self, cx: &Context<'_>, slot: Slot, row: &OpenRow) -> Option<Wall> {
         let is_first_verdict = cx.zones_of(slot).is_some_and(|zones| zones.len() == 1)
             && cx.owns(slot)
             && !cx.active[slot.index()].has_passed
             && cx.now.since(cx.members().began()) < row.definition.verdict_time() + CONFIRM_MAX;
         self.zone_lost_at.filter(|_| is_first_verdict)
     }
-}
-
-/// A target's real row. While its zones have no live node, the row is masked as `unknown`. Alerts
-/// use the status behind the mask, so that an ongoing outage does not alert a second time.
-pub(super) fn unmasked_row<'a>(cx: &Context<'a>, slot: Slot) -> &'a Row {
-    cx.masked(slot).unwrap_or_else(|| cx.row(slot))
 }
 
 /// The target to examine when the row in `slot` has changed, or `None` if it has been removed. A
@@ -532,7 +527,7 @@ fn alerting_target(cx: &Context<'_>, slot: Slot) -> Option<Slot> {
 
 /// Whether to check a down target ahead of its schedule. `since` is when the target's alert was put on hold.
 /// A check is needed if none has started since then, or if the target has begun to recover.
-fn needs_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
+fn needs_early_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
     let active = &cx.active[slot.index()];
     if active.role == Role::None || !cx.row(slot).is_outage() {
         return false;

@@ -11,7 +11,7 @@ use base::{Duration, Slot};
 use model::outcome::Probed;
 use model::{Asset, CheckResult, Definition, Expiry, ProbeSpec, Reason, State};
 
-use super::recurrence::{Assessment, Standing, Topic};
+use super::recurrence::{Assessment, Topic, TopicWarning};
 use super::{Incidents, containers};
 use crate::alerts::{Key, Warning};
 use crate::context::Context;
@@ -22,7 +22,7 @@ use crate::timing::{DOMAIN_DATES_DIFFER_MAX, micros};
 /// This many checks in a row begin or end a latency warning.
 const IN_A_ROW: u8 = 3;
 /// The encoding tag under which the stored warnings record the warning period that produced them.
-const THRESHOLD_TAG: u64 = 3;
+const WARNING_PERIOD_TAG: u64 = 3;
 
 /// The tag of the empty field that marks a stored warning as recurring.
 const fn recurring_tag(topic: Topic) -> u64 {
@@ -88,16 +88,18 @@ impl Thresholds {
     }
 }
 
-/// Whether a check shows that a domain's term still `ends` as stored. Nearly equal dates count as
+/// Whether a check shows that a domain's term still `warned_expiry` as stored. Nearly equal dates count as
 /// the same. A `domain` check passes without a date while the registrar has not confirmed a
 /// renewal.
-fn is_unrenewed_domain(cx: &Context<'_>, probed: &Probed, ends: Expiry) -> bool {
-    if ends.of != Asset::Domain || !ProbeSpec::is_domain_tag(cx.row(probed.slot).probe_tag()) {
+fn is_unrenewed_domain(cx: &Context<'_>, probed: &Probed, warned_expiry: Expiry) -> bool {
+    if warned_expiry.of != Asset::Domain
+        || !ProbeSpec::is_domain_tag(cx.row(probed.slot).probe_tag())
+    {
         return false;
     }
     match probed.expiry {
         Some(seen) => {
-            let difference = Duration::from_millis(seen.at.0.abs_diff(ends.at.0));
+            let difference = Duration::from_millis(seen.at.0.abs_diff(warned_expiry.at.0));
             difference <= DOMAIN_DATES_DIFFER_MAX
         }
         None => probed.result == CheckResult::Passed,
@@ -114,12 +116,12 @@ fn stored_field<'a>(cx: &'a Context<'_>, slot: Slot, tag: u64) -> Option<Reader<
 }
 
 /// The warning period, in microseconds, with which the target's stored warning was raised.
-fn stored_threshold(cx: &Context<'_>, slot: Slot) -> Option<u64> {
-    stored_field(cx, slot, THRESHOLD_TAG)?.number().ok()
+fn stored_warning_period(cx: &Context<'_>, slot: Slot) -> Option<u64> {
+    stored_field(cx, slot, WARNING_PERIOD_TAG)?.number().ok()
 }
 
 /// Selects the warning of one topic from a target's `stored` warnings.
-fn stored_standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> Standing {
+fn stored_warning(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> TopicWarning {
     let warning = stored.iter().find(|warning| match warning {
         Warning::Expiry(..) => topic == Topic::Expiry,
         Warning::Slow(..) => topic == Topic::Latency,
@@ -127,7 +129,7 @@ fn stored_standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning
         Warning::Partial(_) => false,
         Warning::Crashed { .. } | Warning::Removed(_) => false,
     });
-    Standing {
+    TopicWarning {
         warning: warning.cloned(),
         is_recurring: warning.is_some() && stored_field(cx, slot, recurring_tag(topic)).is_some(),
     }
@@ -147,7 +149,7 @@ fn with_asset_name(
         return warning;
     };
     let stored_name = stored
-        .filter(|stored| matches!(stored, Warning::Expiry(ends, ..) if *ends == expiry))
+        .filter(|stored| matches!(stored, Warning::Expiry(warned_expiry, ..) if *warned_expiry == expiry))
         .and_then(Warning::asset_name);
 
     // Take the name from this check only if it has seen the certificate or domain of the warning.
@@ -182,36 +184,38 @@ impl Incidents {
             self.recurrences.forget(slot);
         }
 
-        let shared = self.warnings.get(cx.row(slot).name()).cloned();
-        let stored = shared.as_deref().unwrap_or_default();
+        let stored_entry = self.warnings.get(cx.row(slot).name()).cloned();
+        let stored = stored_entry.as_deref().unwrap_or_default();
         // The new warnings follow from the stored ones and this check.
-        let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check;
-        let previous = if forgets { &[] } else { stored };
-        let expiry = self.next_expiry(
+        let ignores_stored = Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check;
+        let previous = if ignores_stored { &[] } else { stored };
+        let expiry = self.next_expiry_warning(
             cx,
             probed,
-            &stored_standing(cx, slot, Topic::Expiry, previous),
+            &stored_warning(cx, slot, Topic::Expiry, previous),
         );
-        let slow = self.next_latency(
+        let latency = self.next_latency_warning(
             cx,
             probed,
-            &stored_standing(cx, slot, Topic::Latency, previous),
+            &stored_warning(cx, slot, Topic::Latency, previous),
         );
 
         // The period is stored with an expiry warning, so that a later check can tell if it has
         // changed.
         let warning_period = match expiry.warning {
-            Some(Warning::Expiry(ends, ..)) => self.thresholds.warning_period(probed, ends.of),
+            Some(Warning::Expiry(warned_expiry, ..)) => {
+                self.thresholds.warning_period(probed, warned_expiry.of)
+            }
             _ => Duration::ZERO,
         };
         let container = probed.container.as_deref();
-        let mut warnings = Vec::from_iter(expiry.warning.into_iter().chain(slow.warning));
+        let mut warnings = Vec::from_iter(expiry.warning.into_iter().chain(latency.warning));
         warnings.extend(containers::warnings(container, stored, cx.wall()));
 
         let is_stuck = Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
         if warnings != stored && !is_stuck {
             let recurring_expiry = expiry.is_recurring.then_some(Topic::Expiry);
-            let recurring_latency = slow.is_recurring.then_some(Topic::Latency);
+            let recurring_latency = latency.is_recurring.then_some(Topic::Latency);
             let recurring = recurring_expiry.into_iter().chain(recurring_latency);
             self.write_warnings(cx, slot, &warnings, warning_period, recurring);
         }
@@ -246,7 +250,7 @@ impl Incidents {
     ) {
         let mut writer = Writer::new();
         writer.raw(&Warning::encode_all(warnings));
-        writer.field_number(THRESHOLD_TAG, micros(warning_period));
+        writer.field_number(WARNING_PERIOD_TAG, micros(warning_period));
         for topic in recurring {
             writer.field_bytes(recurring_tag(topic), &[]);
         }
@@ -256,35 +260,44 @@ impl Incidents {
     }
 
     /// The target's expiry warning after this check.
-    fn next_expiry(&mut self, cx: &Context<'_>, probed: &Probed, stored: &Standing) -> Standing {
+    fn next_expiry_warning(
+        &mut self,
+        cx: &Context<'_>,
+        probed: &Probed,
+        stored: &TopicWarning,
+    ) -> TopicWarning {
         let warning = self
-            .expiry_warning(cx, probed, stored.warning.clone())
+            .expiry_warning_by_check(cx, probed, stored.warning.clone())
             .map(|warning| with_asset_name(cx, probed, warning, stored.warning.as_ref()));
         let is_clean = match stored.warning {
-            Some(Warning::Expiry(ends, ..)) => self.is_renewed(cx, probed, ends),
+            Some(Warning::Expiry(warned_expiry, ..)) => self.is_renewed(cx, probed, warned_expiry),
             _ => false,
         };
         let found = Assessment { warning, is_clean };
-        self.recurrences.count(probed, Topic::Expiry, stored, found)
+        self.recurrences
+            .count_check(probed, Topic::Expiry, stored, found)
     }
 
-    /// Whether a check shows that the term that `ends` has been renewed, while its warning is still
+    /// Whether a check shows that the term that `warned_expiry` has been renewed, while its warning is still
     /// turned on.
-    fn is_renewed(&self, cx: &Context<'_>, probed: &Probed, ends: Expiry) -> bool {
-        let is_later = |seen: Expiry| seen.of == ends.of && seen.at > ends.at;
+    fn is_renewed(&self, cx: &Context<'_>, probed: &Probed, warned_expiry: Expiry) -> bool {
+        let is_later = |seen: Expiry| seen.of == warned_expiry.of && seen.at > warned_expiry.at;
         probed.result == CheckResult::Passed
             && probed.expiry.is_none_or(is_later)
-            && !is_unrenewed_domain(cx, probed, ends)
-            && !self.thresholds.warning_period(probed, ends.of).is_zero()
+            && !is_unrenewed_domain(cx, probed, warned_expiry)
+            && !self
+                .thresholds
+                .warning_period(probed, warned_expiry.of)
+                .is_zero()
     }
 
     /// The target's latency warning after this check.
-    fn next_latency(
+    fn next_latency_warning(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
-        stored: &Standing,
-    ) -> Standing {
+        stored: &TopicWarning,
+    ) -> TopicWarning {
         let threshold = self.thresholds.0.get(&probed.slot);
         let limit = threshold.and_then(|threshold| threshold.latency);
         // This node's own delay does not count against the target.
@@ -292,16 +305,16 @@ impl Incidents {
         let is_fast = took.zip(limit).is_some_and(|(took, limit)| took <= limit);
 
         let found = Assessment {
-            warning: self.latency_warning(cx, probed, stored.warning.clone()),
+            warning: self.latency_warning_by_streak(cx, probed, stored.warning.clone()),
             is_clean: probed.result == CheckResult::Passed && is_fast,
         };
         self.recurrences
-            .count(probed, Topic::Latency, stored, found)
+            .count_check(probed, Topic::Latency, stored, found)
     }
 
     /// The expiry warning after a check, regardless of recurrence: either the `stored` one, or what
     /// the check has found. `None` means no warning.
-    fn expiry_warning(
+    fn expiry_warning_by_check(
         &self,
         cx: &Context<'_>,
         probed: &Probed,
@@ -319,23 +332,28 @@ impl Incidents {
 
         // Find the expiry that this check has seen, and the warning that it calls for by itself.
         let seen = match stored {
-            Some(Warning::Expiry(ends, ..)) if is_unrenewed_domain(cx, probed, ends) => Some(ends),
+            Some(Warning::Expiry(warned_expiry, ..))
+                if is_unrenewed_domain(cx, probed, warned_expiry) =>
+            {
+                Some(warned_expiry)
+            }
             _ => probed.expiry,
         };
         let warning_period = |expiry: Expiry| self.thresholds.warning_period(probed, expiry.of);
         let found = seen.and_then(|seen| Warning::of_expiry(seen, cx.wall(), warning_period(seen)));
 
-        let Some(Warning::Expiry(ends, stored_steps, _)) = stored else {
+        let Some(Warning::Expiry(warned_expiry, stored_steps, _)) = stored else {
             return found;
         };
-        let is_replaced = if warning_period(ends).is_zero() {
+        let is_replaced = if warning_period(warned_expiry).is_zero() {
             // The warning was turned off, so it ends even if the check did not reach the certificate.
             true
-        } else if seen != Some(ends) {
+        } else if seen != Some(warned_expiry) {
             // The check saw a different expiry, or none. Replace the warning if the check passed, or if the
             // new expiry is sooner. A failed check proves no renewal, because it may not have reached the
             // old certificate.
-            probed.result == CheckResult::Passed || seen.is_some_and(|seen| seen.at < ends.at)
+            probed.result == CheckResult::Passed
+                || seen.is_some_and(|seen| seen.at < warned_expiry.at)
         } else if let Some(Warning::Expiry(_, found_steps, _)) = found {
             // The same expiry is replaced only when its warning has reached a further step.
             found_steps > stored_steps
@@ -343,7 +361,7 @@ impl Incidents {
             // The expiry is unchanged, but no longer causes a warning. End the warning only if the
             // warning period has changed. With an unchanged setting, the only cause is that this node's
             // clock is behind the clock of the node that raised the warning.
-            stored_threshold(cx, probed.slot) != Some(micros(warning_period(ends)))
+            stored_warning_period(cx, probed.slot) != Some(micros(warning_period(warned_expiry)))
         };
         if is_replaced { found } else { stored }
     }
@@ -351,7 +369,7 @@ impl Incidents {
     /// Counts a check towards the streak of slow or fast ones, and returns the latency warning
     /// after it, regardless of recurrence. [`IN_A_ROW`] slow checks begin a warning, and as many
     /// fast ones end the `stored` one.
-    fn latency_warning(
+    fn latency_warning_by_streak(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,

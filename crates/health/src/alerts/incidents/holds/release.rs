@@ -31,7 +31,7 @@ pub(super) struct Hold {
     since: Time,
     wait: Wait,
     /// False once the alert is released. The hold is then kept to obtain, write or compare `resumed`.
-    pub(super) is_active: bool,
+    pub(super) blocks_alert: bool,
     /// This node has confirmed the outage, so it writes `resumed` if it is the owner.
     is_confirmed: bool,
     /// The suppression was a maintenance window.
@@ -43,8 +43,8 @@ pub(super) struct Hold {
 /// What a hold waits for.
 #[derive(Clone, Copy, Debug)]
 enum Wait {
-    /// For a failed check, at most `until`. A `resumed` of at least `accepted` reports one on another node.
-    Check { until: Time, accepted: Wall },
+    /// For a failed check, at most `until`. A `resumed` of at least `earliest_report` reports one on another node.
+    Check { until: Time, earliest_report: Wall },
     /// For a job's next run, which must be reported by this time.
     Run(Wall),
 }
@@ -70,7 +70,7 @@ impl Hold {
     /// A hold that waits for the target to fail a check after `end`.
     pub(super) fn for_check(cx: &Context<'_>, row: &OpenRow, end: &End, is_excused: bool) -> Self {
         // Decide the earliest `resumed` that counts as the owner's report about this end.
-        let accepted = if end.is_shared || cx.owns(row.slot) {
+        let earliest_report = if end.is_time_agreed || cx.owns(row.slot) {
             end.at
         } else {
             // The owner reports the time at which it learned of the end, which may precede this
@@ -82,8 +82,11 @@ impl Hold {
         Self {
             end: end.at,
             since: cx.now,
-            wait: Wait::Check { until, accepted },
-            is_active: true,
+            wait: Wait::Check {
+                until,
+                earliest_report,
+            },
+            blocks_alert: true,
             is_confirmed: false,
             is_excused,
             is_renewal: false,
@@ -101,7 +104,7 @@ impl Hold {
             end,
             since: cx.now,
             wait: Wait::Run(deadline),
-            is_active: true,
+            blocks_alert: true,
             is_confirmed: false,
             is_excused,
             is_renewal: false,
@@ -152,13 +155,13 @@ impl Holds {
 
     /// Releases the alert, but keeps the hold.
     fn release(&mut self, slot: Slot) {
-        self.set_active(slot, false);
+        self.set_blocks_alert(slot, false);
     }
 
     /// Puts the alert of a target that has a hold back on hold, or releases it.
-    fn set_active(&mut self, slot: Slot, is_active: bool) {
+    fn set_blocks_alert(&mut self, slot: Slot, blocks_alert: bool) {
         if let Some(hold) = self.holds.get_mut(&slot)
-            && std::mem::replace(&mut hold.is_active, is_active) != is_active
+            && std::mem::replace(&mut hold.blocks_alert, blocks_alert) != blocks_alert
         {
             self.effects.push_back(Effect::Changed(slot));
         }
@@ -166,20 +169,27 @@ impl Holds {
 
     /// Applies what the owner has written to the target's status: ends a hold whose check has had
     /// its result, or joins the owner's wait for a job's run.
-    pub(super) fn read_status(&mut self, cx: &Context<'_>, sources: &Sources<'_>, row: &OpenRow) {
+    pub(super) fn follow_owner_status(
+        &mut self,
+        cx: &Context<'_>,
+        sources: &Sources<'_>,
+        row: &OpenRow,
+    ) {
         let slot = row.slot;
         let status = &row.status;
         let hold = self.holds.get(&slot).copied();
 
         if let Some(hold) = hold
-            && let Wait::Check { accepted, .. } = hold.wait
+            && let Wait::Check {
+                earliest_report, ..
+            } = hold.wait
         {
             let is_over = if row.is_outage() {
                 // The owner has confirmed the outage, or this outage began after the end.
-                status.resumed >= Some(accepted) || status.since >= hold.end
+                status.resumed >= Some(earliest_report) || status.since >= hold.end
             } else {
                 // The target has recovered, unless it has a gap.
-                !self.gaps.contains_key(&slot)
+                !self.gap_starts.contains_key(&slot)
             };
             if is_over {
                 self.end_hold(slot);
@@ -276,7 +286,7 @@ impl Holds {
         let has_run_since_end = runs.last > hold.end;
         if !has_run_since_end {
             let is_waiting = crate::heartbeats::is_waiting(wall, hold.end, deadline);
-            self.set_active(slot, is_waiting);
+            self.set_blocks_alert(slot, is_waiting);
 
             // The job may have reported before the end, and its status has only now caught up.
             let has_missed_nothing =
@@ -305,7 +315,7 @@ impl Holds {
         let is_rising = has_succeeded
             && row.since() < runs.last
             && wall < after(runs.last, rise_time(&row.open()));
-        self.set_active(slot, is_rising);
+        self.set_blocks_alert(slot, is_rising);
     }
 
     /// Writes the wait for a run to the status of a job that this node owns, unless the status has

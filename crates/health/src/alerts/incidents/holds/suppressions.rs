@@ -19,7 +19,7 @@ pub(super) struct End {
     pub(super) from: Wall,
     pub(super) at: Wall,
     /// Whether all nodes have the same `at`. If not, it is the time at which this node learned of the end.
-    pub(super) is_shared: bool,
+    pub(super) is_time_agreed: bool,
     pub(super) is_window: bool,
     /// A dependency has recovered.
     pub(super) is_recovery: bool,
@@ -29,19 +29,19 @@ pub(super) struct End {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum EndTime {
     /// All nodes have this time.
-    Shared(Wall),
+    Agreed(Wall),
     /// This node learned of the end at this time.
     Local(Wall),
 }
 
 impl End {
     const fn new(from: Wall, time: EndTime) -> Self {
-        let (EndTime::Shared(at) | EndTime::Local(at)) = time;
+        let (EndTime::Agreed(at) | EndTime::Local(at)) = time;
         Self {
             number: 0,
             from,
             at,
-            is_shared: matches!(time, EndTime::Shared(_)),
+            is_time_agreed: matches!(time, EndTime::Agreed(_)),
             is_window: false,
             is_recovery: false,
         }
@@ -57,8 +57,8 @@ impl End {
     }
 
     /// The delivery records announce this end, so it needs no number.
-    pub(super) const fn of_sharing(at: Wall) -> Self {
-        Self::new(at, EndTime::Shared(at))
+    pub(super) const fn of_recheck(at: Wall) -> Self {
+        Self::new(at, EndTime::Agreed(at))
     }
 }
 
@@ -136,7 +136,7 @@ impl Suppressions {
         for suppression in expired {
             let end = End::new(
                 start_of(&suppression, &was_active_since),
-                EndTime::Shared(suppression.until),
+                EndTime::Agreed(suppression.until),
             );
             self.add_end(end, suppression);
         }
@@ -183,7 +183,7 @@ impl Suppressions {
         let recorded: BTreeSet<_> = self
             .ended
             .iter()
-            .filter(|(end, _)| end.is_shared)
+            .filter(|(end, _)| end.is_time_agreed)
             .map(|(_, suppression)| (&suppression.id, suppression.until))
             .collect();
 
