@@ -1,9 +1,31 @@
-//! The component that derives incidents from targets, members and stored warnings, and triggers alerts.
+//! Finds out what is wrong with targets, nodes and zones, and tells the alerts state machine.
 //!
-//! It feeds the alerts state machine (`alerts.rs`) with *subjects*: the targets, nodes and zones that can
-//! have incidents. It also keeps the state machine's records in the store. Without a sink, it only follows the gaps
-//! and absences, for the journal. Start reading at [`Incidents::turn`], and drain [`Incidents::poll`] after every call. The
-//! agent sends the messages.
+//! The state machine (`alerts.rs`) decides what to send, but reads neither the targets nor the
+//! store. This component connects it to both. For example, when a target goes down:
+//!
+//! 1. Its row changes, so it is *touched*: marked for examination ([`Incidents::touch`]).
+//! 2. The next turn describes it to the state machine as a *subject*, which is a target, node or
+//!    zone with its *incidents*, the things that are wrong with it ([`Incidents::turn`]).
+//! 3. The state machine asks for a message to a *sink* (a destination for notifications), and for
+//!    writes of *delivery records*, which tell all nodes what that sink may have received
+//!    ([`Incidents::execute_outputs`]).
+//! 4. Every node passes the stored records to its own state machine ([`Incidents::entry_stored`]),
+//!    so that it can take over as the *sender*, the one node that notifies that sink.
+//!
+//! Drain [`Incidents::poll`] after every call. Without a sink, the component still follows gaps and
+//! absences, for the journal (the history of incidents).
+//!
+//! Other terms:
+//!
+//! - A *slot* is a target's index on this node, and a *row* has its definition and status.
+//! - A turn examines one *slice* of the touched targets. The rest is the *backlog*.
+//! - A *gap* is a time in which no node can check a target. An *absence* is a time in which a node
+//!   or a whole zone is missing.
+//! - A *pending* incident lacks evidence, so sinks get neither an alert nor a recovery for it.
+//! - A *hold* keeps an incident pending until the target fails again, for example after a
+//!   maintenance window has ended.
+//! - A *recheck* is the check of a target whose outage was only added to an earlier alert, and so
+//!   has not made a pager ring. If the recheck fails, the outage gets an alert of its own.
 
 pub(crate) mod absences;
 mod condition;
@@ -63,11 +85,13 @@ pub(crate) struct Incidents {
     alerts: Alerts,
     /// Whether any sink is configured.
     has_sinks: bool,
-    /// The targets whose rows have changed since the last turn. `removed_targets` names those that were removed.
+    /// The targets to examine, usually because their rows have changed. May have duplicates.
     touched: Vec<Slot>,
+    /// The names of the targets that have been removed since the last turn.
     removed_targets: Vec<Arc<str>>,
-    /// How many changed targets one turn may examine. The remaining targets are examined at `backlog_at`.
+    /// How many touched targets one turn may examine.
     slice: usize,
+    /// When to continue the work that did not fit into the last turn; `None` if there is none.
     backlog_at: Option<Time>,
     /// Whether `touched` still has targets from [`Self::touch_all`].
     is_reviewing_all: bool,
@@ -79,9 +103,11 @@ pub(crate) struct Incidents {
     relocated: BTreeSet<Slot>,
     /// The targets whose incidents a check result may change.
     watches: BTreeMap<Slot, condition::Watch>,
-    /// Down targets that need an early check after a partition, each with the time at which a peer returned.
+    /// Down targets to check ahead of their schedule after a partition, each with the time at which
+    /// a peer returned.
     early_checks: BTreeMap<Slot, Time>,
-    /// Targets that are down in one of their zones, each with the deadline for the owner's report of that.
+    /// Targets that are down in one of their zones, each with the deadline for the owner's report
+    /// of that.
     reports_due: BTreeMap<Slot, Time>,
     /// Down targets whose alerts wait for the verdict on a dependency.
     waiting_dependents: BTreeSet<Slot>,
@@ -91,12 +117,13 @@ pub(crate) struct Incidents {
     recurrences: Recurrences,
     /// This node's writes that are not on its disk yet, by key.
     pending_writes: PendingWrites<Vec<u8>>,
-    /// For each pending write of delivery records, the entries of peers that `alerts` had seen
-    /// before it.
+    /// By key, for each pending write of delivery records: the versions of the peers' entries that
+    /// `alerts` had seen before it. The write may replace those.
     seen_peer_entries: BTreeMap<Vec<u8>, Vec<Version>>,
     /// The writes that are not on a second disk yet, as store version to the write's number in
     /// `alerts`.
     unconfirmed: BTreeMap<Version, u64>,
+    /// The nodes and zones that are missing now.
     absences: Absences,
     /// The zones that are or recently were without a live node, as (time of the loss, expiry of this entry).
     zone_losses: BTreeMap<Arc<str>, (Wall, Time)>,
@@ -109,10 +136,11 @@ pub(crate) struct Incidents {
     passed_over: Vec<Arc<str>>,
     /// Members that report that they cannot reach any target.
     isolated: BTreeSet<Arc<str>>,
-    /// The sinks that each node has announced it can send to.
+    /// By node, the sinks that it can send to.
     announced_sinks: BTreeMap<Arc<str>, Able>,
     /// The senders of the sinks must be chosen again.
     have_members_changed: bool,
+    /// The failures of the checker itself, such as a full disk.
     faults: Faults,
     long_pauses: LongPauses,
     probes: ProbeKinds,
@@ -173,10 +201,12 @@ impl Incidents {
         }
     }
 
+    /// Notes that the list of members has changed, so that the senders are chosen again.
     pub(crate) const fn members_are_old(&mut self) {
         self.have_members_changed = true;
     }
 
+    /// Whether any sink is configured.
     pub(crate) const fn is_watching(&self) -> bool {
         self.has_sinks
     }
@@ -262,13 +292,16 @@ impl Incidents {
         }
     }
 
-    /// Marks every target that may need an alert for examination, because changes were not tracked
-    /// until the first sink was added.
+    /// Touches every target that may need an alert or a recovery. Called when the first sink is
+    /// added, because the state machine was told of no target while there was no sink.
     fn touch_possible_incidents(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
         let wall = cx.wall();
         for (slot, row) in cx.targets.rows().iter() {
             let may_be_flapping =
                 || row.transition() > 1 && alerts::after(row.since(), alerts::FLAPS_FOR) > wall;
+            // There are two signs of a gap: no node can probe the target, so that its owner is only
+            // a fallback, or this node has a cause to *yield* it, which is to pass it to the next
+            // node.
             let may_have_gap =
                 || cx.owned(slot).is_fallback || verdicts.yields().cause(slot).is_some();
             if row.state() != State::Up || may_have_gap() || may_be_flapping() {
@@ -308,8 +341,10 @@ impl Incidents {
         }
     }
 
-    /// Passes the changed targets to the alerts state machine, and runs it. `is_any_failing`
-    /// returns whether any target is failing but has no verdict yet.
+    /// Passes one slice of the touched targets to the alerts state machine. Then runs the state
+    /// machine, unless a backlog remains, in which case it schedules another turn.
+    ///
+    /// `is_any_failing` returns whether any target is failing but has no verdict yet.
     pub(crate) fn turn(
         &mut self,
         cx: &mut Context<'_>,
@@ -322,8 +357,8 @@ impl Incidents {
             self.is_reviewing_all = false;
         }
 
-        // Run the alerts state machine only once it has received every changed target. It would mistake a
-        // missing target for a recovery.
+        // The state machine must not run on partial knowledge. It would mistake a target that it
+        // has not received yet for a recovery, or send an alert that is about to be put on hold.
         let is_behind = !self.touched.is_empty() || self.holds.is_busy();
         self.backlog_at = is_behind.then(|| cx.now + alerts::SLICE_EVERY);
         if is_behind {
@@ -331,6 +366,8 @@ impl Incidents {
         }
 
         let wall = cx.wall();
+        // A config revision that is not applied yet may define a target that is unknown so far, so
+        // such a target must not get a recovery.
         self.alerts.await_targets(cx.cluster.revision.is_pending);
         self.alerts.needs_zones = cx.targets.has_zones();
         self.alerts.turn(cx.now, wall, &|| is_any_failing(cx));
@@ -361,8 +398,8 @@ impl Incidents {
         }
     }
 
-    /// Finds the alerts that must wait for a new result; see `holds.rs`. `is_review` is set once a
-    /// second, when the existing holds are examined too.
+    /// Puts alerts on hold where they must wait for a new failure, and releases them; see
+    /// `holds.rs`. `is_review` is set once a second, to advance all existing holds too.
     pub(crate) fn update_holds(
         &mut self,
         cx: &Context<'_>,
@@ -386,11 +423,14 @@ impl Incidents {
         std::mem::take(&mut self.have_members_changed)
     }
 
-    /// Passes the live members to the alerts state machine, which chooses the node that notifies each sink.
+    /// Tells the alerts state machine which members can send to which sinks. From those, it chooses
+    /// the sender of each sink.
     pub(crate) fn update_senders(&mut self, cx: &mut Context<'_>) {
         let cluster = &*cx.cluster;
         let is_live =
             |state| matches!(state, membership::State::Alive | membership::State::Suspect);
+        // A member's incarnation is a counter that grows when it restarts, so it tells the member's
+        // current process from earlier ones.
         let incarnations: BTreeMap<&str, u64> = cluster
             .members()
             .membership
@@ -399,7 +439,7 @@ impl Incidents {
             .map(|member| (&*member.name, member.incarnation.0))
             .collect();
 
-        // A sender is a live member that has announced its sinks.
+        // Only a live member that has announced its sinks can become a sender.
         let senders = cluster
             .ownership
             .members()
@@ -416,8 +456,9 @@ impl Incidents {
         self.handle(cx, alerts::Input::Members(senders));
     }
 
-    /// Stores a record of the alerts state machine. `write` is the number under which it is
-    /// confirmed.
+    /// Writes a record of the alerts state machine to the store, or deletes it if `value` is
+    /// `None`. `write` is the number by which [`Self::write_confirmed`] later confirms it to the
+    /// state machine.
     fn write_record(
         &mut self,
         cx: &mut Context<'_>,
@@ -435,9 +476,12 @@ impl Incidents {
         self.unconfirmed.insert(version, write);
     }
 
-    /// Returns `value`, merged with the delivery records from peers that the alerts state machine
-    /// has not seen, because they are not on disk yet. If those were overwritten, the recoveries of
-    /// their alerts would never be sent.
+    /// Returns the `value` to write under `key`, merged with the peers' delivery records that the
+    /// alerts state machine has not seen.
+    ///
+    /// A write replaces all entries that the store has for the key, but the state machine sees a
+    /// peer's entry only once it is on this node's disk. If an unseen record were overwritten, no
+    /// node would know that the sink has received that alert, and its recovery would never be sent.
     fn with_unseen_deliveries(
         &mut self,
         cx: &Context<'_>,
@@ -450,26 +494,28 @@ impl Incidents {
             .iter()
             .filter(|entry| Some(entry.version.origin) != store.origin());
 
-        // Remember which entries the state machine has seen, which are those on disk. The store
-        // still lists them until this write is on disk too, and merging them into a further write
-        // would bring back the records that this one deletes.
+        // Note which entries the state machine has seen, which are those on disk. The store keeps
+        // listing them until this node's write is on disk too. If a second write comes before that,
+        // it uses the same note, or it could merge back the records that the first write has
+        // deleted.
         if !self.pending_writes.contains(key) {
+            let is_on_disk = |version: &Version| store.claims(*version);
             let seen: Vec<Version> = of_peers
                 .clone()
                 .map(|entry| entry.version)
-                .filter(|version| store.claims(*version))
+                .filter(is_on_disk)
                 .collect();
             if !seen.is_empty() {
                 self.seen_peer_entries.insert(key.clone(), seen);
             }
         }
 
-        let seen_peer_entries = self
+        let seen = self
             .seen_peer_entries
             .get(key)
             .map_or(&[][..], Vec::as_slice);
         let unseen: Vec<&[u8]> = of_peers
-            .filter(|entry| !seen_peer_entries.contains(&entry.version))
+            .filter(|entry| !seen.contains(&entry.version))
             .filter_map(|entry| entry.value)
             .collect();
         if unseen.is_empty() {
@@ -487,13 +533,15 @@ impl Incidents {
         }
     }
 
-    /// Handles a change of a store entry that concerns alerts.
+    /// Reads and applies the entry under `key`, after a write to it by any node has reached the
+    /// disk.
     pub(crate) fn entry_stored(&mut self, cx: &mut Context<'_>, key: Key) {
         let bytes = key.to_bytes();
         let entries = cx.cluster.store.entries(&bytes);
-        // While a newer write of this node is on its way to the disk, the stored values are
-        // outdated.
-        if !self.pending_writes.settle(&bytes, &entries) {
+        // This node may have written the key again since. Applying the older values would undo that
+        // write in memory, so wait until it is on disk too.
+        let includes_own_write = self.pending_writes.settle(&bytes, &entries);
+        if !includes_own_write {
             return;
         }
         self.seen_peer_entries.remove(&bytes);
@@ -506,8 +554,11 @@ impl Incidents {
         self.apply_entry(cx, key, values);
     }
 
-    /// Applies a store entry to this component and to the alerts state machine. `values` has the
-    /// entry's concurrent values, and is empty if the entry has been deleted.
+    /// Applies a store entry to this component, and then passes it to the alerts state machine. A
+    /// delivery record is also reported as [`Effect::Notified`], and to the holds if it schedules a
+    /// recheck.
+    ///
+    /// `values` has the entry's concurrent values, and is empty if the entry has been deleted.
     fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, values: Vec<Vec<u8>>) {
         // A delivery record means that some node has notified a sink of this subject, or is about
         // to.
@@ -527,11 +578,12 @@ impl Incidents {
             Key::Able(node) => self.apply_sinks(node, &values),
             Key::Faults(node) => self.apply_faults(cx, node, &values),
             Key::Gaps(node) => self.apply_gaps(cx, node, &values),
-            // A deleted record matters here only to end a target's entry in `relocated`. Skip it
-            // otherwise, because a mass recovery deletes thousands at once.
+            // The record was deleted, so the incident is over. Examining the target again would
+            // only serve to remove it from `relocated`. Skip that if possible, because a mass
+            // recovery deletes thousands of records at once.
             Key::Delivery(..) if values.is_empty() && self.relocated.is_empty() => {}
-            // A node has notified a sink about this target. The next notification may be this node's job, so
-            // pass the target's current state to the alerts state machine.
+            // The state machine forgets targets that have neither an incident nor a record. It may
+            // have to send the next message about this one, so it needs its current state.
             Key::Delivery(_, subject) if !self.alerts.has_outage_or_record(subject) => {
                 self.touch_named(cx, subject);
             }
@@ -544,7 +596,8 @@ impl Incidents {
         }
         self.handle(cx, alerts::Input::Stored(key, values));
 
-        // Only now does the state machine know whether the delivery record announces a recheck.
+        // The state machine has now decoded the record. If the record schedules a recheck, the
+        // holds must request that check.
         if let Some(subject) = notified
             && self.alerts.next_recheck(&subject, None).is_some()
         {
@@ -578,16 +631,16 @@ impl Incidents {
         self.members_are_old();
     }
 
-    /// Applies the start times of gaps and absences that `node` has stored. This node's own entry
-    /// restores its gaps at boot. Later, a peer's entry may tell when this node's zone was lost.
+    /// Reads the entry in which `node` stores when its gaps and absences began. At boot, this node
+    /// restores those times from its own entry. After that, it reads its peers' entries, but only
+    /// to learn when its own zone was lost.
     fn apply_gaps(&mut self, cx: &Context<'_>, node: &Arc<str>, values: &[Vec<u8>]) {
         let value = values.last().map_or(&[][..], Vec::as_slice);
         let is_own = *node == cx.members().name;
         if is_own && cx.is_booting {
             self.gaps.restore(cx.now, value);
         } else if !is_own && !cx.is_booting {
-            let mut of_peer = Gaps::default();
-            of_peer.restore(cx.now, value);
+            let of_peer = Gaps::decode(cx.now, value);
             let key = zone_loss_key(&cx.members().membership.me().meta.zone);
             self.zone_lost_at = of_peer.restored_time(&key).or(self.zone_lost_at);
         }

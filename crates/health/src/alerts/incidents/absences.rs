@@ -1,7 +1,13 @@
-//! Incidents of nodes and zones. Any node may report a node or zone that it cannot reach.
+//! Remembers since when nodes and zones have been absent, and delays the alerts about them.
 //!
-//! Only the return of a node, or its removal from the cluster, ends its incident. The caller
-//! detects the absences.
+//! A node that merely restarts must not cause an alert. An *absence*, the time in which a node or a
+//! whole zone is missing, therefore has a *grace period* of [`RESTART`]. It is *confirmed* if it
+//! has a description for the alert, which a mere suspicion has not. It is *notifiable* once it is
+//! confirmed and its grace period is over. Until then, its incident is *pending*: sinks get neither
+//! an alert nor a recovery.
+//!
+//! `nodes.rs` detects the absences and ends their incidents. The alerts state machine learns of an
+//! absence through a [`Subject`], whose id is [`node_id`] of the name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,12 +18,34 @@ use crate::alerts::{Subject, node_id, zone_as_node};
 use crate::timing::{RESTART, STARTUP};
 
 /// Why a node or a zone is absent.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Why {
-    /// The description for the alert; `None` while the absence is only suspected.
+    /// The description for the alert; `None` while the absence is not confirmed.
     pub(crate) text: Option<Arc<str>>,
-    /// The node's zone, if the whole zone is absent. The zone's alert then suppresses the node's alert.
+    /// The node's zone, if the whole zone is absent. The zone's alert then suppresses the node's
+    /// alert.
     pub(crate) zone: Option<Arc<str>>,
+}
+
+impl Why {
+    /// The node may be dead, but that is not confirmed.
+    pub(super) const SUSPECTED: Self = Self {
+        text: None,
+        zone: None,
+    };
+
+    const fn is_confirmed(&self) -> bool {
+        self.text.is_some()
+    }
+
+    pub(super) fn make_unconfirmed(&mut self) {
+        self.text = None;
+    }
+}
+
+/// The inverse of [`node_id`], which puts one control character before the name.
+pub(super) fn name_in_id(id: &str) -> &str {
+    &id[1..]
 }
 
 #[derive(Debug)]
@@ -33,10 +61,10 @@ struct Absence {
 impl Absence {
     /// Whether the absence keeps its start and its grace period if its reason is now `why`.
     ///
-    /// A reason that changes before the absence is reported restarts the grace period. For example,
-    /// the reason changes when a dead node returns but is late with its checks.
+    /// A reason that changes before the absence is notifiable restarts the grace period. For
+    /// example, the reason changes when a dead node returns but is late with its checks.
     fn continues_as(&self, why: &Why) -> bool {
-        self.why == *why || (self.is_notifiable && why.text.is_some())
+        self.why == *why || (self.is_notifiable && why.is_confirmed())
     }
 
     /// Describes the absence to the alerts state machine. Its incident is pending until the grace
@@ -70,19 +98,19 @@ impl Absences {
         self.0.contains_key(name)
     }
 
-    /// Whether a node or zone that was known to be absent, not just suspected, is no longer in `absent`.
+    /// Whether a node or zone with a confirmed absence is no longer in `absent`.
     pub(crate) fn has_returned(&self, absent: &BTreeMap<Arc<str>, Why>) -> bool {
         let mut before = self.0.iter();
-        before.any(|(name, absence)| absence.why.text.is_some() && !absent.contains_key(name))
+        before.any(|(name, absence)| absence.why.is_confirmed() && !absent.contains_key(name))
     }
 
-    /// The alert id ([`node_id`]) and the start time of each confirmed absence.
+    /// The subject id and the start time of each confirmed absence.
     pub(crate) fn starts(&self) -> impl Iterator<Item = (Arc<str>, Wall)> {
-        let certain = self
+        let confirmed = self
             .0
             .iter()
-            .filter(|(_, absence)| absence.why.text.is_some());
-        certain.map(|(name, absence)| (node_id(name), absence.since))
+            .filter(|(_, absence)| absence.why.is_confirmed());
+        confirmed.map(|(name, absence)| (node_id(name), absence.since))
     }
 
     /// The name, start and description of each absence that may be notified.
@@ -92,8 +120,12 @@ impl Absences {
             .filter_map(|(name, absence)| Some((name, absence.since, absence.why.text.as_ref()?)))
     }
 
-    /// Sets the nodes and zones that are absent now, and returns a [`Subject`] for each new or changed
-    /// absence. `restored_start` looks up the start time of an absence that began before this node restarted.
+    /// Replaces the absences with those in `absent`. Returns the id and the subject of each absence
+    /// that the alerts state machine must be told of: it is new, or its zone or whether it is
+    /// notifiable has changed. Absences that have ended are dropped and not returned.
+    ///
+    /// `restored_start` looks up, by subject id, the start of an absence that began before this
+    /// node restarted.
     pub(crate) fn update(
         &mut self,
         now: Time,
@@ -119,7 +151,7 @@ impl Absences {
             let absence = Absence {
                 since,
                 grace_ends_at,
-                is_notifiable: why.text.is_some() && grace_ends_at <= now,
+                is_notifiable: why.is_confirmed() && grace_ends_at <= now,
                 why,
             };
 

@@ -1,7 +1,18 @@
 //! Decides whether a target has an incident, as a pure function of what this node knows.
 //!
-//! An incident is *pending* while the node lacks the evidence to begin or end it. `targets.rs` collects the
-//! [`Facts`], and examines a target again every second while it has a [`Watch`].
+//! The stored status is not enough. For example, a node that returns from a partition may find a
+//! target marked as down since ten minutes ago. That outage may be over, so the node waits for one
+//! more check before it alerts.
+//!
+//! - An *outage* is in the target's status. A *gap* is a time in which no node can check the
+//!   target, and does not change the status. Either is an *incident*.
+//! - An incident is *pending* while the node lacks the evidence to begin or end it. *Sinks*, the
+//!   destinations of notifications, then get neither an alert nor a recovery.
+//! - A [`Watch`] is the state of the wait for that evidence. While a target has one, it is examined
+//!   again when it has a result or the wait ends.
+//! - The *uplink* is this node's own connection to the network.
+//!
+//! `targets.rs` collects the [`Facts`]. Start reading at [`condition`].
 
 use base::{Duration, Time, Wall};
 use model::Reason;
@@ -13,12 +24,12 @@ use crate::timing::{CONFIRM_MAX, LOSSY_DELAY, RETRY_AFTER};
 pub(super) struct Facts {
     pub(super) interval: Duration,
     pub(super) timeout: Duration,
-    /// The passed checks that end an outage.
+    /// How many passed checks in a row end an outage.
     pub(super) rise: u16,
     pub(super) outage: Option<Outage>,
     pub(super) gap: Gap,
-    /// The target is paused, or a recent check supports its status. For an outage, that check must have run
-    /// since this node learned of it.
+    /// The target is paused, or a recent check supports its status. For an outage, that check must
+    /// have run since this node learned of it.
     pub(super) is_confirmed: bool,
     /// The start of the outage or gap that sinks may have been notified of.
     pub(super) notified_start: Option<Wall>,
@@ -114,8 +125,10 @@ pub(super) fn condition(facts: &Facts, watch: Watch, now: Time) -> (Condition, O
     }
 }
 
-/// An outage counts at once, unless it may already be over. It is then pending until a check
-/// confirms it or the wait for that check ends.
+/// The condition and the next watch of a target whose status shows an outage.
+///
+/// The outage counts at once, unless it was already old when this node learned of it, and so may be
+/// over. It is then pending until a check confirms it or the wait for that check ends.
 fn during_outage(
     facts: &Facts,
     outage: Outage,
@@ -123,7 +136,8 @@ fn during_outage(
     now: Time,
 ) -> (Condition, Option<Watch>) {
     let rise_time = facts.interval * u32::from(facts.rise);
-    // After a reconnection, a target that works again needs time to be marked as up.
+    // Fix the end of the wait when it begins. After a reconnection, a target that works again still
+    // needs `rise` passed checks to be marked as up, so allow for those.
     let longest_wait = if outage.is_reconnected {
         CONFIRM_MAX + rise_time
     } else {
@@ -131,13 +145,15 @@ fn during_outage(
     };
     let until = watch.until.unwrap_or(now + longest_wait);
 
-    // A passed check extends the wait by the time that the target needs to be marked as up.
+    // The wait may run over by `rise_time` if the last check has passed, because the target is then
+    // about to be marked as up. If this node no longer checks the target, its last known result
+    // counts.
     let has_passed = outage.has_passed.unwrap_or(watch.is_recovering);
     let is_recovering = has_passed && now < until + rise_time;
     let may_wait = now < until || is_recovering;
 
-    // An old outage may be over by now. It is doubted from when this node learns of it until a
-    // check confirms it.
+    // An outage is news only at its first examination. After that, the running wait shows that it
+    // is still in doubt.
     let was_waiting = watch.until.is_some();
     let is_doubted = outage.is_old && (outage.is_news || was_waiting) && !facts.is_confirmed;
     if is_doubted && may_wait {
@@ -166,7 +182,10 @@ fn during_gap(
     }
 }
 
-/// The target is clear, unless sinks know of an incident whose end is not proven yet.
+/// The condition and the next watch of a target that has neither an outage nor a lasting gap.
+///
+/// The target is clear, unless sinks were notified of an incident whose end is not proven yet.
+/// `Clear` would send them a recovery, and a mere lack of bad news does not justify that.
 fn without_outage_or_gap(facts: &Facts, watch: Watch, now: Time) -> (Condition, Option<Watch>) {
     // A gap whose cause is gone stays watched, so that the first result closes it.
     let ending_watch = (facts.gap == Gap::Ending).then(Watch::default);
@@ -183,14 +202,14 @@ fn without_outage_or_gap(facts: &Facts, watch: Watch, now: Time) -> (Condition, 
         };
     }
 
-    // A gap does not change the status, so no change of state will end its incident. A result must
-    // end it. On a lossy link, a single result may be luck, so results must keep coming until
-    // `steady_at`.
+    // The status has not changed since the notification, as is usual for a gap. Only a new result
+    // can then show that the incident is over. On a lossy link, a single result may be luck, so
+    // results must keep coming until `steady_at`.
     let steady_at = watch
         .steady_at
         .unwrap_or(now + LOSSY_DELAY + facts.interval * 2);
-    let is_steady = facts.is_confirmed && (!facts.is_lossy || steady_at <= now);
-    if is_steady {
+    let is_end_proven = facts.is_confirmed && (!facts.is_lossy || steady_at <= now);
+    if is_end_proven {
         return (Condition::Clear, ending_watch);
     }
 

@@ -6,7 +6,9 @@ use model::container::{CRASH_WINDOW, Report};
 
 use crate::alerts::Warning;
 
-/// The container's warnings after a check, given the target's `stored` warnings.
+/// A container's warnings after a check: about a recent crash, about its removal, or both. `report`
+/// is what the check has found out about the container, and `stored` has the target's warnings so
+/// far.
 pub(super) fn warnings(report: Option<&Report>, stored: &[Warning], now: Wall) -> Vec<Warning> {
     let Some(report) = report else {
         return Vec::new();

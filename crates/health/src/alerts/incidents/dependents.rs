@@ -1,4 +1,7 @@
 //! Counts the targets that depend on those in a message, so that its reader can judge the impact.
+//!
+//! For example, if `shop` depends on `api` and `api` on `db`, the alert about `db` counts two
+//! dependents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,6 +16,8 @@ use crate::alerts::{Act, Kind, Message};
 pub(super) struct Dependents {
     /// The name and the dependencies of each target that has any.
     targets: BTreeMap<Slot, Dependent>,
+    /// Pairs of a dependency's name and the slot (the index on this node) of a target that depends
+    /// on it.
     by_dependency: BTreeSet<(Arc<str>, Slot)>,
 }
 
@@ -23,8 +28,8 @@ struct Dependent {
 }
 
 impl Dependents {
-    /// Replaces a target's dependencies with those of its new definition, or removes them if it has
-    /// none.
+    /// Forgets the dependencies of the target in `slot`, and records those of its new `definition`.
+    /// That is `None` if the target was removed.
     pub(super) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         if let Some(old) = self.targets.remove(&slot) {
             for dependency in old.depends_on {
@@ -38,7 +43,8 @@ impl Dependents {
         let Some(alerting) = &definition.alerting else {
             return;
         };
-        // A per-zone check is part of its target, and must not be counted again.
+        // A target that is checked from each zone has one internal check per zone, whose name
+        // includes the zone. Count only the target itself.
         let (_, zone) = split_zone(&definition.name);
         if alerting.depends_on.is_empty() || zone.is_some() {
             return;
@@ -54,12 +60,14 @@ impl Dependents {
         self.targets.insert(slot, dependent);
     }
 
-    /// How many further targets depend, directly or not, on the failing targets of the message's incident.
+    /// How many targets depend, directly or not, on the targets with an outage in `message`,
+    /// without counting those themselves. Zero unless the message begins an incident.
     pub(super) fn count(&self, message: &Message) -> usize {
         if message.act != Act::Begins || self.targets.is_empty() {
             return 0;
         }
 
+        // `others` are the alerts that were sent earlier for the same incident, and are still open.
         let items = message.items.iter().chain(&message.others);
         let failing = items.filter(|item| item.kind == Kind::Outage && !item.subject.is_node);
         let mut seen: BTreeSet<&Arc<str>> = failing.map(|item| &item.subject.name).collect();

@@ -1,5 +1,9 @@
-//! Stores and applies the warnings about the checker itself: faults of nodes (`alerts/faults.rs`), and
-//! targets that have been paused for too long (`alerts/long_pauses.rs`).
+//! Stores and applies the warnings about the checker itself.
+//!
+//! A *fault* is a failure of a node, such as a full disk (`alerts/faults.rs`). Each node writes its
+//! own faults to the store, so that whichever node notifies a sink can report them. A *long pause*
+//! is a target that has been paused for so long that it may have been forgotten
+//! (`alerts/long_pauses.rs`).
 
 use std::sync::Arc;
 
@@ -14,7 +18,8 @@ impl Incidents {
         self.faults.report(cx.now, fault, text);
     }
 
-    /// Publishes this node's faults and finds pauses that have become too old. Called once a second.
+    /// Tells `faults` if this node's uplink is lost, has the paused targets examined again if a
+    /// pause has become too long, and stores this node's faults. Called once a second.
     pub(crate) fn update_own_warnings(
         &mut self,
         cx: &mut Context<'_>,
@@ -32,19 +37,21 @@ impl Incidents {
             self.touched.extend(paused.map(|(slot, _)| slot));
         }
 
-        // Write no faults until the store has synced with peers. A peer may hold a fault entry that this node
-        // wrote before a restart, but that never reached this node's disk.
+        // Write no faults until the store has synced with peers. A peer may hold a fault entry that
+        // this node wrote before a restart, but that never reached this node's disk.
         if cx.members().is_ready() {
             self.write_faults(cx);
         }
     }
 
-    /// Stores this node's faults if they have changed, and deletes the entries of former members.
+    /// Stores this node's faults if they have changed. Also deletes the stored faults and gaps of
+    /// nodes that have not been members for a while, for example after a rename.
     fn write_faults(&mut self, cx: &mut Context<'_>) {
         let me = Arc::clone(&cx.members().name);
         let is_member = |name: &str| *name == *me || cx.members().knows(name);
         let mut orphans = self.faults.orphans(cx.now, is_member);
-        // Every node tracks the orphaned entries, but only the first one deletes them.
+        // Every node notes how long those entries have been orphaned, but only the live member
+        // whose name sorts first deletes them.
         orphans.retain(|_| cx.cluster.is_first());
 
         if let Some(entry) = self.faults.changed_entry(&me, cx.now, cx.wall()) {

@@ -1,4 +1,16 @@
-//! Reports to the journal which gaps and absences this node observes, and which it knows to be over.
+//! Reports to the journal which gaps and absences this node observes, and which it knows to be
+//! over.
+//!
+//! The *journal* is the history of incidents. It can follow outages in the stored statuses, but two
+//! kinds of incident have no status: a *gap*, in which no node can check a target, and an
+//! *absence*, in which a node or a zone is missing. For those, the journal asks
+//! [`Incidents::observed`] and [`Incidents::end_of`].
+//!
+//! - A *finding* is a gap that has lasted long enough to be an incident, kept for the journal.
+//! - A *topic* is the journal's key for an incident: its kind, and the name of the target, node or
+//!   zone.
+//! - A *subject* describes a target and its incidents to the alerts state machine.
+//! - A node is *cut off* if it has no contact with a majority of the nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,8 +30,9 @@ use crate::verdicts::{Verdicts, is_cut_off_detail};
 pub(super) struct Findings {
     /// The gaps of at most [`GAPS_MAX`] targets.
     gaps: BTreeMap<Slot, FoundGap>,
-    /// For each open gap, when the target first had no result. The gap opens later if it follows failed
-    /// checks that turned out to be inconclusive, or yields of other nodes.
+    /// For each open gap, when the target first had no result. That can be before the gap opened,
+    /// if failed checks turned out to be inconclusive, or if other nodes tried in vain to check the
+    /// target first.
     starts: BTreeMap<Slot, Wall>,
     /// When this node last had no contact with a majority of the nodes.
     cut_off_at: Option<Time>,
@@ -53,9 +66,10 @@ impl Findings {
             .map_or(opened, |start| opened.min(*start))
     }
 
-    /// A gap as the journal should record it. A gap that this node's own connection causes counts
-    /// only from when the node was last cut off, and is `None` until the node has caught up with
-    /// its peers.
+    /// A gap as the journal should record it, or `None` if it should not be recorded yet.
+    ///
+    /// While this node was cut off, its peers probably checked the target. A gap that this node's
+    /// own connection causes therefore counts only from the last moment at which it was cut off.
     fn for_journal(&self, cx: &Context<'_>, gap: &FoundGap) -> Option<Observed> {
         let mut began = gap.observed.began;
         if gap.is_own_connection
@@ -84,31 +98,27 @@ impl Findings {
 }
 
 impl Incidents {
-    /// Whether a target has to be examined although there is no sink, because it may have a gap. If
-    /// not, drops what is remembered about its gap.
-    pub(super) fn may_have_gap(
-        &mut self,
-        cx: &Context<'_>,
-        verdicts: &Verdicts,
-        slot: Slot,
-    ) -> bool {
-        if cx.unmasked_row(slot).is_outage() {
-            self.gaps.close(slot);
-        } else if self.gaps.is_open(slot) || verdicts.gap_cause(cx, slot).is_some() {
-            return true;
-        }
-
-        self.watches.remove(&slot);
-        self.findings.remove(slot);
-        false
+    /// Whether a target has a gap or a cause for one. An outage takes precedence over a gap.
+    pub(super) fn may_have_gap(&self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
+        !cx.unmasked_row(slot).is_outage()
+            && (self.gaps.is_open(slot) || verdicts.gap_cause(cx, slot).is_some())
     }
 
-    /// Updates the gap that the journal is told of for a target. There is one only if the target's
-    /// current `subject` has a gap that can be alerted on.
+    /// Drops all that is remembered about a target's gap.
+    pub(super) fn forget_gap(&mut self, slot: Slot) {
+        self.gaps.close(slot);
+        self.watches.remove(&slot);
+        self.findings.remove(slot);
+    }
+
+    /// Replaces a target's finding after the target has been examined. It gets a new one only if
+    /// its `subject` has a gap that can be alerted on, and fewer than [`GAPS_MAX`] other targets
+    /// have one.
     pub(super) fn update_finding(&mut self, slot: Slot, subject: Option<&Subject>) {
+        // The finding is rebuilt below, but the start is kept for as long as the gap is open.
         self.findings.gaps.remove(&slot);
         if !self.gaps.is_open(slot) {
-            self.findings.remove(slot);
+            self.findings.starts.remove(&slot);
         }
 
         let Some(subject) = subject.filter(|subject| has_alertable_gap(subject)) else {
@@ -118,7 +128,8 @@ impl Incidents {
             return;
         }
 
-        // The subject may keep the start of an earlier gap, whose recovery is not delivered yet.
+        // If the recovery from an earlier gap is not delivered yet, the subject still has the start
+        // of that gap. The journal needs the start of the current one, so take the later time.
         let opened = self.gaps.incident_start(slot).unwrap_or(subject.since);
         let observed = Observed {
             topic: Topic::new(IncidentKind::Gap, &subject.name),
@@ -136,10 +147,11 @@ impl Incidents {
         );
     }
 
-    /// The incidents that this node observes. Call this once a second.
+    /// The absences and gaps that this node observes now. Call this once a second, because it also
+    /// notes whether the node is cut off.
     ///
-    /// A node that is cut off from the majority has a gap for every target, although its peers probably check
-    /// them. It leaves those gaps to its peers, and the journal records them only if they are notified.
+    /// A node that is cut off has a gap for every target, although its peers probably check them.
+    /// It leaves those gaps to its peers, and the journal records them only if they are notified.
     pub(crate) fn observed(&mut self, cx: &Context<'_>) -> Vec<Observed> {
         if is_cut_off(cx) {
             self.findings.cut_off_at = Some(cx.now);
@@ -170,7 +182,7 @@ impl Incidents {
         topic: &Topic,
     ) -> Option<(Wall, Ending)> {
         let name = &topic.name;
-        let (id, is_back) = match topic.kind {
+        let (absence_name, is_back) = match topic.kind {
             IncidentKind::Gap => return self.end_of_gap(cx, verdicts, name),
             IncidentKind::Node => (Arc::clone(name), cx.members().living(name).is_some()),
             IncidentKind::Zone => (
@@ -180,14 +192,15 @@ impl Incidents {
             IncidentKind::Outage | IncidentKind::Uplink => return None,
         };
 
-        // After a start or a stall, this node's knowledge of the members is outdated.
-        if self.absences.contains(&id) || cx.continuity.running_for(cx.now) < RESTART {
+        // After a start or a stall, this node may not have noticed the absence yet.
+        let are_members_outdated = cx.continuity.running_for(cx.now) < RESTART;
+        if self.absences.contains(&absence_name) || are_members_outdated {
             return None;
         }
 
         if is_back {
             Some((cx.wall(), Ending::Recovered))
-        } else if is_remembered(cx, &id) {
+        } else if is_remembered(cx, &absence_name) {
             // A peer still knows the node, so it has not been removed from the cluster.
             None
         } else {
@@ -214,6 +227,7 @@ impl Incidents {
         if row.is_paused() {
             return Some((cx.wall(), Ending::Paused));
         }
+        // The target has proved to be down, so the gap ends where the outage begins.
         if row.is_outage() {
             let outage = alerts::outage(&row.status());
             return Some((
@@ -222,6 +236,8 @@ impl Incidents {
             ));
         }
 
+        // A recovery needs a result, and no sign that the gap goes on. A target in `watches` is
+        // still waiting for the results that settle its incident.
         let may_last = self.gaps.is_open(slot)
             || self.watches.contains_key(&slot)
             || verdicts.gap_cause(cx, slot).is_some();

@@ -1,9 +1,22 @@
-//! Tracks gaps: times in which no node can check a target. A gap becomes an incident, which can be alerted
-//! on, once it has lasted as long as marking a failing target as down would take.
+//! Tracks *gaps*, the times in which no node can check a target, and decides when they are alerted
+//! on.
+//!
+//! A gap is *young* at first. It becomes an *incident*, which can be alerted on, once it has lasted
+//! as long as marking a failing target as down would take, plus a grace period. For example, with
+//! an interval of 10 s, a timeout of 2 s and `fall` = 3 (the failed checks that make a target
+//! down), that is after 20 s + 2 s + [`GAP_GRACE`]. Young gaps with the same reason can *join* it:
+//! they become incidents early, so that one notification covers them all.
 //!
 //! Every node derives the gaps from its own state. Gaps do not change a target's status, because a
-//! disconnected node must not overwrite the status of a target that others can check. Each node stores one
-//! start time per cause of gaps, so that a restart does not postpone the incidents.
+//! disconnected node must not overwrite the status of a target that others can check.
+//!
+//! So that a restart does not postpone the incidents, each node has a store entry with one
+//! [`Summary`] per reason. The next process *inherits* those, and its new gaps continue them. The
+//! entry also has *extras*: other values that are stored in the same form, such as the start of a
+//! node's absence.
+//!
+//! A *slot* is a target's index on this node, and a *job* is a target that sends heartbeats instead
+//! of being probed. `now` is the monotonic clock, and `wall` the wall clock.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,28 +45,39 @@ pub(crate) fn unseen_member_key(name: &str) -> Arc<str> {
 #[derive(Debug)]
 struct Gap {
     since: Wall,
-    /// From this time on, the gap becomes an incident as soon as another gap with the same reason does.
+    /// From this time on, the gap becomes an incident as soon as another gap with the same reason
+    /// does.
     joins_at: Time,
     reason: AlertReason,
-    /// When the gap becomes an incident; `None` once it has.
-    incident_at: Option<Time>,
+    stage: Stage,
     /// When a live node returned to the target's zones. Set only if the gap began because they had none.
     zone_returned_at: Option<Time>,
 }
 
-/// A summary of the open gaps that share a reason. It is stored, so that they can resume after a restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The gap becomes an incident when it is `due`.
+    Young {
+        due: Time,
+    },
+    Incident,
+}
+
+/// What is stored about the open gaps that share a reason, so that they can resume after a restart.
 #[derive(Debug, Default)]
 struct Summary {
+    /// How many open gaps have this reason. Not stored.
     count: usize,
     /// The latest start among the gaps, so that none is dated too early after a restart.
     since: Wall,
     /// The longest time that a restarted node needs to detect one of these gaps again.
     found_within: Duration,
+    /// One of these gaps has become an incident.
     has_incident: bool,
 }
 
 impl Summary {
-    /// The form in which another time is stored next to the gaps.
+    /// The form in which an extra is stored.
     const fn of_extra(since: Wall) -> Self {
         Self {
             count: 1,
@@ -79,9 +103,9 @@ struct Waits {
     grace: Duration,
     /// The whole wait, including `grace`.
     full: Duration,
-    /// The wait that remains, however long the target has already been without a result.
+    /// The shortest wait, however long the target has already been without a result.
     least: Duration,
-    /// The wait after which the gap may share another gap's notification.
+    /// The wait after which the gap may join another one.
     to_join: Duration,
 }
 
@@ -89,9 +113,11 @@ impl Waits {
     /// The waits for a gap with this cause. In total, a gap waits as long as the target's `fall`
     /// failed checks would take, plus a grace period.
     fn of(definition: &Definition, cause: &Cause) -> Self {
-        // A job with a gap has usually missed its heartbeat already. The exception is a node that
-        // is cut off, which has a gap for every job.
+        // A job with a gap has usually missed its heartbeat already, so its own grace period has
+        // passed and it gets a shorter one here. The exception is a node that is cut off from its
+        // peers, which has a gap for every job.
         let is_late_job = definition.probe.is_push() && !is_cut_off_detail(cause.detail.as_deref());
+        // A domain's registry may be down for hours, so its gap waits much longer.
         let is_domain = ProbeSpec::is_domain_tag(definition.probe.tag());
 
         let grace = if is_late_job {
@@ -113,6 +139,7 @@ impl Waits {
 
         Self {
             grace,
+            // The first of the `fall` checks is the one at which the gap opens.
             full: definition.interval * (u32::from(definition.rule.fall) - 1) + grace,
             least: if is_domain { DOMAIN_GAP_GRACE } else { STARTUP },
             to_join,
@@ -145,9 +172,12 @@ pub(crate) struct Gaps {
 }
 
 impl Gaps {
-    /// Opens a gap for a target unless it has one. Returns the gap's start if the gap has become an
-    /// incident. `earliest_start` is the last time at which the target is known to have had a
-    /// result, so no gap starts earlier.
+    /// Records that a target cannot be checked because of `cause`. Returns the gap's start if the
+    /// gap is an incident, and `None` while it is young.
+    ///
+    /// Opens a gap unless the target has one. Then updates the gap from `cause`: it may become due
+    /// sooner, and it notes whether a node has returned to the target's zones. `earliest_start` is
+    /// the last time at which the target is known to have had a result, so no gap starts earlier.
     pub(crate) fn open_or_update(
         &mut self,
         now: Time,
@@ -166,7 +196,7 @@ impl Gaps {
                 since,
                 joins_at: now + waits.to_join,
                 reason,
-                incident_at: Some(due),
+                stage: Stage::Young { due },
                 zone_returned_at: None,
             };
             self.open.insert(slot, gap);
@@ -174,12 +204,14 @@ impl Gaps {
         }
         let gap = self.open.get_mut(&slot).expect("the gap is open");
 
-        // The time for which the target has already been without a result counts towards the wait.
+        // The target may have been without a result for `cause.delay` already, which counts towards
+        // the wait. This is a second estimate of when the gap is due, not a further discount: the
+        // earlier of the two applies.
         let sooner = now + waits.full.saturating_sub(cause.delay).max(waits.least);
-        if let Some(due) = gap.incident_at
+        if let Stage::Young { due } = gap.stage
             && sooner < due
         {
-            gap.incident_at = Some(sooner);
+            gap.stage = Stage::Young { due: sooner };
             self.timers.remove(&(due, slot));
             self.timers.insert((sooner, slot));
         }
@@ -187,11 +219,12 @@ impl Gaps {
         // If the gap began for lack of a live node and now has another cause, a node has returned.
         let has_returned = !cause.is_no_live_node() && gap.reason == AlertReason::NO_LIVE_NODE;
         gap.zone_returned_at = has_returned.then(|| gap.zone_returned_at.unwrap_or(now));
-        gap.incident_at.is_none().then_some(gap.since)
+        (gap.stage == Stage::Incident).then_some(gap.since)
     }
 
-    /// Adds a new gap to the group of its reason, and returns the gap's start. That is `wall`,
-    /// unless the gap continues one from before the restart.
+    /// Counts a new gap in the summary of its reason, and returns the gap's start. That is `wall`,
+    /// unless the gap continues an inherited one, whose start it then takes, but none before
+    /// `earliest_start`.
     fn add_to_summary(
         &mut self,
         reason: &AlertReason,
@@ -200,7 +233,8 @@ impl Gaps {
         definition: &Definition,
         waits: Waits,
     ) -> Wall {
-        // A stored gap that never became an incident is continued only if it is recent.
+        // An inherited gap that never became an incident is continued only if it is recent.
+        // Otherwise, a node that was stopped for a day would date a new gap a day back.
         let max_age = waits.full.max(waits.least) + NEWS_MAX;
         let continued = self
             .inherited
@@ -212,6 +246,8 @@ impl Gaps {
         let summary = self.summaries.entry(reason.clone()).or_default();
         summary.count += 1;
         summary.since = summary.since.max(since);
+        // A restarted node notices the gap at the target's next check, so the summary must stay
+        // valid for an interval and the grace period.
         summary.found_within = summary.found_within.max(definition.interval + waits.grace);
         summary.has_incident |= continued.is_some_and(|old| old.has_incident);
         since
@@ -220,6 +256,13 @@ impl Gaps {
     /// When a live node returned to the target's zones, if the gap began because they had none.
     pub(crate) fn zone_returned_at(&self, slot: Slot) -> Option<Time> {
         self.open.get(&slot)?.zone_returned_at
+    }
+
+    /// Decodes a peer's store entry, for use with [`Self::restored_time`].
+    pub(super) fn decode(now: Time, value: &[u8]) -> Self {
+        let mut gaps = Self::default();
+        gaps.restore(now, value);
+        gaps
     }
 
     /// Restores the summaries of the gaps from the bytes that [`Self::take_change`] returned before
@@ -234,16 +277,16 @@ impl Gaps {
         }
     }
 
-    /// The start time that the previous process stored under this key.
+    /// The time that the restored entry has under `key`: the start of gaps, or an extra.
     pub(crate) fn restored_time(&self, key: &str) -> Option<Wall> {
         self.inherited
             .get(key)
             .map(|inherited| inherited.summary.since)
     }
 
-    /// Returns the encoded groups of gaps and `extras`, if they changed since the last call. `extras` are other
-    /// times that must survive a restart, such as the start of a node's absence. The encoding is empty if
-    /// there are no gaps and no facts.
+    /// Drops the inherited summaries that have expired, and returns the new value of this node's
+    /// store entry if it has changed since the last call. The value is empty if there are no
+    /// summaries and no `extras`.
     pub(crate) fn take_change(
         &mut self,
         now: Time,
@@ -259,7 +302,7 @@ impl Gaps {
         Some(encoded)
     }
 
-    /// Encodes the summaries of the open and inherited gaps, and the other `extras`, sorted by key.
+    /// Encodes the summaries of the open and inherited gaps, and the `extras`, sorted by key.
     fn encode(&self, extras: Vec<(Arc<str>, Wall)>) -> Vec<u8> {
         let extras: Vec<_> = extras
             .into_iter()
@@ -282,7 +325,8 @@ impl Gaps {
         for (key, summary) in summaries {
             writer.bytes(key.as_bytes());
             writer.signed(summary.since.0);
-            writer.number(crate::timing::micros(summary.found_within) / 1_000);
+            let found_within_ms = crate::timing::micros(summary.found_within) / 1_000;
+            writer.number(found_within_ms);
             writer.number(summary.has_incident.into());
         }
         writer.finish()
@@ -295,16 +339,16 @@ impl Gaps {
     /// The start of a target's gap, if the gap has become an incident.
     pub(crate) fn incident_start(&self, slot: Slot) -> Option<Wall> {
         let gap = self.open.get(&slot)?;
-        gap.incident_at.is_none().then_some(gap.since)
+        (gap.stage == Stage::Incident).then_some(gap.since)
     }
 
-    /// Closes a target's gap, if it has one. The last gap of a reason also drops the stored start
-    /// time.
+    /// Closes a target's gap, if it has one. If no other gap has its reason, also drops the current
+    /// and the inherited summary of that reason, so that a later gap starts afresh.
     pub(crate) fn close(&mut self, slot: Slot) {
         let Some(gap) = self.open.remove(&slot) else {
             return;
         };
-        if let Some(due) = gap.incident_at {
+        if let Stage::Young { due } = gap.stage {
             self.timers.remove(&(due, slot));
         }
 
@@ -319,8 +363,8 @@ impl Gaps {
         }
     }
 
-    /// Turns the gaps that are due into incidents, and returns their targets. Other gaps with the same reason
-    /// become incidents early, so that one notification covers them all.
+    /// Turns the young gaps that are due into incidents, together with those that can join them.
+    /// Returns their targets.
     pub(crate) fn promote_due(&mut self, now: Time) -> Vec<Slot> {
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
         let due_reasons: BTreeSet<_> = expired
@@ -330,6 +374,7 @@ impl Gaps {
             return Vec::new();
         }
 
+        // Remove the timers of the gaps that are due or join one.
         let is_due = |(due, slot): &(Time, Slot)| {
             let gap = &self.open[slot];
             let joins_another = gap.joins_at <= now && due_reasons.contains(&gap.reason);
@@ -349,7 +394,7 @@ impl Gaps {
         for slot in &due {
             self.open
                 .entry(*slot)
-                .and_modify(|gap| gap.incident_at = None);
+                .and_modify(|gap| gap.stage = Stage::Incident);
         }
         due
     }

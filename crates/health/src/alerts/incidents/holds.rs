@@ -1,14 +1,32 @@
-//! Holds a target's alert until it fails again, after an *end*: a suppression (a maintenance
-//! window, a silence or an acknowledgement) or a shared ring has ended, or a dependency has
-//! recovered. A failure from before the end says nothing about the time after it.
+//! Keeps an alert back until the target fails again, after the reason for keeping quiet has ended.
 //!
-//! Every node finds the same ends, in `holds/suppressions.rs` or in the delivery records, and puts
-//! the affected targets on hold here. The owner checks at once, or waits for a job's next run, and
-//! tells the other nodes through [`Status::resumed`] (`holds/release.rs`). Holds are kept even
-//! without sinks, because the time on hold after a maintenance window is not downtime. Start
-//! reading at [`Holds::advance`].
+//! For example, a server is down during its maintenance window, and is back just before the window
+//! ends. Its status still says `down`, but that failure says nothing about the time after the
+//! window. So its alert is put on *hold*, and the target is checked at once. Only a new failure
+//! releases the alert.
 //!
-//! [`Status::resumed`]: model::Status::resumed
+//! An *end* is any event that causes such a hold:
+//!
+//! - A *suppression* has ended: a maintenance window, a silence or an acknowledgement.
+//! - A dependency has recovered, whose outage had suppressed the target's alert.
+//! - A *recheck* is due. The target's outage was only added to an earlier alert, so that a pager
+//!   did not ring again (it *shared the ring*). Now it gets an alert of its own if it still fails.
+//!
+//! Every node finds the same ends, and puts the affected targets on hold here. `holds/release.rs`
+//! then obtains the result. Start reading at [`Holds::advance`].
+//!
+//! Other terms:
+//!
+//! - A *job* is a target that sends a heartbeat for each *run* instead of being probed. It cannot
+//!   be checked early, so its hold waits for its next run.
+//! - A *gap* is a time in which no node can check a target.
+//! - A *candidate* is a target that an end can affect: a job, or a target with an outage or a gap.
+//! - A target is *excused* if its time on hold follows a maintenance window, and so does not count
+//!   as downtime. For that, holds are kept even without sinks.
+//! - A target that is checked from each zone has one *per-zone check* for each, with its own row.
+//! - A *subject* describes a target to the alerts state machine. For a *pending* incident in it,
+//!   sinks get neither an alert nor a recovery.
+//! - `resumed`, in a status or a subject, is the time of the latest end that has been acted on.
 
 mod release;
 mod suppressions;
@@ -59,13 +77,15 @@ struct Candidate {
     outage_began: Option<Wall>,
     /// When the gap began.
     gap_began: Option<Wall>,
-    /// The [`End::number`] up to which ends have been applied.
+    /// Ends are numbered as this node learns of them. Those up to this [`End::number`] have been
+    /// applied to the target.
     applied_up_to: u64,
     /// A window has excused the job's run, but the job is still suppressed by another one.
     is_excused: bool,
-    /// The last recheck after a shared ring that has been applied.
+    /// The time of the last recheck that has been applied.
     rechecked_at: Option<Wall>,
-    /// When the next one is due. A wrong wall clock cannot postpone it.
+    /// When the next recheck is due, on the monotonic clock, so that a wrong wall clock cannot
+    /// postpone it.
     recheck_due: Option<Time>,
 }
 
@@ -89,7 +109,7 @@ struct Recovery {
 pub(crate) struct Holds {
     suppressions: Suppressions,
     candidates: BTreeMap<Slot, Candidate>,
-    /// The watched targets by the names of their dependencies.
+    /// Pairs of a dependency's name and a candidate that depends on it.
     dependents: BTreeSet<(Arc<str>, Slot)>,
     /// By name: the latest recovery of a target or of one of its dependencies.
     recoveries: BTreeMap<Arc<str>, Recovery>,
@@ -98,7 +118,7 @@ pub(crate) struct Holds {
     holds: BTreeMap<Slot, Hold>,
     /// When to examine each target whose recheck lies ahead.
     rechecks: BTreeSet<(Time, Slot)>,
-    /// The names of the targets whose delivery records have received the time of a recheck.
+    /// The names of the targets whose delivery records have just scheduled a recheck.
     with_new_recheck: Vec<Arc<str>>,
     /// The targets to examine.
     queue: BTreeSet<Slot>,
@@ -139,8 +159,9 @@ impl Holds {
         self.record_recovery(name, &before, EndTime::Local(wall));
     }
 
-    /// Returns `subject` with its incidents marked as pending where a hold makes them wait. Also
-    /// records whether the target has a gap.
+    /// Returns `subject` with its incidents marked as pending where a hold makes them wait, and
+    /// with `resumed` brought up to date. Also records whether the target has a gap, and queues it
+    /// if that has changed.
     pub(super) fn mark_held_incidents(
         &mut self,
         cx: &Context<'_>,
@@ -150,6 +171,7 @@ impl Holds {
     ) -> Subject {
         self.track_gap(slot, &subject);
 
+        // A partial outage is one that too few zones see for the target to count as down.
         if self.holds_partial_warning(cx, verdicts, slot) {
             for incident in subject.incidents.iter_mut() {
                 if incident.kind == Kind::Condition(Condition::Partial) {
@@ -159,10 +181,10 @@ impl Holds {
         }
 
         let hold = self.holds.get(&slot);
-        // `resumed` is the latest end that the outage has outlasted. Add the ends that this node
-        // knows, because the owner releases an alert before it has written `resumed` to the status.
+        // The subject has `resumed` from the status, which lags behind: the target's owner releases
+        // an alert before it writes `resumed`, and after a gap it may not write it at all. So also
+        // count the end of this node's hold, and the last recheck.
         subject.resumed = subject.resumed.max(hold.map(|hold| hold.end));
-        // A hold may also end without that write, as for a gap.
         let rechecked_at = self
             .candidates
             .get(&slot)
@@ -211,8 +233,8 @@ impl Holds {
             .is_some_and(|hold| hold.blocks_alert && hold.is_excused)
     }
 
-    /// Finds the suppressions that have ended, and examines up to `slice` of the targets that may
-    /// be affected.
+    /// Queues the targets that an ended suppression or a newly scheduled recheck may affect, and
+    /// examines up to `slice` of the queued targets.
     pub(super) fn advance(
         &mut self,
         cx: &Context<'_>,
@@ -225,7 +247,7 @@ impl Holds {
             self.queue.extend(self.candidates.keys());
         }
 
-        // Examine the targets whose shared ring has ended, with their per-zone checks.
+        // A recheck applies to the per-zone checks of a target too.
         for name in std::mem::take(&mut self.with_new_recheck) {
             if let Some(target) = cx.known(&name) {
                 self.queue.insert(target.slot);
@@ -234,35 +256,38 @@ impl Holds {
             }
         }
 
-        // The work of a turn is counted in matches, so a target with many suppressions uses more of
-        // the slice.
+        // Limit the work, so that a turn stays short. Each target costs `MATCHES_PER_TARGET`, and
+        // `examine` adds one for each suppression that it matches the target against.
         self.work_done = 0;
         while self.work_done / MATCHES_PER_TARGET < slice
             && let Some(slot) = self.queue.pop_first()
         {
             self.work_done += MATCHES_PER_TARGET;
-            // Use the real row of a target that is shown as `unknown` because its zones have no
-            // live node.
-            if let Some(row) = cx.masked(slot).or_else(|| cx.targets.rows().get(slot)) {
+            // A target whose zones have no live node is shown as `unknown`, so prefer its stored
+            // row. A target that has been removed has neither.
+            let stored_row = cx.masked(slot);
+            if let Some(row) = stored_row.or_else(|| cx.targets.rows().get(slot)) {
                 self.examine(cx, sources, &row.open(), probes);
             }
         }
     }
 
-    /// Repeats checks and ends the holds that are over. Call it once a second.
+    /// Does the work that depends on time: forgets old recoveries, queues the targets whose
+    /// rechecks are due, and advances the holds, which may end them or request checks. Call it once
+    /// a second.
     pub(super) fn review(&mut self, cx: &Context<'_>, sources: &Sources<'_>) {
         let wall = cx.wall();
         self.recoveries
             .retain(|_, recovery| wall < after(recovery.end.at, NEWS_MAX));
 
-        // Queue the targets whose recheck after a shared ring is due.
         let until_now = ..=(cx.now, Slot(u32::MAX));
         let due = self.rechecks.extract_if(until_now, |_| true);
         self.queue.extend(due.map(|(_, slot)| slot));
 
         let mut to_advance = Vec::new();
         for (&slot, hold) in &self.holds {
-            // A dead job keeps its hold until it succeeds, which changes its row.
+            // Skip a job that is still down after its wait. Nothing changes for it until it
+            // succeeds, and that queues it anyway, because its row changes.
             let is_dead_job = hold.is_for_run() && !hold.blocks_alert && cx.row(slot).is_outage();
             if !is_dead_job {
                 to_advance.push(slot);
@@ -273,7 +298,7 @@ impl Holds {
         }
     }
 
-    /// Starts to watch a target, to which all ends so far have been applied.
+    /// Adds a candidate, to which all ends so far have been applied.
     fn add_candidate(&mut self, slot: Slot, mut candidate: Candidate) {
         for name in &candidate.dependencies {
             self.dependents.insert((Arc::clone(name), slot));
@@ -282,7 +307,7 @@ impl Holds {
         self.candidates.insert(slot, candidate);
     }
 
-    /// Stops watching a target, and returns what was known of it.
+    /// Removes a candidate and returns it. Returns an empty one if the target was no candidate.
     fn take_candidate(&mut self, slot: Slot) -> Candidate {
         let candidate = self.candidates.remove(&slot).unwrap_or_default();
         for name in &candidate.dependencies {
@@ -302,7 +327,7 @@ impl Holds {
         }
     }
 
-    /// Applies a recovery to the dependents of the target `name`.
+    /// Records a recovery under the target `name`, and queues the targets that depend on it.
     fn pass_on_recovery(&mut self, name: Arc<str>, mut recovery: Recovery) {
         // Ignore a recovery that is no later than the last. This also stops one from circling in a
         // dependency cycle.
@@ -319,9 +344,11 @@ impl Holds {
         self.recoveries.insert(name, recovery);
     }
 
-    /// Brings one target's hold up to date. If the target has recovered, passes that on to its
-    /// dependents. If it fails or is a job, applies the new ends that affect it, and advances its
-    /// hold.
+    /// Brings one target's hold up to date.
+    ///
+    /// If the target has recovered, passes that on to its dependents. If it is no longer a
+    /// candidate or is paused, ends its hold. Otherwise, begins a hold if a new end affects it, and
+    /// advances its hold.
     fn examine(
         &mut self,
         cx: &Context<'_>,
@@ -331,14 +358,15 @@ impl Holds {
     ) {
         let slot = row.slot;
         let wall = cx.wall();
+        // Take the target out of the candidates. It is put back below if it still is one.
         let before = self.take_candidate(slot);
         let outage_began = row.is_outage().then_some(row.status.since);
         let gap_began = self.gap_starts.get(&slot).copied();
 
         let has_incident = outage_began.is_some() || gap_began.is_some();
         if !has_incident {
-            // The end of an outage is in the replicated status, whereas each node derives gaps by
-            // itself.
+            // All nodes agree on when an outage ended, because that is in the replicated status.
+            // The end of a gap is only known locally.
             let time = if before.outage_began.is_some() {
                 EndTime::Agreed(row.status.since)
             } else {
@@ -347,8 +375,8 @@ impl Holds {
             self.record_recovery(row.name(), &before, time);
         }
 
-        let can_be_held = has_incident || sources.jobs.is_push(slot);
-        if row.is_paused() || !can_be_held {
+        let is_candidate = has_incident || sources.jobs.is_push(slot);
+        if row.is_paused() || !is_candidate {
             return self.end_hold(slot);
         }
 
@@ -376,7 +404,8 @@ impl Holds {
         self.advance_hold(cx, sources, slot);
     }
 
-    /// Holds the target's alert until its next failed check, if a new end affects it.
+    /// Holds the target's alert until its next failed check, if a new end affects it. Rechecks that
+    /// are due count as ends, and are marked as applied in `candidate`.
     fn hold_for_check_if_affected(
         &mut self,
         cx: &Context<'_>,
@@ -406,8 +435,8 @@ impl Holds {
         self.begin_hold(row.slot, Hold::for_check(cx, row, &end, is_excused));
     }
 
-    /// Returns the time of the target's next recheck after a shared ring, and marks it as applied.
-    /// If that recheck is not due yet, schedules another examination of the target instead.
+    /// Returns the time of the target's next recheck if it is due, and marks it as applied. If it
+    /// is not due yet, schedules another examination of the target and returns `None`.
     fn take_due_recheck(
         &mut self,
         cx: &Context<'_>,
@@ -419,6 +448,8 @@ impl Holds {
         let at = sources
             .alerts
             .next_recheck(&subject.name, candidate.rechecked_at)?;
+        // `at` may come from another node's clock. So that a wrong clock cannot postpone the
+        // recheck, limit the wait, and keep the deadline from the first call.
         let wait = between(cx.wall(), at).min(BOOT_WAIT);
         let due = *candidate.recheck_due.get_or_insert(cx.now + wait);
         if cx.now < due {
@@ -431,8 +462,12 @@ impl Holds {
         Some(at)
     }
 
-    /// Moves the start of `end` past the suppressions that ended between `began` and it. The
-    /// owner's report about an earlier end must not be taken for one about this end.
+    /// Returns `end` with its `from` moved to just after the previous suppression that ended during
+    /// the incident, if there is one. `began` is the start of the incident.
+    ///
+    /// A hold may accept a `resumed` as early as `from` as the owner's report that the target has
+    /// failed again. If two suppressions overlap, the report about the first end could otherwise
+    /// release the hold for the second.
     fn starting_after_earlier_ends(&self, mut end: End, began: Wall) -> End {
         let previous = self
             .suppressions
@@ -442,13 +477,14 @@ impl Holds {
             .take_while(|at| *at < end.at)
             .last();
         if let Some(previous) = previous {
-            let floor = after(previous, Duration::from_secs(1)).min(end.at);
-            end.from = end.from.max(floor);
+            let just_after_previous = after(previous, Duration::from_secs(1)).min(end.at);
+            end.from = end.from.max(just_after_previous);
         }
         end
     }
 
-    /// Holds a job's alert until its next run is overdue, if a new end affects it.
+    /// Holds a job's alert until its next run is overdue, if a new end explains why it has missed
+    /// or failed a run. Also notes in `candidate` whether a maintenance window excuses that run.
     fn hold_for_run_if_affected(
         &mut self,
         cx: &Context<'_>,
@@ -458,7 +494,8 @@ impl Holds {
         candidate: &mut Candidate,
         runs: Runs,
     ) {
-        // The run in question is the one that has failed, or else the one that is due next.
+        // The run in question is the one that has failed, or else the one that is due next. The
+        // trouble began with the outage, or with that run if the job is not marked as down yet.
         let missed = if runs.has_failed { runs.last } else { runs.due };
         let began = candidate.outage_began.unwrap_or(missed);
         if began > cx.wall() {
@@ -479,8 +516,8 @@ impl Holds {
             candidate.is_excused = true;
         }
 
-        // A job gets one wait until it succeeds, or recurring windows could hide it for ever. So the wait
-        // begins only when the last suppression has ended.
+        // A job gets only one wait until it next succeeds, or recurring windows could hide a dead
+        // job for ever. Do not use up that wait while another suppression still covers the job.
         if !self.is_still_suppressed(subject, candidate) {
             self.hold_until_next_run(cx, sources, row, candidate, latest);
         }
@@ -498,8 +535,11 @@ impl Holds {
         })
     }
 
-    /// Begins the wait for a job's first run after `end`, unless the job has already had its wait.
-    /// The wait is renewed only if the awaited run was due during the outage of a dependency.
+    /// Begins the wait for a job's first run after `end`, unless the job has already had a wait
+    /// since its last success.
+    ///
+    /// There is one exception, a *renewal*: if the run that the earlier wait was for fell into the
+    /// outage of a dependency, the job had no chance, and gets another wait.
     fn hold_until_next_run(
         &mut self,
         cx: &Context<'_>,
@@ -529,6 +569,9 @@ impl Holds {
 
     /// The ends later than `began` that affect a target and have not been applied to it yet: the
     /// recoveries of its dependencies, and the ends of the suppressions that select it.
+    ///
+    /// Also counts the work in `work_done` and, if the target is failing, passes those recoveries
+    /// on to its own dependents.
     fn new_ends(
         &mut self,
         row: &Row,
@@ -543,12 +586,13 @@ impl Holds {
             let Some(&recovery) = self.recoveries.get(name) else {
                 continue;
             };
-            // A dependency that cannot be checked suppresses only the alerts about gaps.
+            // A dependency's outage suppresses any outage or gap of this target, but a dependency's
+            // gap suppresses only a gap. If nothing was suppressed, there is nothing to hold.
             let was_suppressing = !recovery.is_from_gap || candidate.gap_began.is_some();
             if is_new(&recovery.end) && was_suppressing {
                 ends.push(recovery.end);
-                // The recovery also reaches the targets that depend on this one, if this one is
-                // failing.
+                // In a chain such as shop -> api -> db, the recovery of db may bring back both
+                // others, so shop must wait for a new failure too.
                 if candidate.incident_began().is_some() {
                     self.pass_on_recovery(row.shared_name(), recovery);
                 }
@@ -559,7 +603,8 @@ impl Holds {
         let patterns = self.suppressions.quiet().patterns;
         self.work_done += ended.len();
         for (end, suppression) in ended {
-            // Ask about the suppression's start, because it is no longer active now.
+            // `suppresses` is false outside the time of the suppression, which is over. So ask
+            // whether it selected the target at its start.
             if is_new(end)
                 && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
             {

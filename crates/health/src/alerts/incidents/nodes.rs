@@ -1,4 +1,21 @@
 //! Finds the nodes and zones that are absent, and tells peers which sinks this node can notify.
+//!
+//! When a node dies, the others raise an alert about it, and end that alert when it returns or is
+//! removed from the cluster. This file decides who is absent and why, and `absences.rs` times the
+//! grace period before the alert. The alerts state machine learns of both through a *subject*: the
+//! description of a node with its incident, if it has one. A zone is treated as a node with a
+//! special name ([`alerts::zone_as_node`]).
+//!
+//! - A node is *absent* if it is dead, late or isolated. A zone is absent, or *lost*, if targets
+//!   need it but it has no live node.
+//! - A *watermark* is a node's report that it has checked all its targets since some time. The node
+//!   is *late* if that report is overdue.
+//! - A node is *isolated* if no target responds to it, although its peers reach them.
+//! - A *dropped* member has been dead for so long that `membership` has forgotten it. A store entry
+//!   keeps its incident open.
+//! - An *unseen* member is one that a restarted node knows only from its disk.
+//! - A *gap* is a time in which no node can check a target.
+//! - The *uplink* is this node's own connection to the network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,7 +23,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Wall};
 
 use super::Incidents;
-use super::absences::Why;
+use super::absences::{Why, name_in_id};
 use super::gaps::{Gaps, unseen_member_key};
 use crate::alerts::{self, Able, Key, Subject};
 use crate::context::Context;
@@ -25,12 +42,17 @@ pub(crate) struct Attendance {
     pub(crate) late: Vec<Arc<str>>,
     /// The zones with a live node.
     pub(crate) live_zones: BTreeSet<Arc<str>>,
-    /// The zones that targets need but that have no live node, each with a description for the alert.
+    /// The zones that targets need but that have no live node, each with a description for the
+    /// alert.
     pub(crate) lost_zones: BTreeMap<Arc<str>, String>,
 }
 
 impl Incidents {
-    /// Raises and resolves alerts about nodes and zones. Called once a second.
+    /// Tells the alerts state machine which nodes and zones have become absent, are back or were
+    /// removed. Called once a second, and when the members have changed.
+    ///
+    /// Also deletes the store entries of dropped members that are back, updates which members are
+    /// passed over as senders, and schedules early checks of down targets if a node has returned.
     pub(crate) fn update_absences(
         &mut self,
         cx: &mut Context<'_>,
@@ -44,8 +66,8 @@ impl Incidents {
         self.pass_over_unsteady(cx, verdicts.uplink());
 
         let absent = self.find_absent(cx, verdicts, attendance);
-        // A returned node may have been on the other side of a partition, with other results and
-        // records.
+        // A node that has returned may have been on the other side of a partition. It may bring
+        // newer results and delivery records, so what this node was about to send may be outdated.
         if self.absences.has_returned(&absent) {
             self.handle(cx, alerts::Input::Reconnected);
             self.schedule_early_checks(cx);
@@ -77,8 +99,9 @@ impl Incidents {
         }
     }
 
-    /// The subject that ends the incident of the node or zone `id`, or `None` if the incident stays
-    /// open.
+    /// Decides whether the incident of the node or zone with the subject id `id` is over. If so,
+    /// returns a subject that says that it is back, or that it was removed from the cluster.
+    /// Returns `None` if the incident stays open.
     fn subject_after_absence(
         &self,
         cx: &Context<'_>,
@@ -86,8 +109,7 @@ impl Incidents {
         attendance: &Attendance,
         id: &Arc<str>,
     ) -> Option<Subject> {
-        // An alert id is a one-character prefix followed by the name of the node.
-        let name: Arc<str> = id[1..].into();
+        let name: Arc<str> = name_in_id(id).into();
         if self.absences.contains(&name) {
             return None;
         }
@@ -106,21 +128,26 @@ impl Incidents {
             return (!may_be_member).then(|| Subject::forgotten(id, cx.wall()));
         }
 
-        // After a stall, this node's knowledge of the members is outdated.
+        // If this process has just stalled, the member may only seem alive because the news of its
+        // death has not arrived yet.
         if cx.continuity.stalled().is_some_and(is_recent) {
             return None;
         }
-        // A member that is back but has sent no watermark may have overdue checks. Keep the
-        // incident open until a watermark has arrived and has been reviewed.
+        // The incident may be about a node that is alive but late. After a start, this node cannot
+        // tell that until it has evaluated a watermark of the node. Ending the incident now could
+        // send a false recovery.
         if has_just_started && member.is_some_and(|node| lacks_watermark(cx, verdicts, node)) {
             return None;
         }
         Some(Subject::returned_node(&name, cx.wall()))
     }
 
-    /// While this node's uplink loses packets, excludes recently suspected members from sending alerts. Such
-    /// a member may look alive while its report that it cannot reach a sink gets lost. Without the exclusion,
-    /// the member would stay responsible for that sink, even if only this node can reach the sink.
+    /// Handles the *unsteady* members, which are or recently were absent. Tells the alerts state
+    /// machine whether one of them is behind a lossy link, and updates `passed_over`.
+    ///
+    /// While this node's uplink loses packets, unsteady members are not chosen to send alerts. Such
+    /// a member may look alive while its report that it cannot reach a sink gets lost. It would
+    /// then stay responsible for that sink, even if only this node can reach the sink.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink) {
         let unsteady = cx.continuity.unsteady().map(|peer| &peer.name);
         // A peer that is or recently was absent, but from which packets still arrive, has a lossy
@@ -139,8 +166,8 @@ impl Incidents {
         self.passed_over = passed_over;
     }
 
-    /// The nodes and zones that are absent now. If several reasons apply to a node, the one added
-    /// last wins.
+    /// The nodes and zones that are absent or suspected now, by name. If several reasons apply to a
+    /// node, the one added last wins.
     fn find_absent(
         &self,
         cx: &Context<'_>,
@@ -150,24 +177,24 @@ impl Incidents {
         let cluster = &*cx.cluster;
         let lost_zones = &attendance.lost_zones;
 
-        // A suspect has no description, so its absence is tracked but raises no alert.
+        // A suspect raises no alert, but is tracked as an unconfirmed absence.
         let suspects = attendance.suspects.iter().cloned();
-        let mut absent: BTreeMap<_, _> = suspects.map(|name| (name, Why::default())).collect();
+        let mut absent: BTreeMap<_, _> = suspects.map(|name| (name, Why::SUSPECTED)).collect();
         let mut add = |name: &Arc<str>, text: &str, zone: Option<&Arc<str>>| {
             let text = Some(text.into());
             let zone = zone.cloned();
             absent.insert(Arc::clone(name), Why { text, zone });
         };
 
-        // A live node with overdue checks or no reachable target counts as absent only if a second node is
-        // alive. A lone node raises alerts about the gaps in its targets' checks instead.
-        let is_live_peer = |name: &Arc<str>| {
+        // A node that is late or isolated counts as absent only if a second node is alive. A lone
+        // node raises alerts about its targets' gaps instead.
+        let is_alive_and_not_alone = |name: &&Arc<str>| {
             cluster.members().living(name).is_some() && cluster.living_in(None) > 1
         };
-        for name in attendance.late.iter().filter(|name| is_live_peer(name)) {
+        for name in attendance.late.iter().filter(is_alive_and_not_alone) {
             add(name, "the node's checks are overdue", None);
         }
-        for name in self.isolated.iter().filter(|name| is_live_peer(name)) {
+        for name in self.isolated.iter().filter(is_alive_and_not_alone) {
             let why = "the node cannot reach any target; other nodes have taken over its checks";
             add(name, why, None);
         }
@@ -185,11 +212,13 @@ impl Incidents {
             add(&alerts::zone_as_node(zone), why, None);
         }
 
-        let has_gaps = || verdicts.yields().lack_uplink() || !cx.targets.masked().is_empty();
+        // If this node is disconnected, its peers only seem absent. Raise no alerts about them if
+        // the gaps of targets report the problem already. A target has a gap if it cannot be
+        // checked without the uplink, or if its zones have no live node.
+        let has_target_in_lost_zone = || !cx.targets.masked().is_empty();
+        let has_gaps = || verdicts.yields().lack_uplink() || has_target_in_lost_zone();
         if verdicts.uplink().is_disconnected() && has_gaps() {
-            // The peers only seem absent, because this node is disconnected. An absence without a text raises
-            // no alert, so clear the texts. The gaps in the targets' checks raise alerts instead.
-            absent.values_mut().for_each(|why| why.text = None);
+            absent.values_mut().for_each(Why::make_unconfirmed);
         }
         absent
     }
@@ -213,7 +242,8 @@ impl Incidents {
         }
     }
 
-    /// Deletes the records of the sinks that no node has had for `kept`. With `None`, only the time is counted.
+    /// Deletes the records of the sinks that no node has had for `kept`. If `kept` is `None`,
+    /// deletes nothing, but still notes since when each sink has been gone.
     pub(crate) fn sweep_sinks(&mut self, cx: &mut Context<'_>, kept: Option<Duration>) {
         let is_announced = |sink: &str| {
             self.announced_sinks
@@ -225,7 +255,8 @@ impl Incidents {
         }
     }
 
-    /// Records in the store a dead member that `membership` has forgotten, so that its incident stays open.
+    /// Records in the store a dead member that `membership` has forgotten, so that its incident
+    /// stays open.
     pub(crate) fn keep_absence(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
         let id = alerts::node_id(name);
         let is_open =
@@ -256,7 +287,9 @@ impl Incidents {
         ids
     }
 
-    /// Publishes this node's sinks, and whether it is isolated from its targets. Called once a second.
+    /// Writes two store entries about this node, each only if it has changed: the sinks that it can
+    /// send to, and whether it is isolated. Peers need the first to choose who sends alerts, and
+    /// the second to raise an alert about this node. Called once a second.
     pub(crate) fn publish_sinks(&mut self, cx: &mut Context<'_>, uplink: &Uplink) {
         let cluster = &*cx.cluster;
         let me = Arc::clone(&cx.members().name);
@@ -264,6 +297,8 @@ impl Incidents {
             return;
         }
 
+        // The incarnation grows with each restart, so peers can tell a list from an earlier
+        // process.
         let incarnation = cluster.members().membership.me().incarnation.0;
         let able = Able::new(incarnation, self.alerts.sinks());
         let is_outdated = match self.announced_sinks.get(&me) {
@@ -277,6 +312,8 @@ impl Incidents {
 
         // A node is isolated if no target responds to it, while its peers keep reaching them.
         let is_isolated = uplink.is_contradicted();
+        // The entry is only a flag: it has an empty value while the node is isolated, and is
+        // deleted afterwards.
         if is_isolated != self.isolated.contains(&me) {
             self.write_entry(cx, Key::Isolation(me), is_isolated.then(Vec::new));
         }
@@ -295,8 +332,9 @@ pub(super) fn is_remembered(cx: &Context<'_>, name: &str) -> bool {
     !remembered_by(cx, name).is_empty()
 }
 
-/// The peers that know the member `name` only from their disks, each with the member's id. `membership` does
-/// not announce such a member, so a node that has joined since would take it for forgotten.
+/// The peers for which `name` is an unseen member, each with that member's id. Empty if this node
+/// knows the member itself. `membership` does not announce an unseen member, so a node that has
+/// joined since would otherwise think that it was removed.
 fn remembered_by(cx: &Context<'_>, name: &str) -> Vec<(Arc<str>, NodeId)> {
     if cx.members().knows(name) {
         return Vec::new();
@@ -315,8 +353,7 @@ fn remembered_by(cx: &Context<'_>, name: &str) -> Vec<(Arc<str>, NodeId)> {
 /// The id that `peer` has stored, next to its gaps, for the unseen member `name`.
 fn remembered_id(cx: &Context<'_>, peer: &Arc<str>, name: &str) -> Option<NodeId> {
     let key = Key::Gaps(Arc::clone(peer)).to_bytes();
-    let mut gaps = Gaps::default();
-    gaps.restore(cx.now, cx.cluster.store.get(&key)?);
+    let gaps = Gaps::decode(cx.now, cx.cluster.store.get(&key)?);
 
     // The id is stored in place of a time.
     let Wall(id) = gaps.restored_time(&unseen_member_key(name))?;

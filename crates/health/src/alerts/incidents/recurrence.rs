@@ -1,9 +1,14 @@
-//! Keeps a warning that comes and goes open under one key.
+//! Keeps a warning that comes and goes open, so that it does not cause a message each time.
 //!
-//! A warning ends as soon as its cause is gone. If it begins again within [`RECURRENCE_CHECKS`] checks, it is *recurring*,
-//! and ends only after as many consecutive clean checks. That mark is stored with the warning. The counts are
-//! not, because losing one merely costs a message or delays an end.
+//! For example, a target whose latency hovers around its limit would be reported as slow and as
+//! fast again every few checks. So a warning ends as soon as its cause is gone only the first time.
+//! If it begins again within [`RECURRENCE_CHECKS`] checks, it is *recurring*, and ends only after
+//! as many *clean* checks in a row. A check is clean if it passes without the cause of the warning.
+//!
+//! Whether a warning is recurring is stored with it. The counts are not, because losing one merely
+//! costs a message or delays an end.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use base::{Slot, Wall};
@@ -12,7 +17,8 @@ use model::outcome::Probed;
 
 use crate::alerts::Warning;
 
-/// The checks within which a return makes a warning recurring, and the clean checks that then end it.
+/// The checks within which a return makes a warning recurring, and the clean checks that then end
+/// it.
 const RECURRENCE_CHECKS: u8 = 20;
 
 /// What a warning is about. A target has at most one warning of each topic.
@@ -34,12 +40,16 @@ pub(super) struct TopicWarning {
 pub(super) struct Assessment {
     /// The warning after this check, unless the stored one is recurring.
     pub(super) warning: Option<Warning>,
-    /// Whether the check passed without the cause of the stored warning. A warning that ends without a clean
-    /// check was ended by its setting, which takes effect at once.
+    /// Whether the check passed without the cause of the stored warning. A warning that ends
+    /// without a clean check was ended by its setting, which takes effect at once.
     pub(super) is_clean: bool,
 }
 
-/// The consecutive clean checks of each recurring warning, and the checks since each recent end.
+/// A count of checks by target and topic. What it counts depends on the warning:
+///
+/// - While the warning is recurring, the clean checks in a row.
+/// - After the warning has ended, the checks since then. The count is dropped when it reaches
+///   [`RECURRENCE_CHECKS`], so its presence means that the warning has ended recently.
 #[derive(Debug, Default)]
 pub(super) struct Recurrences(BTreeMap<(Slot, Topic), u8>);
 
@@ -65,38 +75,31 @@ impl Recurrences {
     ) -> TopicWarning {
         let key = (probed.slot, topic);
         let is_conclusive = !matches!(probed.result, CheckResult::Inconclusive(_));
-        let counted = self.0.remove(&key);
-        let checks = counted.unwrap_or(0) + u8::from(is_conclusive);
+        let previous_count = self.0.remove(&key);
+        let checks = previous_count.unwrap_or(0) + u8::from(is_conclusive);
 
-        // Compare the warnings by their starts. The stored one ends if the check has found none, or
-        // a later expiry. A warning begins if none was stored, or if the expiry is sooner.
-        let ends = began(found.warning.as_ref()) > began(stored.warning.as_ref());
-        let begins = began(found.warning.as_ref()) < began(stored.warning.as_ref());
-
-        let needs_more_clean_checks =
-            stored.is_recurring && found.is_clean && checks < RECURRENCE_CHECKS;
-        if ends && needs_more_clean_checks {
-            self.0.insert(key, checks);
-            return stored.clone();
-        }
-
-        // A count is still running only if the previous warning ended recently.
-        let has_returned = begins && counted.is_some();
-        let is_recurring = !ends && (stored.is_recurring || has_returned);
-
-        // Decide which count continues after this check, if any.
-        let next_count = if ends {
-            // Count the checks within which the warning may return.
-            found.is_clean.then_some(0)
-        } else if begins {
-            None
-        } else if is_recurring {
-            // Count the consecutive clean checks.
-            let continues = found.is_clean || !is_conclusive;
-            continues.then_some(checks.min(RECURRENCE_CHECKS))
-        } else {
-            let may_return = counted.is_some() && checks < RECURRENCE_CHECKS;
-            may_return.then_some(checks)
+        let change = Change::between(stored.warning.as_ref(), found.warning.as_ref());
+        let (is_recurring, next_count) = match change {
+            Change::Ends if stored.is_recurring && found.is_clean && checks < RECURRENCE_CHECKS => {
+                // Keep the recurring warning, because it needs more clean checks.
+                self.0.insert(key, checks);
+                return stored.clone();
+            }
+            // Start to count the checks within which the warning may return.
+            Change::Ends => (false, found.is_clean.then_some(0)),
+            Change::Begins => {
+                let has_ended_recently = previous_count.is_some();
+                (stored.is_recurring || has_ended_recently, None)
+            }
+            Change::Neither if stored.is_recurring => {
+                // An inconclusive check neither adds to the run of clean checks nor breaks it.
+                let run_continues = found.is_clean || !is_conclusive;
+                (true, run_continues.then_some(checks.min(RECURRENCE_CHECKS)))
+            }
+            Change::Neither => {
+                let may_still_return = previous_count.is_some() && checks < RECURRENCE_CHECKS;
+                (false, may_still_return.then_some(checks))
+            }
         };
         if let Some(count) = next_count {
             self.0.insert(key, count);
@@ -109,8 +112,27 @@ impl Recurrences {
     }
 }
 
-/// The start that identifies a warning. No warning counts as the latest start.
-fn began(warning: Option<&Warning>) -> Wall {
-    let incident = warning.map(Warning::incident);
-    incident.map_or(Wall(i64::MAX), |incident| incident.began)
+/// What a check would do to the stored warning, if that were not recurring.
+#[derive(Clone, Copy, Debug)]
+enum Change {
+    /// There was no warning, or the check has found a sooner expiry.
+    Begins,
+    /// The check has found no warning, or a later expiry.
+    Ends,
+    /// The warning is the same, or there is none before and after.
+    Neither,
+}
+
+impl Change {
+    fn between(stored: Option<&Warning>, found: Option<&Warning>) -> Self {
+        // A warning is identified by its date: that of the expiry, or the time at which the target
+        // became slow. Having no warning is like an expiry that never comes.
+        const NEVER: Wall = Wall(i64::MAX);
+        let date = |warning: Option<&Warning>| warning.map_or(NEVER, |it| it.incident().began);
+        match date(found).cmp(&date(stored)) {
+            Ordering::Less => Self::Begins,
+            Ordering::Greater => Self::Ends,
+            Ordering::Equal => Self::Neither,
+        }
+    }
 }

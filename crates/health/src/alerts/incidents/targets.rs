@@ -1,14 +1,33 @@
-//! Turns each target's row into a `Subject`, which describes the target to the alerts state machine.
+//! Turns each target's row (its definition and status) into a *subject*, which describes the target
+//! and its incidents to the alerts state machine.
 //!
-//! A *gap*, a time in which no node can check a target, is an incident like an outage. This file
-//! collects the facts, and `condition.rs` decides. To *touch* a target is to mark it for
-//! examination in the next turn.
+//! The status alone is not enough: an outage in it may be long over, and a target that shows `up`
+//! may not have been checked for minutes. This file collects the facts, `condition.rs` decides on
+//! the target's [`Condition`], and this file puts the result into the subject. Start reading at
+//! [`Incidents::update_subjects`].
+//!
+//! - To *touch* a target is to mark it for examination. A turn examines one *slice* of the touched
+//!   targets, and the rest is the *backlog*.
+//! - A *gap* is a time in which no node can check a target. Once it has lasted long enough, it is
+//!   an incident like an outage. Its [`Cause`] says why.
+//! - An *absence* is a time in which a node or a zone is missing.
+//! - A *pending* incident lacks evidence, so *sinks* (the destinations of notifications) get
+//!   neither an alert nor a recovery. A [`Watch`] is the state of the wait for that evidence.
+//! - A target's *owner* is the node that writes its status. A target that is checked from each zone
+//!   has one *per-zone check* for each, with a row of its own. The owner *reports* a failure in a
+//!   zone through the target's status or a warning.
+//! - A target whose zones have no live node is shown as `unknown`. Alerts use its *unmasked* row,
+//!   with the stored status, so that an ongoing outage does not alert a second time.
+//! - The *uplink* is this node's own connection to the network.
+//! - A [`Defect`] is a deliberate bug, which the simulator turns on to prove that it would be
+//!   found.
 
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, Wall};
 use model::{InconclusiveReason, Onset, Reason, State, split_zone};
 
+use super::absences::name_in_id;
 use super::condition::{Condition, Facts, Gap, Outage, Watch, condition};
 use super::gaps::{unseen_member_key, zone_loss_key};
 use super::{Effect, Incidents};
@@ -20,7 +39,9 @@ use crate::timing::{CLOCK_AHEAD, CONFIRM_MAX, OLD_NEWS, ZONE_LOSS_KEPT};
 use crate::verdicts::{Cause, Verdicts};
 
 impl Incidents {
-    /// Stores the start times of gaps and absences, and re-examines pending incidents. Called once a second.
+    /// Does the work that depends on time: turns due gaps into incidents, stores the start times of
+    /// gaps and absences, requests early checks, and touches the targets whose waits are over.
+    /// Called once a second.
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.alerts.await_targets(cx.cluster.revision.is_pending);
         self.touched.extend(self.gaps.promote_due(cx.now));
@@ -37,8 +58,7 @@ impl Incidents {
     /// they return.
     fn update_zone_losses(&mut self, now: Time) {
         for (id, since) in self.absences.starts() {
-            // An alert id is a one-character prefix followed by the name of the node.
-            if let Some(zone) = alerts::node_as_zone(&id[1..]) {
+            if let Some(zone) = alerts::node_as_zone(name_in_id(&id)) {
                 let expiry = now + ZONE_LOSS_KEPT;
                 self.zone_losses
                     .insert(zone_loss_key(zone), (since, expiry));
@@ -47,41 +67,47 @@ impl Incidents {
         self.zone_losses.retain(|_, (_, expiry)| *expiry > now);
     }
 
-    /// Writes this node's entry with the start times of gaps and absences, if it has changed.
+    /// Writes this node's store entry with the start times of its gaps, if it has changed. The
+    /// entry also has *extras*: values about absences that a restarted node or a peer needs.
     fn store_start_times(&mut self, cx: &mut Context<'_>) {
-        // Besides its gaps, the entry holds these values under keys of their own.
-        let mut facts = Vec::new();
+        let mut extras = Vec::new();
 
-        // Store the time at which each absent peer went missing, but only if the live nodes are not a
-        // majority. In a majority, the other live nodes remember those times while this node restarts.
-        let is_minority = cx.cluster.living_in(None) * 2 <= cx.members().others() + 1;
+        // Store when each absence began, but only if the live nodes are not a majority. In a
+        // majority, the other live nodes remember those times while this node restarts.
+        let cluster_size = cx.members().others() + 1;
+        let is_minority = cx.cluster.living_in(None) * 2 <= cluster_size;
         if is_minority {
-            facts.extend(self.absences.starts());
-        }
-        for (key, (since, _)) in &self.zone_losses {
-            facts.push((Arc::clone(key), *since));
+            extras.extend(self.absences.starts());
         }
 
-        // Tell the peers of the absent members that this node knows only from its disk, so that a
-        // node that has joined since does not take them for forgotten.
+        // Store when each zone was lost, so that its nodes can read that when they return.
+        for (key, (since, _)) in &self.zone_losses {
+            extras.push((Arc::clone(key), *since));
+        }
+
+        // Store the absent members that this node knows only from its disk. A node that has joined
+        // since has never heard of them, and would end their incidents as if they had been removed.
         for (NodeId(id), name) in cx.members().unseen_members() {
             if self.is_node_out(name) {
-                // This fact holds the member's id in place of a time.
-                facts.push((unseen_member_key(name), Wall(id.cast_signed())));
+                // The entry can hold only times, so the member's id is stored as one.
+                extras.push((unseen_member_key(name), Wall(id.cast_signed())));
             }
         }
 
-        if let Some(encoded) = self.gaps.take_change(cx.now, facts) {
+        if let Some(encoded) = self.gaps.take_change(cx.now, extras) {
             let key = Key::Gaps(Arc::clone(&cx.members().name));
             let value = (!encoded.is_empty()).then_some(encoded);
             self.write_entry(cx, key, value);
         }
     }
 
-    /// Requests the checks that pending incidents wait for, and touches the targets whose wait may
-    /// be over.
+    /// Goes through the targets whose incidents are pending. Touches those that wait for a
+    /// dependency's verdict. Of those with a watch, requests an early check where needed, and
+    /// touches the ones that have a result or have waited long enough.
     fn review_waiting_targets(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
-        // A backlog may still hold the targets of the last review. Adding them again could keep it from ending.
+        // Touch nothing while there is a backlog, which may still contain the targets of the last
+        // review. If they were added again every second, the backlog might never end, and no alert
+        // is sent until it does.
         let has_backlog = self.backlog_at.is_some() && !self.touched.is_empty();
         if !has_backlog {
             let dependents = std::mem::take(&mut self.waiting_dependents);
@@ -123,13 +149,13 @@ impl Incidents {
         }
     }
 
-    /// After a partition, schedules early checks of this node's down targets. The node that notifies the
-    /// sinks waits only [`CONFIRM_MAX`] for a check to confirm an outage. That wait may end before the next
-    /// regular check.
+    /// After a partition, schedules early checks of the down targets that this node checks, unless
+    /// all sinks know of their outages. The node that notifies the sinks waits only [`CONFIRM_MAX`]
+    /// for a check to confirm an outage. That wait may end before the next regular check.
     pub(super) fn schedule_early_checks(&mut self, cx: &Context<'_>) {
         for (slot, active) in cx.active.iter() {
-            // Consider the down targets that this node checks in any role. A target that is being
-            // handed to the returned node comes back if that node yields it.
+            // Include the targets that this node does not own. One that is being handed to the
+            // returned node comes back if that node cannot check it.
             if active.role == Role::None || active.counters.state != State::Down {
                 continue;
             }
@@ -143,7 +169,8 @@ impl Incidents {
         }
     }
 
-    /// Puts all outages on hold after a long stall, because they may have ended meanwhile.
+    /// Makes all outages wait for a new check after a long stall, because they may have ended
+    /// meanwhile. For the same reason, forgets the absences.
     pub(super) fn make_outages_pending(&mut self, cx: &Context<'_>) {
         self.absences = Absences::default();
         self.have_members_changed = true;
@@ -155,6 +182,8 @@ impl Incidents {
     }
 
     /// Passes the removed targets and one slice of the touched ones to the alerts state machine.
+    /// Examining a target also updates its gap, its watch and the *finding*, which is what the
+    /// journal is told of its gap.
     pub(super) fn update_subjects(
         &mut self,
         cx: &mut Context<'_>,
@@ -171,6 +200,7 @@ impl Incidents {
         for slot in self.take_touched(cx) {
             // Without a sink, only gaps matter, because the journal records them.
             if !self.has_sinks && !self.may_have_gap(cx, verdicts, slot) {
+                self.forget_gap(slot);
                 continue;
             }
 
@@ -180,7 +210,8 @@ impl Incidents {
                 continue;
             };
 
-            // After a suppression has ended, the alert may have to wait for a new failure.
+            // A hold makes the incident pending until the target fails again, for example after a
+            // maintenance window has ended.
             let subject = self.holds.mark_held_incidents(cx, verdicts, slot, subject);
             if self.has_sinks {
                 let name = Arc::clone(&subject.name);
@@ -207,11 +238,13 @@ impl Incidents {
         targets
     }
 
-    /// Returns the cause of a target's gap, or `None` if the target has no gap.
+    /// Returns the cause of a target's gap, or `None` if the target has no gap. Also updates the
+    /// target's entry in `reports_due`.
     ///
-    /// A target that is checked from each zone may be down in one zone before its owner reports the failure.
-    /// If the target has a gap, the time spent waiting for that report counts towards the gap's alert delay.
-    /// If the owner keeps going missing, an overdue report is itself a gap.
+    /// Usually that is the cause that `verdicts` knows. The exception is a target that is down in
+    /// one of its zones, while its owner has not reported that yet. An owner behind a lossy link
+    /// may never do so, and nobody would be alerted. So an overdue report can itself be a gap, and
+    /// the time spent waiting for it counts towards the delay of the gap's alert.
     fn cause_of_gap(&mut self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> Option<Cause> {
         self.reports_due.remove(&slot);
         let cause = verdicts.gap_cause(cx, slot);
@@ -222,34 +255,42 @@ impl Incidents {
             return cause;
         };
 
+        // An overdue report opens a gap only if the owner keeps going missing.
         let is_owner_flapping = cx.continuity.is_flapping(cx.now, &owner.name);
-        // A late report from the owner keeps an open gap open, because over a lossy link the gap's first
-        // cause comes and goes. This applies only if the zone's failure is current: a zone that was absent
-        // may still show a failure that ended long ago.
+
+        // It also keeps a gap open that began for another cause, because over a lossy link that
+        // cause comes and goes. This needs a current failure: a zone that was absent may still show
+        // one that ended long ago.
         let is_failure_current = verdicts.has_current_failure(cx, slot);
         let keeps_gap_open = is_failure_current && self.gaps.is_open(slot);
-        let is_overdue = waited >= limit && (is_owner_flapping || keeps_gap_open);
+        let is_report_a_gap = waited >= limit && (is_owner_flapping || keeps_gap_open);
 
-        let with_wait = |cause: Cause| Cause {
+        let with_time_waited = |cause: Cause| Cause {
             delay: waited.max(cause.delay),
             ..cause
         };
-        if is_overdue {
-            return Some(with_wait(Cause::silent_owner()));
+        if is_report_a_gap {
+            return Some(with_time_waited(Cause::silent_owner()));
         }
 
-        // Examine the target again when the report is overdue.
+        // Examine the target again when the report is overdue. If it is already or nearly so, leave
+        // a few seconds between the examinations.
         let wait = limit.saturating_sub(waited).max(OLD_NEWS / 2);
         self.reports_due.insert(slot, cx.now + wait);
+
+        // The wait for the report of an outdated failure must not hasten the gap's alert.
         if is_failure_current {
-            cause.map(with_wait)
+            cause.map(with_time_waited)
         } else {
             cause
         }
     }
 
-    /// Updates a target's gap and watch, and describes the target with its incident, if it has one.
-    /// Returns `None` if there is nothing to tell the alerts state machine.
+    /// Returns a target's subject, with the incident that its [`Condition`] calls for. Returns
+    /// `None` if there is nothing to tell the alerts state machine.
+    ///
+    /// On the way, opens or closes the target's gap, renews its watch, and notes whether it waits
+    /// for a dependency's verdict.
     fn examine_target(
         &mut self,
         cx: &Context<'_>,
@@ -260,8 +301,8 @@ impl Incidents {
         let cause = self
             .cause_of_gap(cx, verdicts, slot)
             .filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
-        // Read this before `update_gap` can close the gap, because an outage continues the gap's
-        // incident.
+        // Read this before `update_gap` can close the gap. If the target has proved to be down, the
+        // outage takes over the gap's start.
         let gap_began = self.gaps.incident_start(slot);
         let watch = self.watches.remove(&slot).unwrap_or_default();
 
@@ -290,8 +331,8 @@ impl Incidents {
             Condition::Clear => return Some(subject),
             Condition::StillDown(began, reason) => return Some(subject.still_down(began, reason)),
             Condition::Outage | Condition::PendingOutage => {
-                // An outage that follows a gap keeps the gap's start, so that a sink's `after` does
-                // not restart.
+                // If a gap or the loss of the zone preceded the outage, both form one incident with
+                // the earlier start. Otherwise, a sink's delay (`after`) would begin again.
                 let earlier_start = gap_began
                     .or(self.alerts.known_outage_start(row.name()))
                     .or(self.preceding_zone_loss(cx, slot, &row));
@@ -300,9 +341,10 @@ impl Incidents {
             Condition::Gap(opened) | Condition::PendingGap(opened) => {
                 self.with_gap(cx, slot, &row, subject, gap_start(&facts, opened), cause)
             }
+            // Show a gap, which is made pending below, so that sinks get no recovery yet.
             Condition::AwaitingResult => subject.unchecked(
                 cx.wall(),
-                earliest_gap_start(&row),
+                last_real_change(&row),
                 cause.reason,
                 cause.detail,
                 &[],
@@ -318,7 +360,8 @@ impl Incidents {
         }
     }
 
-    /// Decides a target's condition, and keeps its next watch. `watch` is the previous one.
+    /// Decides a target's condition, and keeps its next watch. `watch` is the previous one. Once
+    /// the target's incident is over, also forgets that its zones were changed during it.
     fn update_condition(
         &mut self,
         slot: Slot,
@@ -358,7 +401,8 @@ impl Incidents {
         subject
     }
 
-    /// Gives a subject the incident of a gap that has lasted `since` this time.
+    /// Gives a subject the incident of a gap that has lasted `since` this time, and an *onset*: the
+    /// interval in which the trouble began. It is used to group the alerts that may have one cause.
     fn with_gap(
         &self,
         cx: &Context<'_>,
@@ -371,19 +415,21 @@ impl Incidents {
         let first_missing_result = self.findings.start(slot, since);
         subject.onset = Some(gap_onset(first_missing_result, subject.falls_in));
 
-        // The target depends on its lost zones, so that their alerts replace its own.
+        // If the gap is due to lost zones, make the target depend on them. A sink then gets one
+        // alert per zone instead of one per target.
         let lost_zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
         subject.unchecked(
             since,
-            earliest_gap_start(row),
+            last_real_change(row),
             cause.reason,
             cause.detail,
             lost_zones.map_or(&[], |zones| zones),
         )
     }
 
-    /// Collects what `condition.rs` needs to know about a target, except for its gap. `cause` is
-    /// set if the target cannot be checked, and `watch` is from its last examination.
+    /// Collects what `condition.rs` needs to know about a target. [`Facts::gap`] is left for the
+    /// caller to fill in. `cause` is set if the target cannot be checked, and `watch` is from its
+    /// last examination.
     fn collect_facts(
         &self,
         cx: &Context<'_>,
@@ -397,7 +443,9 @@ impl Incidents {
             .is_outage()
             .then(|| self.outage_facts(cx, verdicts, slot, row, cause));
 
-        // Only a check that has run since this node learned of an outage confirms it.
+        // Only a check that has run since this node learned of an outage confirms it. The watch has
+        // that time, and without a watch it is now. For a target without an outage, any recent
+        // check will do.
         let learned_at = outage
             .is_some()
             .then(|| watch.evidence_from().unwrap_or(cx.now));
@@ -407,8 +455,9 @@ impl Incidents {
             || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
 
         let notified_start = self.alerts.notified_outage_start(row.name());
-        // A zone that still fails keeps a notified outage open, unless an operator has since
-        // changed the target's zones or paused it.
+        // A target that is checked from each zone can turn `up` merely because healthy zones have
+        // come back online. A zone that still fails therefore keeps a notified outage open, unless
+        // an operator has since changed the target's zones or paused it.
         let zones_can_prolong = !self.relocated.contains(&slot) && !row.is_paused();
         let lasting_failure = match notified_start {
             Some(began) if zones_can_prolong => verdicts.lasting_failure(cx, slot, began),
@@ -424,7 +473,7 @@ impl Incidents {
             is_confirmed,
             notified_start,
             has_changed_since_notified: notified_start
-                .is_some_and(|began| began < earliest_gap_start(row)),
+                .is_some_and(|began| began < last_real_change(row)),
             lasting_failure,
             is_lossy: verdicts.uplink().loses_packets(cx.now)
                 && self.alerts.lacks_uplink(row.name()),
@@ -440,14 +489,17 @@ impl Incidents {
         row: &OpenRow,
         cause: Option<&Cause>,
     ) -> Outage {
-        // Measure the age from the outage's start, not from its verdict, as a partition can delay
-        // votes.
+        // Measure the age from the outage's start, not from its verdict, because a partition can
+        // delay the verdict. A start far in the future comes from a wrong clock, and is not trusted
+        // either.
         let began = alerts::outage(&row.status).map_or(row.status.since, |outage| outage.began);
         let wall = cx.wall();
         let is_old = after(began, OLD_NEWS) < wall || began > after(wall, CLOCK_AHEAD);
 
         // The last check lacked the uplink, which has returned since.
         let is_reconnected = cause.is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
+
+        // The state machine treats a gap as a kind of outage, so exclude that.
         let is_known = self.alerts.has_outage(row.name()) && !self.alerts.has_gap(row.name());
 
         let active = &cx.active[slot.index()];
@@ -460,8 +512,9 @@ impl Incidents {
         }
     }
 
-    /// Opens or keeps a target's gap if there is a `cause` for one, and otherwise closes it once
-    /// the target has a result. Returns the state of the gap.
+    /// Opens or keeps a target's gap if there is a `cause` for one, and records for the journal
+    /// when the target first had no result. Without a cause, closes the gap once the target has a
+    /// result or an outage. Returns the state of the gap.
     fn update_gap(
         &mut self,
         cx: &Context<'_>,
@@ -480,14 +533,14 @@ impl Incidents {
         };
 
         let wall = cx.wall();
-        let last_change = earliest_gap_start(row);
+        let last_change = last_real_change(row);
         self.findings
             .record_start(slot, wall, last_change, cause.delay);
 
-        // A gap does not take over a start from before the restart if the target has had a result
-        // since.
-        let has_had_result = cx.active[slot.index()].passed.get().is_some();
-        let earliest_start = if has_had_result { wall } else { last_change };
+        // A new gap may take over the start of one from before this node's restart. If a check has
+        // passed on this node, the gap is a different one, and starts now.
+        let has_passed_here = cx.active[slot.index()].passed.get().is_some();
+        let earliest_start = if has_passed_here { wall } else { last_change };
         let incident_start =
             self.gaps
                 .open_or_update(cx.now, wall, slot, earliest_start, &row.definition, cause);
@@ -505,13 +558,15 @@ impl Incidents {
         }
     }
 
-    /// When this node's zone was lost, if the target's first verdict since then is this node's.
+    /// When this node's zone was lost, if the target's outage directly follows that loss. That is
+    /// assumed if the target is checked from only one zone, this node owns it and has just started,
+    /// and no check has passed since.
     fn preceding_zone_loss(&self, cx: &Context<'_>, slot: Slot, row: &OpenRow) -> Option<Wall> {
-        let is_first_verdict = cx.zones_of(slot).is_some_and(|zones| zones.len() == 1)
+        let follows_zone_loss = cx.zones_of(slot).is_some_and(|zones| zones.len() == 1)
             && cx.owns(slot)
             && !cx.active[slot.index()].has_passed
             && cx.now.since(cx.members().began()) < row.definition.verdict_time() + CONFIRM_MAX;
-        self.zone_lost_at.filter(|_| is_first_verdict)
+        self.zone_lost_at.filter(|_| follows_zone_loss)
     }
 }
 
@@ -525,8 +580,9 @@ fn alerting_target(cx: &Context<'_>, slot: Slot) -> Option<Slot> {
     }
 }
 
-/// Whether to check a down target ahead of its schedule. `since` is when the target's alert was put on hold.
-/// A check is needed if none has started since then, or if the target has begun to recover.
+/// Whether to check a down target ahead of its schedule, because its alert waits for a check that
+/// begins at or after `since`. One is needed if none has begun yet, or if the target has begun to
+/// recover and needs more passes. A target with a short interval is checked soon enough anyway.
 fn needs_early_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
     let active = &cx.active[slot.index()];
     if active.role == Role::None || !cx.row(slot).is_outage() {
@@ -568,11 +624,13 @@ fn gap_onset(start: Wall, between_checks: Duration) -> Onset {
     }
 }
 
-/// Returns the earliest possible start of a gap: the time of the last state change by a result or a
-/// pause.
-fn earliest_gap_start(row: &OpenRow) -> Wall {
+/// When a result or a pause last changed the target's state. No gap can have begun before that.
+/// Returns the earliest possible time if no such change is known.
+fn last_real_change(row: &OpenRow) -> Wall {
     if row.status.permanent_gap_cause().is_some() {
-        // The gap continues the alert of an outage that it interrupts, because nothing has recovered.
+        // The status is `unknown` for a cause that lasts until the config changes, such as a denied
+        // address. Go back to when the target last became up or paused. If the gap has interrupted
+        // an outage, it then continues that alert, because nothing has recovered.
         return row.status.last_recovery();
     }
 

@@ -1,8 +1,19 @@
-//! Decides when a target is slow or its certificate or domain expires soon.
+//! Decides when a target is slow, or its certificate or domain expires soon.
 //!
-//! Every decision starts from the stored warnings, and only a passing check or a new threshold can end one. A
-//! restart, takeover or outage therefore neither ends nor repeats a warning. `recurrence.rs` delays the end of a warning
-//! that has returned. Other modules notify the sinks.
+//! After each check, the target's *owner*, the node that is responsible for it, derives the new
+//! warnings from the stored ones and the check's outcome ([`Probed`]), and stores them if they
+//! differ. A warning ends only on evidence, such as a passing check or a new threshold. A restart,
+//! takeover or outage therefore neither ends nor repeats it. Other modules notify the sinks. Start
+//! reading at [`Incidents::update_warnings`].
+//!
+//! - A [`Topic`] is what a warning is about: expiry or latency.
+//! - An *asset* is a certificate or a domain. Its *warning period* is how long before its expiry
+//!   the warning begins.
+//! - An expiry warning is repeated at fixed *steps*: 14, 7, 3 and 1 days before the expiry.
+//! - A *recurring* warning has returned soon after it ended. It then ends only after many *clean*
+//!   checks, which pass without its cause (`recurrence.rs`).
+//! - A [`Defect`] is a deliberate bug, which the simulator turns on to prove that it would be
+//!   found.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +32,7 @@ use crate::timing::{DOMAIN_DATES_DIFFER_MAX, micros};
 
 /// This many checks in a row begin or end a latency warning.
 const IN_A_ROW: u8 = 3;
-/// The encoding tag under which the stored warnings record the warning period that produced them.
+/// The tag of the stored field with the warning period that produced an expiry warning.
 const WARNING_PERIOD_TAG: u64 = 3;
 
 /// The tag of the empty field that marks a stored warning as recurring.
@@ -53,8 +64,8 @@ struct Streak {
 }
 
 impl Thresholds {
-    /// Replaces a target's thresholds with those of its new definition, or removes them if it has
-    /// none.
+    /// Forgets the thresholds of the target in `slot`, and records those of its new `definition`.
+    /// That is `None` if the target was removed.
     fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         let old = self.0.remove(&slot);
         let Some(new) = definition.and_then(|definition| definition.alerting.as_deref()) else {
@@ -88,9 +99,10 @@ impl Thresholds {
     }
 }
 
-/// Whether a check shows that a domain's term still `warned_expiry` as stored. Nearly equal dates count as
-/// the same. A `domain` check passes without a date while the registrar has not confirmed a
-/// renewal.
+/// Whether a check of a domain shows that it still expires at `warned_expiry`. Nearly equal dates
+/// count as the same, because a registry and a registrar may date one term differently. A check
+/// that passes without a date also counts: it means that the registrar has not confirmed a renewal
+/// yet.
 fn is_unrenewed_domain(cx: &Context<'_>, probed: &Probed, warned_expiry: Expiry) -> bool {
     if warned_expiry.of != Asset::Domain
         || !ProbeSpec::is_domain_tag(cx.row(probed.slot).probe_tag())
@@ -135,10 +147,12 @@ fn stored_warning(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]
     }
 }
 
-/// Completes an expiry warning with the name of its certificate or domain.
+/// Completes an expiry warning with the name of its certificate or domain. Returns any other
+/// warning unchanged.
 ///
-/// A stored name stays until the target's check or owner changes. Balanced servers can present different
-/// certificates with the same expiry, which would otherwise cause a write in every check.
+/// If the `stored` warning is about the same expiry, its name stays until the target's check or
+/// owner changes. Balanced servers can present different certificates with the same expiry, which
+/// would otherwise cause a write in every check.
 fn with_asset_name(
     cx: &Context<'_>,
     probed: &Probed,
@@ -149,14 +163,16 @@ fn with_asset_name(
         return warning;
     };
     let stored_name = stored
-        .filter(|stored| matches!(stored, Warning::Expiry(warned_expiry, ..) if *warned_expiry == expiry))
+        .filter(|stored| matches!(stored, Warning::Expiry(warned, ..) if *warned == expiry))
         .and_then(Warning::asset_name);
 
-    // Take the name from this check only if it has seen the certificate or domain of the warning.
-    let is_seen = probed.expiry == Some(expiry) || is_unrenewed_domain(cx, probed, expiry);
+    // The warning may have been kept although this check saw another asset, or none. The name from
+    // the check would then be wrong.
+    let has_seen_asset = probed.expiry.is_some()
+        && (probed.expiry == Some(expiry) || is_unrenewed_domain(cx, probed, expiry));
     let is_first_check = !cx.active[probed.slot.index()].had_result;
     let may_rename = stored_name.is_none() || is_first_check;
-    let name = if is_seen && probed.expiry.is_some() && may_rename {
+    let name = if has_seen_asset && may_rename {
         probed.asset_name.as_ref()
     } else {
         stored_name
@@ -171,7 +187,8 @@ impl Incidents {
         self.dependents.define(slot, definition);
     }
 
-    /// Updates a target's warnings from the outcome of its owner's check.
+    /// Derives a target's warnings about expiry, latency and its container from the outcome of a
+    /// check, and stores them if they have changed. Does nothing unless this node owns the target.
     pub(crate) fn update_warnings(&mut self, cx: &mut Context<'_>, probed: &Probed) {
         let slot = probed.slot;
         let active = &cx.active[slot.index()];
@@ -180,25 +197,20 @@ impl Incidents {
         }
         let is_first_check = !active.had_result;
         if is_first_check {
-            // Another owner or another probe has made the checks since these were counted.
+            // The target has just come to this node, or its check has changed. Any counts of clean
+            // checks are from before that, and no longer valid.
             self.recurrences.forget(slot);
         }
 
         let stored_entry = self.warnings.get(cx.row(slot).name()).cloned();
         let stored = stored_entry.as_deref().unwrap_or_default();
-        // The new warnings follow from the stored ones and this check.
         let ignores_stored = Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check;
         let previous = if ignores_stored { &[] } else { stored };
-        let expiry = self.next_expiry_warning(
-            cx,
-            probed,
-            &stored_warning(cx, slot, Topic::Expiry, previous),
-        );
-        let latency = self.next_latency_warning(
-            cx,
-            probed,
-            &stored_warning(cx, slot, Topic::Latency, previous),
-        );
+
+        let previous_expiry = stored_warning(cx, slot, Topic::Expiry, previous);
+        let expiry = self.next_expiry_warning(cx, probed, &previous_expiry);
+        let previous_latency = stored_warning(cx, slot, Topic::Latency, previous);
+        let latency = self.next_latency_warning(cx, probed, &previous_latency);
 
         // The period is stored with an expiry warning, so that a later check can tell if it has
         // changed.
@@ -278,8 +290,8 @@ impl Incidents {
             .count_check(probed, Topic::Expiry, stored, found)
     }
 
-    /// Whether a check shows that the term that `warned_expiry` has been renewed, while its warning is still
-    /// turned on.
+    /// Whether a check shows that the asset with `warned_expiry` has been renewed. Always false if
+    /// its warning is turned off.
     fn is_renewed(&self, cx: &Context<'_>, probed: &Probed, warned_expiry: Expiry) -> bool {
         let is_later = |seen: Expiry| seen.of == warned_expiry.of && seen.at > warned_expiry.at;
         probed.result == CheckResult::Passed
@@ -291,7 +303,8 @@ impl Incidents {
                 .is_zero()
     }
 
-    /// The target's latency warning after this check.
+    /// Counts a check, and returns the target's latency warning after it. A streak of slow or fast
+    /// checks proposes the warning, but a recurring one stays until it has had enough clean checks.
     fn next_latency_warning(
         &mut self,
         cx: &mut Context<'_>,
@@ -300,7 +313,8 @@ impl Incidents {
     ) -> TopicWarning {
         let threshold = self.thresholds.0.get(&probed.slot);
         let limit = threshold.and_then(|threshold| threshold.latency);
-        // This node's own delay does not count against the target.
+        // `late` is how long this node stalled during the probe, which does not count against the
+        // target.
         let took = probed.latency.map(|took| took.saturating_sub(probed.late));
         let is_fast = took.zip(limit).is_some_and(|(took, limit)| took <= limit);
 
@@ -312,16 +326,20 @@ impl Incidents {
             .count_check(probed, Topic::Latency, stored, found)
     }
 
-    /// The expiry warning after a check, regardless of recurrence: either the `stored` one, or what
-    /// the check has found. `None` means no warning.
+    /// The expiry warning that a check calls for, regardless of recurrence. `None` means no
+    /// warning.
+    ///
+    /// Without a `stored` warning, that is the one for the expiry that the check has seen. A stored
+    /// warning stays, unless the check gives a reason to replace or end it.
     fn expiry_warning_by_check(
         &self,
         cx: &Context<'_>,
         probed: &Probed,
         stored: Option<Warning>,
     ) -> Option<Warning> {
-        // When the expiry arrives, keep the stored warning until the target is down. For most
-        // sinks, the outage replaces the warning's last step.
+        // The asset has just expired, but the target is not marked as down yet. Keep the stored
+        // warning until it is, because for most sinks the alert about the outage replaces the last
+        // step of the warning.
         let has_expired = matches!(
             probed.result,
             CheckResult::Failed(Reason::CertExpired | Reason::DomainExpired)
@@ -330,7 +348,9 @@ impl Incidents {
             return stored;
         }
 
-        // Find the expiry that this check has seen, and the warning that it calls for by itself.
+        // Find the expiry that this check has seen, and the warning that it calls for by itself. An
+        // unrenewed domain keeps its stored date, so that a slightly different one is not taken for
+        // a new expiry.
         let seen = match stored {
             Some(Warning::Expiry(warned_expiry, ..))
                 if is_unrenewed_domain(cx, probed, warned_expiry) =>
@@ -349,18 +369,18 @@ impl Incidents {
             // The warning was turned off, so it ends even if the check did not reach the certificate.
             true
         } else if seen != Some(warned_expiry) {
-            // The check saw a different expiry, or none. Replace the warning if the check passed, or if the
-            // new expiry is sooner. A failed check proves no renewal, because it may not have reached the
-            // old certificate.
+            // The check saw a different expiry, or none. Replace the warning if the check passed,
+            // or if the new expiry is sooner. A failed check proves no renewal, because it may not
+            // have reached the old certificate.
             probed.result == CheckResult::Passed
                 || seen.is_some_and(|seen| seen.at < warned_expiry.at)
         } else if let Some(Warning::Expiry(_, found_steps, _)) = found {
             // The same expiry is replaced only when its warning has reached a further step.
             found_steps > stored_steps
         } else {
-            // The expiry is unchanged, but no longer causes a warning. End the warning only if the
-            // warning period has changed. With an unchanged setting, the only cause is that this node's
-            // clock is behind the clock of the node that raised the warning.
+            // The expiry is unchanged, but no longer causes a warning. Either the warning period
+            // was shortened, which ends the warning, or this node's clock is behind that of the
+            // node that raised it, which must not.
             stored_warning_period(cx, probed.slot) != Some(micros(warning_period(warned_expiry)))
         };
         if is_replaced { found } else { stored }
@@ -388,8 +408,8 @@ impl Incidents {
         let limit = *limit;
 
         let Some(took) = probed.latency.filter(|_| passed) else {
-            // The check failed or has no latency. Reset a run of fast checks, so that only consecutive fast
-            // checks end a warning. A run of slow checks continues.
+            // The check failed or has no latency. Reset a run of fast checks, so that only
+            // consecutive fast checks end a warning. A run of slow checks continues.
             if !streak.is_slow {
                 streak.length = 0;
             }
@@ -397,11 +417,12 @@ impl Incidents {
         };
         let is_slow = took > limit;
         if is_slow && took.saturating_sub(probed.late) <= limit {
-            // Ignore this check, which was slow only because of this node's own delay.
+            // Ignore this check, which was slow only because this node stalled during the probe.
             return stored;
         }
 
-        // A streak counts only the checks that contradict the stored warning, or the lack of one.
+        // The streak counts towards a change: slow checks while there is no warning, and fast
+        // checks while there is one. Any other check resets it.
         let confirms_stored = is_slow == stored.is_some();
         let length = if confirms_stored {
             0

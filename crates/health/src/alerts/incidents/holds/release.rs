@@ -1,11 +1,23 @@
 //! Obtains the result that a hold waits for, and decides when the hold is over.
 //!
-//! The owner of a target reports a new failure to the other nodes by writing the time of the end to
-//! `resumed` in the target's status. For a job, `resumed` instead says that the owner waits for the
-//! next run.
+//! A *hold* keeps a target's alert back after an *end*, such as that of a maintenance window or of
+//! a dependency's outage, because the target may work again. Every node has its own copy of the
+//! hold, but the target's *owner*, the node that writes its status, obtains the result. It tells
+//! the others through `resumed` in the status:
 //!
-//! An owner on an older release neither checks early nor sets `resumed`. Its watermark then ends the hold, or
-//! else the time by which it would have marked the target as up.
+//! - For a probed target, the owner checks at once. If the check fails, it *confirms* the outage by
+//!   setting `resumed` to the time of the end.
+//! - A *job* sends a heartbeat for each *run*, and cannot be checked early. The owner sets
+//!   `resumed` when it begins to wait for the next run, and clears it after a success.
+//!
+//! To *release* a hold lets the alert go out, but keeps the hold. To *end* a hold removes it. A
+//! target is *excused* if its hold follows a maintenance window, so that the time is not downtime.
+//! A *gap* is a time in which no node can check a target. A target that is checked from each zone
+//! has one *per-zone check* for each, from which its owner derives the *overall* state.
+//!
+//! An owner on an older release neither checks early nor sets `resumed`. The hold then ends when
+//! the owner's regular progress report (its *watermark*) shows a new check, or else at the time by
+//! which it would have marked a working target as up.
 
 use base::{Duration, Slot, Time, Wall};
 use model::{State, Status};
@@ -25,12 +37,13 @@ const OWNER_AHEAD: i64 = 60_000;
 /// The reason why a target's alert is held.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hold {
-    /// When the suppression or the shared ring ended, or the dependency recovered.
+    /// The time of the end that has caused this hold.
     pub(super) end: Wall,
     /// When this node learned of the end.
     since: Time,
     wait: Wait,
-    /// False once the alert is released. The hold is then kept to obtain, write or compare `resumed`.
+    /// False once the alert is released. The hold is then kept to obtain, write or compare
+    /// `resumed`.
     pub(super) blocks_alert: bool,
     /// This node has confirmed the outage, so it writes `resumed` if it is the owner.
     is_confirmed: bool,
@@ -43,7 +56,8 @@ pub(super) struct Hold {
 /// What a hold waits for.
 #[derive(Clone, Copy, Debug)]
 enum Wait {
-    /// For a failed check, at most `until`. A `resumed` of at least `earliest_report` reports one on another node.
+    /// For a failed check, but no longer than `until`. If the check fails on another node, the
+    /// status gets a `resumed` of at least `earliest_report`.
     Check { until: Time, earliest_report: Wall },
     /// For a job's next run, which must be reported by this time.
     Run(Wall),
@@ -69,12 +83,13 @@ fn needs_early_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
 impl Hold {
     /// A hold that waits for the target to fail a check after `end`.
     pub(super) fn for_check(cx: &Context<'_>, row: &OpenRow, end: &End, is_excused: bool) -> Self {
-        // Decide the earliest `resumed` that counts as the owner's report about this end.
+        // The owner will confirm the outage by writing its own time of the end to `resumed`. If
+        // this node has the same time, it can expect exactly that.
         let earliest_report = if end.is_time_agreed || cx.owns(row.slot) {
             end.at
         } else {
-            // The owner reports the time at which it learned of the end, which may precede this
-            // node's.
+            // Each node has dated the end when it learned of it, and the owner may have been first.
+            // Allow for that, but not back to before the suppression or outage began.
             Wall(end.at.0.saturating_sub(OWNER_AHEAD)).max(end.from)
         };
 
@@ -117,7 +132,8 @@ impl Hold {
         end.is_recovery && matches!(self.wait, Wait::Run(deadline) if during.contains(&deadline))
     }
 
-    /// Whether the wait that the owner has reported in `resumed` takes the place of this one.
+    /// Whether the wait that the owner has reported in `resumed` takes the place of this one. The
+    /// owner decides, unless this is a renewal and `resumed` still shows the wait before it.
     fn is_replaced_by(&self, resumed: Wall) -> bool {
         self.end < resumed || (self.end > resumed && !self.is_renewal)
     }
@@ -167,8 +183,9 @@ impl Holds {
         }
     }
 
-    /// Applies what the owner has written to the target's status: ends a hold whose check has had
-    /// its result, or joins the owner's wait for a job's run.
+    /// Applies what the owner has written to the target's status. A hold that waits for a check
+    /// ends if the status has the answer. For a job, this node begins the same wait for a run as
+    /// the owner.
     pub(super) fn follow_owner_status(
         &mut self,
         cx: &Context<'_>,
@@ -197,12 +214,14 @@ impl Holds {
             return;
         }
 
-        // For a job, `resumed` means that the owner waits for the next run. This node joins that
-        // wait.
+        // For a job, `resumed` means that the owner waits for the first run after that time. Join
+        // that wait, unless this node already has it or a newer one. A target that is no job has no
+        // deadline.
         if let Some(end) = status.resumed
             && hold.is_none_or(|hold| hold.is_replaced_by(end))
             && let Some(deadline) = sources.jobs.deadline_after(cx, slot, end)
         {
+            // The owner shows an excused job as `unknown` instead of down.
             let is_excused = status.state == State::Unknown && !row.is_outage();
             self.begin_hold(slot, Hold::for_run(cx, end, deadline, is_excused));
         }
@@ -215,13 +234,17 @@ impl Holds {
         };
         match hold.wait {
             Wait::Check { until, .. } if until <= cx.now => self.end_hold(slot),
+            // The status does not show the confirmation yet, or the hold would have ended. Repeat
+            // it, because this node may have become the owner since.
             Wait::Check { .. } if hold.is_confirmed => self.confirm(cx, slot),
             Wait::Check { .. } => self.await_check(cx, sources, slot, hold.since),
             Wait::Run(deadline) => self.await_run(cx, sources, slot, hold, deadline),
         }
     }
 
-    /// Advances a hold that has waited for a failed check `since` this time.
+    /// Advances a hold that has waited for a failed check `since` this time. Gives up the wait if
+    /// no node can check the target. Otherwise, looks whether the answer has arrived, and requests
+    /// an early check if not.
     fn await_check(&mut self, cx: &Context<'_>, sources: &Sources<'_>, slot: Slot, since: Time) {
         let verdicts = sources.verdicts;
         let row = cx.row(slot);
@@ -229,8 +252,8 @@ impl Holds {
         let (_, timeout) = row.pace();
         let is_result_overdue = cx.now.since(since) >= RETRY_AFTER + timeout;
         if is_result_overdue {
-            // A target that is on hold without an outage has a gap, whose alert need not wait any
-            // longer.
+            // Without an outage, the hold is for a gap. The gap has outlasted the time for one more
+            // attempt, so its alert need not wait any longer.
             if !row.is_outage() {
                 return self.end_hold(slot);
             }
@@ -255,8 +278,9 @@ impl Holds {
         }
     }
 
-    /// Whether a target that is checked from each zone is still down in one of them. The overall
-    /// state is current once each failing zone has a new result, or has had a gap.
+    /// Whether a target that is checked from each zone is still down in one of them. False while
+    /// the answer may be outdated: a per-zone check is still on hold, or a hold or a status has yet
+    /// to be updated.
     fn zones_confirm_outage(&self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
         let checks = verdicts.overalls().zone_checks(slot);
         let is_settled =
@@ -266,7 +290,9 @@ impl Holds {
         is_settled && !checks.iter().any(is_outdated) && checks.iter().any(is_down)
     }
 
-    /// Advances a hold that waits for a job's next run, which must be reported by `deadline`.
+    /// Advances a hold that waits for a job's next run, which must be reported by `deadline`. The
+    /// alert is held until then, and released if the run is missed or fails. The hold itself is
+    /// kept until the job is up, so that a job that stays down gets no second wait.
     fn await_run(
         &mut self,
         cx: &Context<'_>,
@@ -282,13 +308,14 @@ impl Holds {
         let wall = cx.wall();
         let status = sources.verdicts.newest_of(row, cx.cluster);
 
-        // Until the job runs, its alert is held up to the deadline.
         let has_run_since_end = runs.last > hold.end;
         if !has_run_since_end {
+            // The run is still to come, so hold the alert up to the deadline.
             let is_waiting = crate::heartbeats::is_waiting(wall, hold.end, deadline);
             self.set_blocks_alert(slot, is_waiting);
 
-            // The job may have reported before the end, and its status has only now caught up.
+            // The hold may have been unnecessary: the job did report before the end, and its status
+            // has only now caught up.
             let has_missed_nothing =
                 status.state == State::Up && runs.due > hold.end && status.resumed.is_none();
             if has_missed_nothing {
@@ -299,7 +326,8 @@ impl Holds {
             return;
         }
 
-        // After a success, the hold ends once the owner has cleared `resumed`.
+        // The job has succeeded and is up. The hold must stay until the owner has cleared
+        // `resumed`, or this node would take that for a new wait.
         let has_succeeded = !runs.has_failed;
         if has_succeeded && row.state() == State::Up {
             match status.resumed {
@@ -310,16 +338,16 @@ impl Holds {
             return;
         }
 
-        // A failed run releases the alert. After a successful one, the status lags behind until the
-        // owner's next checks, and the alert stays on hold for that long.
+        // Either the run has failed, which releases the alert, or it has succeeded but the job is
+        // not marked as up yet. That takes the owner a few checks, so hold the alert for that long.
         let is_rising = has_succeeded
             && row.since() < runs.last
             && wall < after(runs.last, rise_time(&row.open()));
         self.set_blocks_alert(slot, is_rising);
     }
 
-    /// Writes the wait for a run to the status of a job that this node owns, unless the status has
-    /// it.
+    /// Requests the write that tells the other nodes of the wait for a job's run, unless `status`
+    /// shows it already. Only for a job that this node owns.
     fn announce_wait(&mut self, slot: Slot, hold: Hold, status: &Status) {
         // The status may have no end yet, or that of the wait which this one renews.
         let lacks_end = status

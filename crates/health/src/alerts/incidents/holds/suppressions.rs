@@ -1,7 +1,18 @@
 //! Notices when a *suppression* ends: a maintenance window, a silence or an acknowledgement.
 //!
-//! A suppression ends on schedule, or early because it was deleted, shortened or given other
-//! matchers. Does not know which targets a suppression selects.
+//! Nothing announces such an end, so [`Suppressions::update`] compares what is active with what was
+//! active before. `holds.rs` then makes the affected alerts wait for a new failure. This file does
+//! not know which targets a suppression selects.
+//!
+//! A suppression ends in one of two ways:
+//!
+//! - It *expires* on schedule. All nodes *agree* on that time.
+//! - It is *cut short*, because it was deleted, shortened or given other matchers, or because its
+//!   duration has *elapsed* on the monotonic clock while the wall clock is behind. Each node dates
+//!   such an end when it learns of it.
+//!
+//! All three kinds of suppression have the type [`Silence`], and [`Quiet`] is the list of them that
+//! the alerts state machine keeps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +21,9 @@ use base::{Time, Wall};
 
 use crate::alerts::{Alerts, Quiet, Silence, after};
 
-/// The end of a suppression, of a dependency's outage, or of the wait after a shared ring.
+/// An event after which an alert must wait for a new failure: a suppression has ended, a dependency
+/// has recovered, or a *recheck* is due. That is the check of a target whose outage has so far only
+/// been added to an earlier alert.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct End {
     /// Counts the ends in the order in which this node learned of them.
@@ -18,8 +31,10 @@ pub(super) struct End {
     /// When the suppression or outage began.
     pub(super) from: Wall,
     pub(super) at: Wall,
-    /// Whether all nodes have the same `at`. If not, it is the time at which this node learned of the end.
+    /// Whether all nodes have the same `at`. If not, it is the time at which this node learned of
+    /// the end.
     pub(super) is_time_agreed: bool,
+    /// A maintenance window has ended.
     pub(super) is_window: bool,
     /// A dependency has recovered.
     pub(super) is_recovery: bool,
@@ -56,7 +71,8 @@ impl End {
         }
     }
 
-    /// The delivery records announce this end, so it needs no number.
+    /// A recheck that is due at this time. It needs no number, because its time tells whether it
+    /// has been applied.
     pub(super) const fn of_recheck(at: Wall) -> Self {
         Self::new(at, EndTime::Agreed(at))
     }
@@ -65,6 +81,7 @@ impl End {
 /// The suppressions that are active or have recently ended.
 #[derive(Debug, Default)]
 pub(super) struct Suppressions {
+    /// The list from which `active` was computed.
     quiet: Arc<Quiet>,
     /// `active` is valid from this time until `valid_until`.
     valid_from: Wall,
@@ -107,6 +124,8 @@ impl Suppressions {
         if self.is_current(quiet, now, wall) {
             return false;
         }
+
+        // The result stays valid until the list changes, or the next suppression begins or ends.
         self.quiet = Arc::clone(quiet);
         self.valid_from = wall;
         self.valid_until = quiet.next(wall);
@@ -115,18 +134,7 @@ impl Suppressions {
         // Find the suppressions that are active now.
         let was_active = std::mem::take(&mut self.active);
         let was_active_since = std::mem::take(&mut self.active_since);
-        self.active = self.find_active(alerts, now, wall);
-        self.elapses_at = self
-            .active
-            .iter()
-            .filter_map(|suppression| alerts.elapses_at(suppression))
-            .min();
-        for suppression in &self.active {
-            self.active_since.insert(
-                Arc::clone(&suppression.id),
-                start_of(suppression, &was_active_since),
-            );
-        }
+        self.refill_active(alerts, now, wall, &was_active_since);
 
         // Record the ends. All nodes know a scheduled one, but each learns of an early one at its
         // own time.
@@ -149,6 +157,29 @@ impl Suppressions {
         }
         self.ended.sort_by_key(|(end, _)| end.at);
         has_ended
+    }
+
+    /// Fills the emptied `active` and `active_since`, and notes when the first of those
+    /// suppressions elapses.
+    fn refill_active(
+        &mut self,
+        alerts: &Alerts,
+        now: Time,
+        wall: Wall,
+        was_active_since: &BTreeMap<Arc<str>, Wall>,
+    ) {
+        self.active = self.find_active(alerts, now, wall);
+        self.elapses_at = self
+            .active
+            .iter()
+            .filter_map(|suppression| alerts.elapses_at(suppression))
+            .min();
+        for suppression in &self.active {
+            self.active_since.insert(
+                Arc::clone(&suppression.id),
+                start_of(suppression, was_active_since),
+            );
+        }
     }
 
     /// Whether no suppression can have begun or ended since the last update.
@@ -176,10 +207,11 @@ impl Suppressions {
         active
     }
 
-    /// The suppressions that have recently ended on schedule, and whose ends are not recorded yet.
+    /// The suppressions that have recently expired, and whose ends are not recorded yet.
     fn newly_expired(&self, wall: Wall) -> Vec<Arc<Silence>> {
-        // Only a shared end counts as recorded. A silence that has elapsed early on the monotonic
-        // clock thus ends again at the time that other nodes know.
+        // Only an end with an agreed time counts as recorded. A silence that has elapsed early on
+        // this node thus ends a second time when it expires, so that this node also has the end
+        // that the other nodes know.
         let recorded: BTreeSet<_> = self
             .ended
             .iter()
