@@ -1,9 +1,22 @@
-//! Tracks gaps: times in which no node can check a target. A gap becomes an incident, which can be alerted
-//! on, once it has lasted as long as marking a failing target as down would take.
+//! Tracks *gaps*, the times in which no node can check a target, and decides when they are alerted
+//! on.
+//!
+//! A gap is *young* at first. It becomes an *incident*, which can be alerted on, once it has lasted
+//! as long as marking a failing target as down would take, plus a grace period. For example, with
+//! an interval of 10 s, a timeout of 2 s and `fall` = 3 (the failed checks that make a target
+//! down), that is after 20 s + 2 s + [`GAP_GRACE`]. Young gaps with the same reason can *join* it:
+//! they become incidents early, so that one notification covers them all.
 //!
 //! Every node derives the gaps from its own state. Gaps do not change a target's status, because a
-//! disconnected node must not overwrite the status of a target that others can check. Each node stores one
-//! start time per cause of gaps, so that a restart does not postpone the incidents.
+//! disconnected node must not overwrite the status of a target that others can check.
+//!
+//! So that a restart does not postpone the incidents, each node has a store entry with one
+//! [`Summary`] per reason. The next process *inherits* those, and its new gaps continue them. The
+//! entry also has *extras*: other values that are stored in the same form, such as the start of a
+//! node's absence.
+//!
+//! A *slot* is a target's index on this node, and a *job* is a target that sends heartbeats instead
+//! of being probed. `now` is the monotonic clock, and `wall` the wall clock.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,13 +31,13 @@ use crate::timing::{DOMAIN_GAP_GRACE, GAP_GRACE, JOB_GAP_GRACE, NEWS_MAX, PEER_T
 use crate::verdicts::{Cause, is_cut_off_detail};
 
 /// The key under which a node stores, next to its gaps, the time at which `zone` lost its last live node.
-pub(crate) fn zone_loss(zone: &str) -> Arc<str> {
+pub(crate) fn zone_loss_key(zone: &str) -> Arc<str> {
     format!("lost {zone}").into()
 }
 
 /// The key under which a node stores, next to its gaps, that a member has been absent since its own start.
 /// The value is the member's id instead of a time.
-pub(crate) fn unseen_member(name: &str) -> Arc<str> {
+pub(crate) fn unseen_member_key(name: &str) -> Arc<str> {
     format!("unseen {name}").into()
 }
 
@@ -32,29 +45,40 @@ pub(crate) fn unseen_member(name: &str) -> Arc<str> {
 #[derive(Debug)]
 struct Gap {
     since: Wall,
-    /// From this time on, the gap becomes an incident as soon as another gap with the same reason does.
+    /// From this time on, the gap becomes an incident as soon as another gap with the same reason
+    /// does.
     joins_at: Time,
     reason: AlertReason,
-    /// When the gap becomes an incident; `None` once it has.
-    incident_at: Option<Time>,
+    stage: Stage,
     /// When a live node returned to the target's zones. Set only if the gap began because they had none.
     zone_returned_at: Option<Time>,
 }
 
-/// A summary of the open gaps that share a reason. It is stored, so that they can resume after a restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The gap becomes an incident when it is `due`.
+    Young {
+        due: Time,
+    },
+    Incident,
+}
+
+/// What is stored about the open gaps that share a reason, so that they can resume after a restart.
 #[derive(Debug, Default)]
-struct Group {
+struct Summary {
+    /// How many open gaps have this reason. Not stored.
     count: usize,
     /// The latest start among the gaps, so that none is dated too early after a restart.
     since: Wall,
     /// The longest time that a restarted node needs to detect one of these gaps again.
     found_within: Duration,
+    /// One of these gaps has become an incident.
     has_incident: bool,
 }
 
-impl Group {
-    /// The form in which another time is stored next to the gaps.
-    const fn of_fact(since: Wall) -> Self {
+impl Summary {
+    /// The form in which an extra is stored.
+    const fn of_extra(since: Wall) -> Self {
         Self {
             count: 1,
             since,
@@ -67,7 +91,7 @@ impl Group {
 /// The summary of the gaps that were open before the restart.
 #[derive(Debug)]
 struct Inherited {
-    group: Group,
+    summary: Summary,
     /// Until this time, a new gap with the same reason takes over the stored start time.
     until: Time,
 }
@@ -79,9 +103,9 @@ struct Waits {
     grace: Duration,
     /// The whole wait, including `grace`.
     full: Duration,
-    /// The wait that remains, however long the target has already been without a result.
+    /// The shortest wait, however long the target has already been without a result.
     least: Duration,
-    /// The wait after which the gap may share another gap's notification.
+    /// The wait after which the gap may join another one.
     to_join: Duration,
 }
 
@@ -89,9 +113,11 @@ impl Waits {
     /// The waits for a gap with this cause. In total, a gap waits as long as the target's `fall`
     /// failed checks would take, plus a grace period.
     fn of(definition: &Definition, cause: &Cause) -> Self {
-        // A job with a gap has usually missed its heartbeat already. The exception is a node that
-        // is cut off, which has a gap for every job.
+        // A job with a gap has usually missed its heartbeat already, so its own grace period has
+        // passed and it gets a shorter one here. The exception is a node that is cut off from its
+        // peers, which has a gap for every job.
         let is_late_job = definition.probe.is_push() && !is_cut_off_detail(cause.detail.as_deref());
+        // A domain's registry may be down for hours, so its gap waits much longer.
         let is_domain = ProbeSpec::is_domain_tag(definition.probe.tag());
 
         let grace = if is_late_job {
@@ -113,6 +139,7 @@ impl Waits {
 
         Self {
             grace,
+            // The first of the `fall` checks is the one at which the gap opens.
             full: definition.interval * (u32::from(definition.rule.fall) - 1) + grace,
             least: if is_domain { DOMAIN_GAP_GRACE } else { STARTUP },
             to_join,
@@ -136,7 +163,7 @@ pub(crate) struct Gaps {
     open: BTreeMap<Slot, Gap>,
     /// When each gap that is no incident yet becomes one.
     timers: BTreeSet<(Time, Slot)>,
-    groups: BTreeMap<AlertReason, Group>,
+    summaries: BTreeMap<AlertReason, Summary>,
     /// The summaries of the gaps that were open before the restart, by the description of their
     /// reason, which is their key in the store.
     inherited: BTreeMap<Arc<str>, Inherited>,
@@ -145,9 +172,12 @@ pub(crate) struct Gaps {
 }
 
 impl Gaps {
-    /// Opens a gap for a target unless it has one. Returns the gap's start if the gap has become an
-    /// incident. `earliest_start` is the last time at which the target is known to have had a
-    /// result, so no gap starts earlier.
+    /// Records that a target cannot be checked because of `cause`. Returns the gap's start if the
+    /// gap is an incident, and `None` while it is young.
+    ///
+    /// Opens a gap unless the target has one. Then updates the gap from `cause`: it may become due
+    /// sooner, and it notes whether a node has returned to the target's zones. `earliest_start` is
+    /// the last time at which the target is known to have had a result, so no gap starts earlier.
     pub(crate) fn open_or_update(
         &mut self,
         now: Time,
@@ -160,13 +190,13 @@ impl Gaps {
         let waits = Waits::of(definition, cause);
         if !self.is_open(slot) {
             let reason = cause.class();
-            let since = self.join_group(&reason, wall, earliest_start, definition, waits);
+            let since = self.add_to_summary(&reason, wall, earliest_start, definition, waits);
             let due = now + waits.left(since, wall);
             let gap = Gap {
                 since,
                 joins_at: now + waits.to_join,
                 reason,
-                incident_at: Some(due),
+                stage: Stage::Young { due },
                 zone_returned_at: None,
             };
             self.open.insert(slot, gap);
@@ -174,12 +204,14 @@ impl Gaps {
         }
         let gap = self.open.get_mut(&slot).expect("the gap is open");
 
-        // The time for which the target has already been without a result counts towards the wait.
+        // The target may have been without a result for `cause.delay` already, which counts towards
+        // the wait. This is a second estimate of when the gap is due, not a further discount: the
+        // earlier of the two applies.
         let sooner = now + waits.full.saturating_sub(cause.delay).max(waits.least);
-        if let Some(due) = gap.incident_at
+        if let Stage::Young { due } = gap.stage
             && sooner < due
         {
-            gap.incident_at = Some(sooner);
+            gap.stage = Stage::Young { due: sooner };
             self.timers.remove(&(due, slot));
             self.timers.insert((sooner, slot));
         }
@@ -187,12 +219,13 @@ impl Gaps {
         // If the gap began for lack of a live node and now has another cause, a node has returned.
         let has_returned = !cause.is_no_live_node() && gap.reason == AlertReason::NO_LIVE_NODE;
         gap.zone_returned_at = has_returned.then(|| gap.zone_returned_at.unwrap_or(now));
-        gap.incident_at.is_none().then_some(gap.since)
+        (gap.stage == Stage::Incident).then_some(gap.since)
     }
 
-    /// Adds a new gap to the group of its reason, and returns the gap's start. That is `wall`,
-    /// unless the gap continues one from before the restart.
-    fn join_group(
+    /// Counts a new gap in the summary of its reason, and returns the gap's start. That is `wall`,
+    /// unless the gap continues an inherited one, whose start it then takes, but none before
+    /// `earliest_start`.
+    fn add_to_summary(
         &mut self,
         reason: &AlertReason,
         wall: Wall,
@@ -200,20 +233,23 @@ impl Gaps {
         definition: &Definition,
         waits: Waits,
     ) -> Wall {
-        // A stored gap that never became an incident is continued only if it is recent.
+        // An inherited gap that never became an incident is continued only if it is recent.
+        // Otherwise, a node that was stopped for a day would date a new gap a day back.
         let max_age = waits.full.max(waits.least) + NEWS_MAX;
         let continued = self
             .inherited
             .get(&*reason.description())
-            .map(|inherited| &inherited.group)
+            .map(|inherited| &inherited.summary)
             .filter(|old| old.has_incident || after(old.since, max_age) > wall);
         let since = continued.map_or(wall, |old| old.since.max(earliest_start).min(wall));
 
-        let group = self.groups.entry(reason.clone()).or_default();
-        group.count += 1;
-        group.since = group.since.max(since);
-        group.found_within = group.found_within.max(definition.interval + waits.grace);
-        group.has_incident |= continued.is_some_and(|old| old.has_incident);
+        let summary = self.summaries.entry(reason.clone()).or_default();
+        summary.count += 1;
+        summary.since = summary.since.max(since);
+        // A restarted node notices the gap at the target's next check, so the summary must stay
+        // valid for an interval and the grace period.
+        summary.found_within = summary.found_within.max(definition.interval + waits.grace);
+        summary.has_incident |= continued.is_some_and(|old| old.has_incident);
         since
     }
 
@@ -222,36 +258,43 @@ impl Gaps {
         self.open.get(&slot)?.zone_returned_at
     }
 
+    /// Decodes a peer's store entry, for use with [`Self::restored_time`].
+    pub(super) fn decode(now: Time, value: &[u8]) -> Self {
+        let mut gaps = Self::default();
+        gaps.restore(now, value);
+        gaps
+    }
+
     /// Restores the summaries of the gaps from the bytes that [`Self::take_change`] returned before
     /// the restart. Reads as many complete ones as there are.
     pub(crate) fn restore(&mut self, now: Time, value: &[u8]) {
         self.stored = value.to_vec();
 
         let mut reader = Reader::new(value);
-        while let Ok((key, group)) = decode_summary(&mut reader) {
-            let until = now + group.found_within;
-            self.inherited.insert(key, Inherited { group, until });
+        while let Ok((key, summary)) = decode_summary(&mut reader) {
+            let until = now + summary.found_within;
+            self.inherited.insert(key, Inherited { summary, until });
         }
     }
 
-    /// The start time that the previous process stored under this key.
-    pub(crate) fn inherited(&self, key: &str) -> Option<Wall> {
+    /// The time that the restored entry has under `key`: the start of gaps, or an extra.
+    pub(crate) fn restored_time(&self, key: &str) -> Option<Wall> {
         self.inherited
             .get(key)
-            .map(|inherited| inherited.group.since)
+            .map(|inherited| inherited.summary.since)
     }
 
-    /// Returns the encoded groups of gaps and `facts`, if they changed since the last call. `facts` are other
-    /// times that must survive a restart, such as the start of a node's absence. The encoding is empty if
-    /// there are no gaps and no facts.
+    /// Drops the inherited summaries that have expired, and returns the new value of this node's
+    /// store entry if it has changed since the last call. The value is empty if there are no
+    /// summaries and no `extras`.
     pub(crate) fn take_change(
         &mut self,
         now: Time,
-        facts: Vec<(Arc<str>, Wall)>,
+        extras: Vec<(Arc<str>, Wall)>,
     ) -> Option<Vec<u8>> {
         self.inherited.retain(|_, inherited| inherited.until > now);
 
-        let encoded = self.encode(facts);
+        let encoded = self.encode(extras);
         if encoded == self.stored {
             return None;
         }
@@ -259,31 +302,32 @@ impl Gaps {
         Some(encoded)
     }
 
-    /// Encodes the summaries of the open and inherited gaps, and the other `facts`, sorted by key.
-    fn encode(&self, facts: Vec<(Arc<str>, Wall)>) -> Vec<u8> {
-        let facts: Vec<_> = facts
+    /// Encodes the summaries of the open and inherited gaps, and the `extras`, sorted by key.
+    fn encode(&self, extras: Vec<(Arc<str>, Wall)>) -> Vec<u8> {
+        let extras: Vec<_> = extras
             .into_iter()
-            .map(|(key, since)| (key, Group::of_fact(since)))
+            .map(|(key, since)| (key, Summary::of_extra(since)))
             .collect();
 
         // What this process knows replaces what it has inherited under the same key.
-        let mut groups: BTreeMap<Cow<'_, str>, &Group> = BTreeMap::new();
+        let mut summaries: BTreeMap<Cow<'_, str>, &Summary> = BTreeMap::new();
         for (key, inherited) in &self.inherited {
-            groups.insert(Cow::Borrowed(key), &inherited.group);
+            summaries.insert(Cow::Borrowed(key), &inherited.summary);
         }
-        for (reason, group) in &self.groups {
-            groups.insert(reason.description(), group);
+        for (reason, summary) in &self.summaries {
+            summaries.insert(reason.description(), summary);
         }
-        for (key, group) in &facts {
-            groups.insert(Cow::Borrowed(key), group);
+        for (key, summary) in &extras {
+            summaries.insert(Cow::Borrowed(key), summary);
         }
 
         let mut writer = Writer::new();
-        for (key, group) in groups {
+        for (key, summary) in summaries {
             writer.bytes(key.as_bytes());
-            writer.signed(group.since.0);
-            writer.number(crate::timing::micros(group.found_within) / 1_000);
-            writer.number(group.has_incident.into());
+            writer.signed(summary.since.0);
+            let found_within_ms = crate::timing::micros(summary.found_within) / 1_000;
+            writer.number(found_within_ms);
+            writer.number(summary.has_incident.into());
         }
         writer.finish()
     }
@@ -295,33 +339,33 @@ impl Gaps {
     /// The start of a target's gap, if the gap has become an incident.
     pub(crate) fn incident_start(&self, slot: Slot) -> Option<Wall> {
         let gap = self.open.get(&slot)?;
-        gap.incident_at.is_none().then_some(gap.since)
+        (gap.stage == Stage::Incident).then_some(gap.since)
     }
 
-    /// Closes a target's gap, if it has one. The last gap of a reason also drops the stored start
-    /// time.
+    /// Closes a target's gap, if it has one. If no other gap has its reason, also drops the current
+    /// and the inherited summary of that reason, so that a later gap starts afresh.
     pub(crate) fn close(&mut self, slot: Slot) {
         let Some(gap) = self.open.remove(&slot) else {
             return;
         };
-        if let Some(due) = gap.incident_at {
+        if let Stage::Young { due } = gap.stage {
             self.timers.remove(&(due, slot));
         }
 
-        let group = self
-            .groups
+        let summary = self
+            .summaries
             .get_mut(&gap.reason)
-            .expect("every open gap has a group");
-        group.count -= 1;
-        if group.count == 0 {
-            self.groups.remove(&gap.reason);
+            .expect("every open gap has a summary");
+        summary.count -= 1;
+        if summary.count == 0 {
+            self.summaries.remove(&gap.reason);
             self.inherited.remove(&*gap.reason.description());
         }
     }
 
-    /// Turns the gaps that are due into incidents, and returns their targets. Other gaps with the same reason
-    /// become incidents early, so that one notification covers them all.
-    pub(crate) fn poll(&mut self, now: Time) -> Vec<Slot> {
+    /// Turns the young gaps that are due into incidents, together with those that can join them.
+    /// Returns their targets.
+    pub(crate) fn promote_due(&mut self, now: Time) -> Vec<Slot> {
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
         let due_reasons: BTreeSet<_> = expired
             .map(|(_, slot)| self.open[slot].reason.clone())
@@ -330,6 +374,7 @@ impl Gaps {
             return Vec::new();
         }
 
+        // Remove the timers of the gaps that are due or join one.
         let is_due = |(due, slot): &(Time, Slot)| {
             let gap = &self.open[slot];
             let joins_another = gap.joins_at <= now && due_reasons.contains(&gap.reason);
@@ -342,31 +387,31 @@ impl Gaps {
             .collect();
 
         for reason in due_reasons {
-            self.groups
+            self.summaries
                 .entry(reason)
-                .and_modify(|group| group.has_incident = true);
+                .and_modify(|summary| summary.has_incident = true);
         }
         for slot in &due {
             self.open
                 .entry(*slot)
-                .and_modify(|gap| gap.incident_at = None);
+                .and_modify(|gap| gap.stage = Stage::Incident);
         }
         due
     }
 }
 
 /// Reads one summary of gaps and its key, as [`Gaps::encode`] has written them.
-fn decode_summary(reader: &mut Reader<'_>) -> Result<(Arc<str>, Group), DecodeError> {
+fn decode_summary(reader: &mut Reader<'_>) -> Result<(Arc<str>, Summary), DecodeError> {
     let key = reader.text()?.into();
     let since = Wall(reader.signed()?);
     let found_within_ms = reader.number()?.min(u32::MAX.into());
     let has_incident = reader.number()? != 0;
 
-    let group = Group {
+    let summary = Summary {
         count: 0,
         since,
         found_within: Duration::from_millis(found_within_ms),
         has_incident,
     };
-    Ok((key, group))
+    Ok((key, summary))
 }

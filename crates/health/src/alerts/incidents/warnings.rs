@@ -1,8 +1,19 @@
-//! Decides when a target is slow or its certificate or domain expires soon.
+//! Decides when a target is slow, or its certificate or domain expires soon.
 //!
-//! Every decision starts from the stored warnings, and only a passing check or a new threshold can end one. A
-//! restart, takeover or outage therefore neither ends nor repeats a warning. `recurrence.rs` delays the end of a warning
-//! that has returned. Other modules notify the sinks.
+//! After each check, the target's *owner*, the node that is responsible for it, derives the new
+//! warnings from the stored ones and the check's outcome ([`Probed`]), and stores them if they
+//! differ. A warning ends only on evidence, such as a passing check or a new threshold. A restart,
+//! takeover or outage therefore neither ends nor repeats it. Other modules notify the sinks. Start
+//! reading at [`Incidents::update_warnings`].
+//!
+//! - A [`Topic`] is what a warning is about: expiry or latency.
+//! - An *asset* is a certificate or a domain. Its *warning period* is how long before its expiry
+//!   the warning begins.
+//! - An expiry warning is repeated at fixed *steps*: 14, 7, 3 and 1 days before the expiry.
+//! - A *recurring* warning has returned soon after it ended. It then ends only after many *clean*
+//!   checks, which pass without its cause (`recurrence.rs`).
+//! - A [`Defect`] is a deliberate bug, which the simulator turns on to prove that it would be
+//!   found.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +22,7 @@ use base::{Duration, Slot};
 use model::outcome::Probed;
 use model::{Asset, CheckResult, Definition, Expiry, ProbeSpec, Reason, State};
 
-use super::recurrence::{Assessment, Standing, Topic};
+use super::recurrence::{Assessment, Topic, TopicWarning};
 use super::{Incidents, containers};
 use crate::alerts::{Key, Warning};
 use crate::context::Context;
@@ -21,8 +32,8 @@ use crate::timing::{DOMAIN_DATES_DIFFER_MAX, micros};
 
 /// This many checks in a row begin or end a latency warning.
 const IN_A_ROW: u8 = 3;
-/// The encoding tag under which the stored warnings record the warning period that produced them.
-const THRESHOLD_TAG: u64 = 3;
+/// The tag of the stored field with the warning period that produced an expiry warning.
+const WARNING_PERIOD_TAG: u64 = 3;
 
 /// The tag of the empty field that marks a stored warning as recurring.
 const fn recurring_tag(topic: Topic) -> u64 {
@@ -53,8 +64,8 @@ struct Streak {
 }
 
 impl Thresholds {
-    /// Replaces a target's thresholds with those of its new definition, or removes them if it has
-    /// none.
+    /// Forgets the thresholds of the target in `slot`, and records those of its new `definition`.
+    /// That is `None` if the target was removed.
     fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         let old = self.0.remove(&slot);
         let Some(new) = definition.and_then(|definition| definition.alerting.as_deref()) else {
@@ -88,16 +99,19 @@ impl Thresholds {
     }
 }
 
-/// Whether a check shows that a domain's term still `ends` as stored. Nearly equal dates count as
-/// the same. A `domain` check passes without a date while the registrar has not confirmed a
-/// renewal.
-fn is_unrenewed_domain(cx: &Context<'_>, probed: &Probed, ends: Expiry) -> bool {
-    if ends.of != Asset::Domain || !ProbeSpec::is_domain_tag(cx.row(probed.slot).probe_tag()) {
+/// Whether a check of a domain shows that it still expires at `warned_expiry`. Nearly equal dates
+/// count as the same, because a registry and a registrar may date one term differently. A check
+/// that passes without a date also counts: it means that the registrar has not confirmed a renewal
+/// yet.
+fn is_unrenewed_domain(cx: &Context<'_>, probed: &Probed, warned_expiry: Expiry) -> bool {
+    if warned_expiry.of != Asset::Domain
+        || !ProbeSpec::is_domain_tag(cx.row(probed.slot).probe_tag())
+    {
         return false;
     }
     match probed.expiry {
         Some(seen) => {
-            let difference = Duration::from_millis(seen.at.0.abs_diff(ends.at.0));
+            let difference = Duration::from_millis(seen.at.0.abs_diff(warned_expiry.at.0));
             difference <= DOMAIN_DATES_DIFFER_MAX
         }
         None => probed.result == CheckResult::Passed,
@@ -114,12 +128,12 @@ fn stored_field<'a>(cx: &'a Context<'_>, slot: Slot, tag: u64) -> Option<Reader<
 }
 
 /// The warning period, in microseconds, with which the target's stored warning was raised.
-fn stored_threshold(cx: &Context<'_>, slot: Slot) -> Option<u64> {
-    stored_field(cx, slot, THRESHOLD_TAG)?.number().ok()
+fn stored_warning_period(cx: &Context<'_>, slot: Slot) -> Option<u64> {
+    stored_field(cx, slot, WARNING_PERIOD_TAG)?.number().ok()
 }
 
 /// Selects the warning of one topic from a target's `stored` warnings.
-fn stored_standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> Standing {
+fn stored_warning(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> TopicWarning {
     let warning = stored.iter().find(|warning| match warning {
         Warning::Expiry(..) => topic == Topic::Expiry,
         Warning::Slow(..) => topic == Topic::Latency,
@@ -127,16 +141,18 @@ fn stored_standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning
         Warning::Partial(_) => false,
         Warning::Crashed { .. } | Warning::Removed(_) => false,
     });
-    Standing {
+    TopicWarning {
         warning: warning.cloned(),
         is_recurring: warning.is_some() && stored_field(cx, slot, recurring_tag(topic)).is_some(),
     }
 }
 
-/// Completes an expiry warning with the name of its certificate or domain.
+/// Completes an expiry warning with the name of its certificate or domain. Returns any other
+/// warning unchanged.
 ///
-/// A stored name stays until the target's check or owner changes. Balanced servers can present different
-/// certificates with the same expiry, which would otherwise cause a write in every check.
+/// If the `stored` warning is about the same expiry, its name stays until the target's check or
+/// owner changes. Balanced servers can present different certificates with the same expiry, which
+/// would otherwise cause a write in every check.
 fn with_asset_name(
     cx: &Context<'_>,
     probed: &Probed,
@@ -147,14 +163,16 @@ fn with_asset_name(
         return warning;
     };
     let stored_name = stored
-        .filter(|stored| matches!(stored, Warning::Expiry(ends, ..) if *ends == expiry))
+        .filter(|stored| matches!(stored, Warning::Expiry(warned, ..) if *warned == expiry))
         .and_then(Warning::asset_name);
 
-    // Take the name from this check only if it has seen the certificate or domain of the warning.
-    let is_seen = probed.expiry == Some(expiry) || is_unrenewed_domain(cx, probed, expiry);
+    // The warning may have been kept although this check saw another asset, or none. The name from
+    // the check would then be wrong.
+    let has_seen_asset = probed.expiry.is_some()
+        && (probed.expiry == Some(expiry) || is_unrenewed_domain(cx, probed, expiry));
     let is_first_check = !cx.active[probed.slot.index()].had_result;
     let may_rename = stored_name.is_none() || is_first_check;
-    let name = if is_seen && probed.expiry.is_some() && may_rename {
+    let name = if has_seen_asset && may_rename {
         probed.asset_name.as_ref()
     } else {
         stored_name
@@ -169,7 +187,8 @@ impl Incidents {
         self.dependents.define(slot, definition);
     }
 
-    /// Updates a target's warnings from the outcome of its owner's check.
+    /// Derives a target's warnings about expiry, latency and its container from the outcome of a
+    /// check, and stores them if they have changed. Does nothing unless this node owns the target.
     pub(crate) fn update_warnings(&mut self, cx: &mut Context<'_>, probed: &Probed) {
         let slot = probed.slot;
         let active = &cx.active[slot.index()];
@@ -178,40 +197,37 @@ impl Incidents {
         }
         let is_first_check = !active.had_result;
         if is_first_check {
-            // Another owner or another probe has made the checks since these were counted.
+            // The target has just come to this node, or its check has changed. Any counts of clean
+            // checks are from before that, and no longer valid.
             self.recurrences.forget(slot);
         }
 
-        let shared = self.warnings.get(cx.row(slot).name()).cloned();
-        let stored = shared.as_deref().unwrap_or_default();
-        // The new warnings follow from the stored ones and this check.
-        let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check;
-        let previous = if forgets { &[] } else { stored };
-        let expiry = self.next_expiry(
-            cx,
-            probed,
-            &stored_standing(cx, slot, Topic::Expiry, previous),
-        );
-        let slow = self.next_latency(
-            cx,
-            probed,
-            &stored_standing(cx, slot, Topic::Latency, previous),
-        );
+        let stored_entry = self.warnings.get(cx.row(slot).name()).cloned();
+        let stored = stored_entry.as_deref().unwrap_or_default();
+        let ignores_stored = Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check;
+        let previous = if ignores_stored { &[] } else { stored };
+
+        let previous_expiry = stored_warning(cx, slot, Topic::Expiry, previous);
+        let expiry = self.next_expiry_warning(cx, probed, &previous_expiry);
+        let previous_latency = stored_warning(cx, slot, Topic::Latency, previous);
+        let latency = self.next_latency_warning(cx, probed, &previous_latency);
 
         // The period is stored with an expiry warning, so that a later check can tell if it has
         // changed.
         let warning_period = match expiry.warning {
-            Some(Warning::Expiry(ends, ..)) => self.thresholds.warning_period(probed, ends.of),
+            Some(Warning::Expiry(warned_expiry, ..)) => {
+                self.thresholds.warning_period(probed, warned_expiry.of)
+            }
             _ => Duration::ZERO,
         };
         let container = probed.container.as_deref();
-        let mut warnings = Vec::from_iter(expiry.warning.into_iter().chain(slow.warning));
+        let mut warnings = Vec::from_iter(expiry.warning.into_iter().chain(latency.warning));
         warnings.extend(containers::warnings(container, stored, cx.wall()));
 
         let is_stuck = Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
         if warnings != stored && !is_stuck {
             let recurring_expiry = expiry.is_recurring.then_some(Topic::Expiry);
-            let recurring_latency = slow.is_recurring.then_some(Topic::Latency);
+            let recurring_latency = latency.is_recurring.then_some(Topic::Latency);
             let recurring = recurring_expiry.into_iter().chain(recurring_latency);
             self.write_warnings(cx, slot, &warnings, warning_period, recurring);
         }
@@ -246,7 +262,7 @@ impl Incidents {
     ) {
         let mut writer = Writer::new();
         writer.raw(&Warning::encode_all(warnings));
-        writer.field_number(THRESHOLD_TAG, micros(warning_period));
+        writer.field_number(WARNING_PERIOD_TAG, micros(warning_period));
         for topic in recurring {
             writer.field_bytes(recurring_tag(topic), &[]);
         }
@@ -256,59 +272,74 @@ impl Incidents {
     }
 
     /// The target's expiry warning after this check.
-    fn next_expiry(&mut self, cx: &Context<'_>, probed: &Probed, stored: &Standing) -> Standing {
+    fn next_expiry_warning(
+        &mut self,
+        cx: &Context<'_>,
+        probed: &Probed,
+        stored: &TopicWarning,
+    ) -> TopicWarning {
         let warning = self
-            .expiry_warning(cx, probed, stored.warning.clone())
+            .expiry_warning_by_check(cx, probed, stored.warning.clone())
             .map(|warning| with_asset_name(cx, probed, warning, stored.warning.as_ref()));
         let is_clean = match stored.warning {
-            Some(Warning::Expiry(ends, ..)) => self.is_renewed(cx, probed, ends),
+            Some(Warning::Expiry(warned_expiry, ..)) => self.is_renewed(cx, probed, warned_expiry),
             _ => false,
         };
         let found = Assessment { warning, is_clean };
-        self.recurrences.count(probed, Topic::Expiry, stored, found)
+        self.recurrences
+            .count_check(probed, Topic::Expiry, stored, found)
     }
 
-    /// Whether a check shows that the term that `ends` has been renewed, while its warning is still
-    /// turned on.
-    fn is_renewed(&self, cx: &Context<'_>, probed: &Probed, ends: Expiry) -> bool {
-        let is_later = |seen: Expiry| seen.of == ends.of && seen.at > ends.at;
+    /// Whether a check shows that the asset with `warned_expiry` has been renewed. Always false if
+    /// its warning is turned off.
+    fn is_renewed(&self, cx: &Context<'_>, probed: &Probed, warned_expiry: Expiry) -> bool {
+        let is_later = |seen: Expiry| seen.of == warned_expiry.of && seen.at > warned_expiry.at;
         probed.result == CheckResult::Passed
             && probed.expiry.is_none_or(is_later)
-            && !is_unrenewed_domain(cx, probed, ends)
-            && !self.thresholds.warning_period(probed, ends.of).is_zero()
+            && !is_unrenewed_domain(cx, probed, warned_expiry)
+            && !self
+                .thresholds
+                .warning_period(probed, warned_expiry.of)
+                .is_zero()
     }
 
-    /// The target's latency warning after this check.
-    fn next_latency(
+    /// Counts a check, and returns the target's latency warning after it. A streak of slow or fast
+    /// checks proposes the warning, but a recurring one stays until it has had enough clean checks.
+    fn next_latency_warning(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
-        stored: &Standing,
-    ) -> Standing {
+        stored: &TopicWarning,
+    ) -> TopicWarning {
         let threshold = self.thresholds.0.get(&probed.slot);
         let limit = threshold.and_then(|threshold| threshold.latency);
-        // This node's own delay does not count against the target.
+        // `late` is how long this node stalled during the probe, which does not count against the
+        // target.
         let took = probed.latency.map(|took| took.saturating_sub(probed.late));
         let is_fast = took.zip(limit).is_some_and(|(took, limit)| took <= limit);
 
         let found = Assessment {
-            warning: self.latency_warning(cx, probed, stored.warning.clone()),
+            warning: self.latency_warning_by_streak(cx, probed, stored.warning.clone()),
             is_clean: probed.result == CheckResult::Passed && is_fast,
         };
         self.recurrences
-            .count(probed, Topic::Latency, stored, found)
+            .count_check(probed, Topic::Latency, stored, found)
     }
 
-    /// The expiry warning after a check, regardless of recurrence: either the `stored` one, or what
-    /// the check has found. `None` means no warning.
-    fn expiry_warning(
+    /// The expiry warning that a check calls for, regardless of recurrence. `None` means no
+    /// warning.
+    ///
+    /// Without a `stored` warning, that is the one for the expiry that the check has seen. A stored
+    /// warning stays, unless the check gives a reason to replace or end it.
+    fn expiry_warning_by_check(
         &self,
         cx: &Context<'_>,
         probed: &Probed,
         stored: Option<Warning>,
     ) -> Option<Warning> {
-        // When the expiry arrives, keep the stored warning until the target is down. For most
-        // sinks, the outage replaces the warning's last step.
+        // The asset has just expired, but the target is not marked as down yet. Keep the stored
+        // warning until it is, because for most sinks the alert about the outage replaces the last
+        // step of the warning.
         let has_expired = matches!(
             probed.result,
             CheckResult::Failed(Reason::CertExpired | Reason::DomainExpired)
@@ -317,33 +348,40 @@ impl Incidents {
             return stored;
         }
 
-        // Find the expiry that this check has seen, and the warning that it calls for by itself.
+        // Find the expiry that this check has seen, and the warning that it calls for by itself. An
+        // unrenewed domain keeps its stored date, so that a slightly different one is not taken for
+        // a new expiry.
         let seen = match stored {
-            Some(Warning::Expiry(ends, ..)) if is_unrenewed_domain(cx, probed, ends) => Some(ends),
+            Some(Warning::Expiry(warned_expiry, ..))
+                if is_unrenewed_domain(cx, probed, warned_expiry) =>
+            {
+                Some(warned_expiry)
+            }
             _ => probed.expiry,
         };
         let warning_period = |expiry: Expiry| self.thresholds.warning_period(probed, expiry.of);
         let found = seen.and_then(|seen| Warning::of_expiry(seen, cx.wall(), warning_period(seen)));
 
-        let Some(Warning::Expiry(ends, stored_steps, _)) = stored else {
+        let Some(Warning::Expiry(warned_expiry, stored_steps, _)) = stored else {
             return found;
         };
-        let is_replaced = if warning_period(ends).is_zero() {
+        let is_replaced = if warning_period(warned_expiry).is_zero() {
             // The warning was turned off, so it ends even if the check did not reach the certificate.
             true
-        } else if seen != Some(ends) {
-            // The check saw a different expiry, or none. Replace the warning if the check passed, or if the
-            // new expiry is sooner. A failed check proves no renewal, because it may not have reached the
-            // old certificate.
-            probed.result == CheckResult::Passed || seen.is_some_and(|seen| seen.at < ends.at)
+        } else if seen != Some(warned_expiry) {
+            // The check saw a different expiry, or none. Replace the warning if the check passed,
+            // or if the new expiry is sooner. A failed check proves no renewal, because it may not
+            // have reached the old certificate.
+            probed.result == CheckResult::Passed
+                || seen.is_some_and(|seen| seen.at < warned_expiry.at)
         } else if let Some(Warning::Expiry(_, found_steps, _)) = found {
             // The same expiry is replaced only when its warning has reached a further step.
             found_steps > stored_steps
         } else {
-            // The expiry is unchanged, but no longer causes a warning. End the warning only if the
-            // warning period has changed. With an unchanged setting, the only cause is that this node's
-            // clock is behind the clock of the node that raised the warning.
-            stored_threshold(cx, probed.slot) != Some(micros(warning_period(ends)))
+            // The expiry is unchanged, but no longer causes a warning. Either the warning period
+            // was shortened, which ends the warning, or this node's clock is behind that of the
+            // node that raised it, which must not.
+            stored_warning_period(cx, probed.slot) != Some(micros(warning_period(warned_expiry)))
         };
         if is_replaced { found } else { stored }
     }
@@ -351,7 +389,7 @@ impl Incidents {
     /// Counts a check towards the streak of slow or fast ones, and returns the latency warning
     /// after it, regardless of recurrence. [`IN_A_ROW`] slow checks begin a warning, and as many
     /// fast ones end the `stored` one.
-    fn latency_warning(
+    fn latency_warning_by_streak(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
@@ -370,8 +408,8 @@ impl Incidents {
         let limit = *limit;
 
         let Some(took) = probed.latency.filter(|_| passed) else {
-            // The check failed or has no latency. Reset a run of fast checks, so that only consecutive fast
-            // checks end a warning. A run of slow checks continues.
+            // The check failed or has no latency. Reset a run of fast checks, so that only
+            // consecutive fast checks end a warning. A run of slow checks continues.
             if !streak.is_slow {
                 streak.length = 0;
             }
@@ -379,11 +417,12 @@ impl Incidents {
         };
         let is_slow = took > limit;
         if is_slow && took.saturating_sub(probed.late) <= limit {
-            // Ignore this check, which was slow only because of this node's own delay.
+            // Ignore this check, which was slow only because this node stalled during the probe.
             return stored;
         }
 
-        // A streak counts only the checks that contradict the stored warning, or the lack of one.
+        // The streak counts towards a change: slow checks while there is no warning, and fast
+        // checks while there is one. Any other check resets it.
         let confirms_stored = is_slow == stored.is_some();
         let length = if confirms_stored {
             0
