@@ -177,9 +177,11 @@ impl Node {
             Input::Restored(records) => self.restore(records),
             Input::WallClock(wall) => self.record_wall_clock(wall),
             Input::Load(file) => self.load(file),
-            Input::Unusable(items) => self.config_sync(|sync, cx| sync.set_unusable(cx, items)),
+            Input::Unusable(items) => {
+                self.with_config_sync(|sync, cx| sync.set_unusable(cx, items))
+            }
             Input::Put(request, definition) => {
-                self.config_sync(|sync, cx| sync.put(cx, request, &definition))
+                self.with_config_sync(|sync, cx| sync.put(cx, request, &definition))
             }
             Input::Delete(request, name) => self.delete_target(request, &name),
             Input::Item(request, id, item) => {
@@ -198,7 +200,7 @@ impl Node {
                 // For a job, take the latency from its own record. The durations in an outcome saturate at 71
                 // minutes, and a job may run for longer.
                 probed.latency = self.heartbeats.run_time(cx, probed.slot).or(probed.latency);
-                self.probed(probed);
+                self.probe_finished(probed);
             }
             Input::Persisted(batch) => {
                 // The batch's changes may now be shown to readers, and the store learns that its records are
@@ -222,11 +224,11 @@ impl Node {
                 cx.cluster.drain_away(now);
                 self.reply(request, Reply::Now(Answer::Accepted));
             }
-            Input::Forget(request, name) => self.forget(request, &name),
+            Input::Forget(request, name) => self.forget_member(request, &name),
             Input::Leave(_) if cx.is_alone => self.outputs.push_back(Output::Left),
             Input::Leave(within) => {
                 self.lifecycle.leave(cx, within);
-                self.alert(alerts::Input::Stopping);
+                self.tell_alerts(alerts::Input::Stopping);
             }
             Input::StatsRequest(request, name) => {
                 let effects = self.stats.request(cx, request, name);
@@ -248,26 +250,25 @@ impl Node {
                 self.journal.answered(cx, id, &answer);
                 // A failed notification may be the first sign of a lost uplink, so take a quick look at it.
                 if let alerts::Answer::Refused(_) = answer {
-                    self.uplink(uplink::Input::Glance);
+                    self.tell_uplink(uplink::Input::Glance);
                 }
-                self.alert(alerts::Input::Answered(id, answer));
+                self.tell_alerts(alerts::Input::Answered(id, answer));
             }
-            Input::Uplink(servers) => self.uplink(uplink::Input::Configured(servers)),
-            Input::Subnets(subnets) => self.uplink(uplink::Input::Subnets(subnets)),
+            Input::Uplink(servers) => self.tell_uplink(uplink::Input::Configured(servers)),
+            Input::Subnets(subnets) => self.tell_uplink(uplink::Input::Subnets(subnets)),
             Input::Connected(dial, (address, result)) => {
                 let server = Contact::Server(dial.server, dial.is_ipv6);
-                self.uplink(uplink::Input::Contacted(server, address, result));
+                self.tell_uplink(uplink::Input::Contacted(server, address, result));
             }
-            Input::Silence(request, silences) => self.silence(request, &silences),
+            Input::Silence(request, silences) => self.store_silences(request, &silences),
             Input::Heartbeat(request, target, heartbeat) => {
-                let reply =
-                    self.heartbeats(|heartbeats, cx| heartbeats.receive(cx, target, *heartbeat));
+                let reply = self
+                    .with_heartbeats(|heartbeats, cx| heartbeats.receive(cx, target, *heartbeat));
                 self.reply(request, reply);
             }
-            Input::RequestsRefused => self.heartbeats(Heartbeats::requests_refused),
-            Input::Fault(fault, text) => {
-                self.incidents(|incidents, cx| incidents.report_fault(cx, fault, text.as_deref()))
-            }
+            Input::RequestsRefused => self.with_heartbeats(Heartbeats::requests_refused),
+            Input::Fault(fault, text) => self
+                .with_incidents(|incidents, cx| incidents.report_fault(cx, fault, text.as_deref())),
             Input::Expire(before) => self.journal.expire(before),
             Input::Tick => {
                 self.scheduler.tick(cx, &self.verdicts);
@@ -277,13 +278,13 @@ impl Node {
                 cx.cluster.store.finish_reset();
                 self.journal.stop(cx);
                 self.scheduler.stop(now);
-                self.alert(alerts::Input::Stopping);
+                self.tell_alerts(alerts::Input::Stopping);
             }
         }
     }
 
     /// Handles the result of a probe, which is either a regular check or an extra probe for a vote or a test.
-    fn probed(&mut self, probed: Probed) {
+    fn probe_finished(&mut self, probed: Probed) {
         let slot = probed.slot;
         let cx = &mut self.shared.context();
         self.scheduler.probe_ended();
@@ -314,7 +315,7 @@ impl Node {
         if cx.active[slot.index()].is_check_owed
             && let Some(start) = self.scheduler.owed_check(cx, &self.verdicts, slot)
         {
-            self.start(start);
+            self.run_check(start);
         }
     }
 
@@ -338,7 +339,7 @@ impl Node {
             self.journal.target_deleted(cx, name, &row.status(), cx.now);
         }
 
-        self.config_sync(|sync, cx| sync.delete(cx, request, name));
+        self.with_config_sync(|sync, cx| sync.delete(cx, request, name));
     }
 
     /// Responds to a query for a target's statistics, now that the agent has supplied the recent results.
@@ -371,7 +372,7 @@ impl Node {
                 .iter()
                 .map(|server| (Arc::clone(&sink.name), server.clone()))
         });
-        self.uplink(uplink::Input::Sinks(servers.collect()));
+        self.tell_uplink(uplink::Input::Sinks(servers.collect()));
 
         let cx = &mut self.shared.context();
         self.incidents.configure(cx, &self.verdicts, plan);
@@ -379,7 +380,7 @@ impl Node {
     }
 
     /// Stores new or changed silences, and responds to the request once the last of them is durable.
-    fn silence(&mut self, request: Request, silences: &[alerts::Silence]) {
+    fn store_silences(&mut self, request: Request, silences: &[alerts::Silence]) {
         let mut reply = Reply::Now(Answer::Accepted);
         for silence in silences {
             self.record_if_acknowledgement(silence);
@@ -407,7 +408,7 @@ impl Node {
 
     /// Handles an operator's request to remove the dead member `name` for good, with its entries in the
     /// store.
-    fn forget(&mut self, request: Request, name: &str) {
+    fn forget_member(&mut self, request: Request, name: &str) {
         if self.shared.members().living(name).is_some() {
             return self.reply(request, Reply::Now(Answer::Alive));
         }
@@ -415,17 +416,17 @@ impl Node {
         // The name may stand for several node IDs, including some that only peers remember. A member that has
         // been dead for long may have no ID left, but only an open incident about its absence.
         let mut ids = BTreeSet::from_iter(self.shared.cluster.forget(self.shared.now, name));
-        ids.extend(self.incidents(|incidents, cx| incidents.forget_unseen(cx, name)));
-        let had_incident = self.incidents(|incidents, cx| incidents.end_absence(cx, name));
+        ids.extend(self.with_incidents(|incidents, cx| incidents.forget_unseen(cx, name)));
+        let had_incident = self.with_incidents(|incidents, cx| incidents.end_absence(cx, name));
         let was_found = had_incident || !ids.is_empty();
 
         // Have all nodes retire the origins under which the member has written to the store.
         for id in ids {
             origins::request_retirement(&mut self.shared.cluster, self.shared.now, id);
         }
-        self.delete_entries_of(name);
+        self.delete_yields_and_gaps_of(name);
         if !self.shared.members().knows(name) {
-            self.incidents(|incidents, cx| incidents.delete_faults_of(cx, name));
+            self.with_incidents(|incidents, cx| incidents.delete_faults_of(cx, name));
         }
 
         let answer = if was_found {
@@ -440,7 +441,7 @@ impl Node {
     pub fn poll(&mut self) -> Option<Output> {
         if self.outputs.is_empty() && self.lifecycle.is_restored() {
             self.flush_streaks_if_due();
-            self.seal();
+            self.seal_batch();
             self.publish_view_if_due();
         }
         crate::context::pop(&mut self.outputs)
@@ -485,11 +486,11 @@ impl Node {
 
     /// Closes the open batch of changes, and passes its writes to the disk. Readers see the batch's changes
     /// once the disk has confirmed it.
-    fn seal(&mut self) {
+    fn seal_batch(&mut self) {
         let cx = &mut self.shared.context();
-        let cluster_view = self
-            .snapshot
-            .update(cx, &self.config_sync, self.events.version());
+        let cluster_view =
+            self.snapshot
+                .rebuild_if_due(cx, &self.config_sync, self.events.version());
 
         // The counter of events is committed together with the events, so that no number is reused after a
         // crash.
@@ -708,7 +709,7 @@ impl Node {
 
     /// Whether the target's maintenance is over, but no result has confirmed its failure since. `has_failed`
     /// reports a failure that may still be waiting for a test of the uplink.
-    pub(crate) fn is_excused(&self, slot: Slot, has_failed: bool) -> bool {
+    pub(crate) fn is_held_after_maintenance(&self, slot: Slot, has_failed: bool) -> bool {
         let holds = &self.incidents.holds;
         let is_confirmed = || {
             has_failed
@@ -719,7 +720,7 @@ impl Node {
     }
 
     /// Whether this node's checks show the target as up, even if that status is not stored yet.
-    pub(crate) fn has_risen(&self, slot: Slot) -> bool {
+    pub(crate) fn is_up_by_own_checks(&self, slot: Slot) -> bool {
         self.shared.active[slot.index()].counters.state == model::State::Up
     }
 

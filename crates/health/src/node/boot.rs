@@ -40,16 +40,17 @@ impl Node {
         }
 
         // Restore the log of events, and the streaks that were saved with the statuses.
-        let stored_events =
-            self.events(|events, cx| events.restore(cx, saved.log, &saved.statuses, is_first_boot));
+        let stored_events = self.with_events(|events, cx| {
+            events.restore(cx, saved.log, &saved.statuses, is_first_boot)
+        });
         for (name, (status, streak)) in saved.statuses {
             self.restore_status(name, status, streak);
         }
-        self.events(|events, cx| events.replay(cx, stored_events));
+        self.with_events(|events, cx| events.replay(cx, stored_events));
 
         // Define the targets: first those of the API, and then those of the cluster's config revision.
         self.restore_store(saved.definitions);
-        self.config_sync(|sync, cx| sync.restore_checksums(cx, checking_since));
+        self.with_config_sync(|sync, cx| sync.restore_checksums(cx, checking_since));
         self.apply_revision();
 
         self.restore_alerts(saved.alerts);
@@ -63,7 +64,7 @@ impl Node {
     /// older release kept no other copy of the status, so it is moved to the replicated store if that has
     /// none.
     fn restore_status(&mut self, name: Arc<str>, status: Status, streak: SavedStreak) {
-        let is_record_needed = self.scheduler(|scheduler, cx| {
+        let is_record_needed = self.with_scheduler(|scheduler, cx| {
             scheduler.restore_streak(cx, &name, status.transition, streak)
         });
         if !is_record_needed {
@@ -94,7 +95,7 @@ impl Node {
     /// Passes the entries of the replicated store to the components, and defines the targets of the API.
     /// `older_definitions` are those that an older release kept in records of their own.
     fn restore_store(&mut self, older_definitions: Vec<Arc<Definition>>) {
-        let mut definitions = self.read_store();
+        let mut definitions = self.distribute_store_entries();
 
         // Move each older definition into the store, unless that has one of the same name.
         for definition in older_definitions {
@@ -114,12 +115,16 @@ impl Node {
         definitions
             .sort_by_cached_key(|target| (target.interval, phase(&target.name, target.interval)));
         for definition in definitions {
-            self.define(&Arc::clone(&definition.name), Source::Api, Some(definition));
+            self.set_or_remove_definition(
+                &Arc::clone(&definition.name),
+                Source::Api,
+                Some(definition),
+            );
         }
     }
 
     /// Passes the entries of the store to their components, except the API's definitions, which it returns.
-    fn read_store(&mut self) -> Vec<Arc<Definition>> {
+    fn distribute_store_entries(&mut self) -> Vec<Arc<Definition>> {
         let entries = self.shared.cluster.store.iter();
         let keys = Vec::from_iter(entries.map(|(key, _)| key.into_owned()));
 
@@ -129,10 +134,10 @@ impl Node {
                 Some(Kind::Definition(Source::Api, name)) => {
                     definitions.extend(self.api_definition(&name))
                 }
-                Some(Kind::Unable(_, target)) => {
+                Some(Kind::Yield(_, target)) => {
                     self.key_stored(&key);
                     // If this node yielded the target, take it back: the restart may have fixed the cause.
-                    self.verdicts(|verdicts, cx| verdicts.take_back_target(cx, &target));
+                    self.with_verdicts(|verdicts, cx| verdicts.take_back_target(cx, &target));
                 }
                 // Skip statuses. Each status is read later, when its target is added.
                 Some(Kind::Status(_)) => {}
@@ -143,7 +148,7 @@ impl Node {
     }
 
     fn api_definition(&mut self, name: &Arc<str>) -> Option<Arc<Definition>> {
-        self.config_sync(|sync, cx| sync.stored_definition(cx, Source::Api, name))
+        self.with_config_sync(|sync, cx| sync.stored_definition(cx, Source::Api, name))
     }
 
     /// Moves the disk's alert records, each a key and a value, into the replicated store. They come from an
@@ -169,14 +174,14 @@ impl Node {
         // A backup lacks the notifications and heartbeats since it was taken, which the components must allow
         // for.
         if is_from_backup {
-            self.alert(alerts::Input::Restored);
+            self.tell_alerts(alerts::Input::Restored);
             self.heartbeats.started_from_backup();
         }
     }
 
     /// Loads the config file. The first load ends the boot.
     pub(super) fn load(&mut self, file: File) {
-        self.config_sync(|sync, cx| sync.load(cx, file));
+        self.with_config_sync(|sync, cx| sync.load(cx, file));
         if self.shared.members().is_sole {
             // The slice size is unlimited during the boot, so this call loads all targets and ends the boot.
             self.continue_loads();
@@ -193,7 +198,7 @@ impl Node {
             for slot in self.shared.targets.slots() {
                 self.pause_or_resume(slot);
             }
-            self.scheduler(|scheduler, cx| scheduler.delete_undefined_streaks(cx));
+            self.with_scheduler(|scheduler, cx| scheduler.delete_undefined_streaks(cx));
             for (name, status) in self.orphans.end_boot(&self.shared.context()) {
                 self.events.mark_emitted(name, &status);
             }

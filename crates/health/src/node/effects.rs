@@ -1,7 +1,7 @@
 //! Calls the components, and routes their effects.
 //!
 //! Components do not call each other. Each queues *effects*, which this file turns into outputs of the node
-//! or into calls of other components. A call such as `self.verdicts(|verdicts, cx| ...)` runs the closure on
+//! or into calls of other components. A call such as `self.with_verdicts(|verdicts, cx| ...)` runs the closure on
 //! that component, and then applies the effects that it has queued.
 
 use std::sync::Arc;
@@ -26,8 +26,8 @@ use crate::verdicts::{self, Verdicts};
 
 /// Defines a method that calls a component with a context, and then applies the pending effects.
 macro_rules! component {
-    ($field:ident: $type:ty, $apply:ident) => {
-        pub(super) fn $field<T>(
+    ($method:ident, $field:ident: $type:ty, $apply:ident) => {
+        pub(super) fn $method<T>(
             &mut self,
             call: impl FnOnce(&mut $type, &mut Context<'_>) -> T,
         ) -> T {
@@ -39,12 +39,12 @@ macro_rules! component {
 }
 
 impl Node {
-    component!(config_sync: ConfigSync, apply_config_effects);
-    component!(scheduler: Scheduler, apply_scheduler_effects);
-    component!(verdicts: Verdicts, apply_effects);
-    component!(incidents: Incidents, apply_effects);
-    component!(heartbeats: Heartbeats, apply_push_effects);
-    component!(events: EventLog, apply_event_effects);
+    component!(with_config_sync, config_sync: ConfigSync, apply_config_effects);
+    component!(with_scheduler, scheduler: Scheduler, apply_scheduler_effects);
+    component!(with_verdicts, verdicts: Verdicts, apply_effects);
+    component!(with_incidents, incidents: Incidents, apply_effects);
+    component!(with_heartbeats, heartbeats: Heartbeats, apply_heartbeat_effects);
+    component!(with_events, events: EventLog, apply_event_effects);
 
     /// Applies the pending effects of `verdicts` and `incidents` together, since each can trigger the other.
     pub(super) fn apply_effects(&mut self) {
@@ -79,16 +79,16 @@ impl Node {
             Effect::Probe(_) if self.scheduler.is_stopping() => {}
             Effect::Probe(check) => {
                 self.scheduler.confirmation_started();
-                self.probe(check);
+                self.start_probe(check);
             }
             Effect::ProbeDelayed => self.scheduler.confirmation_delayed(),
             Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
             Effect::CheckFailing => self.scheduler.check_failing(&mut self.shared.active),
             Effect::CountersReset(slot) => {
-                self.scheduler(|scheduler, cx| scheduler.streak_reset(cx, slot))
+                self.with_scheduler(|scheduler, cx| scheduler.streak_reset(cx, slot))
             }
             Effect::CountersChanged(slot) => {
-                self.scheduler(|scheduler, cx| scheduler.streak_changed(cx, slot))
+                self.with_scheduler(|scheduler, cx| scheduler.streak_changed(cx, slot))
             }
             Effect::RoleChanged(slot) => self.update_role(slot, None),
             Effect::StillFailing(slot) => {
@@ -102,13 +102,13 @@ impl Node {
                 self.incidents.touch_all(rows.map(|(slot, _)| slot));
             }
             Effect::Warnings(slot, warnings) => {
-                self.incidents(|incidents, cx| incidents.store_warnings(cx, slot, &warnings));
+                self.with_incidents(|incidents, cx| incidents.store_warnings(cx, slot, &warnings));
             }
             Effect::Outage(slot, entry) => {
                 self.journal
                     .status_written(&mut self.shared.context(), slot, *entry);
             }
-            Effect::Avoid(servers) => self.alert(alerts::Input::Avoid(servers)),
+            Effect::Avoid(servers) => self.tell_alerts(alerts::Input::Avoid(servers)),
         }
     }
 
@@ -130,7 +130,7 @@ impl Node {
                     .push_back(Output::Warned(Arc::clone(&target), warnings));
                 // The warnings of a per-zone check are copied to its target.
                 if let Some(entry) = self.shared.targets.get(&target) {
-                    self.verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, entry.slot));
+                    self.with_verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, entry.slot));
                 }
                 // The warnings may belong to a target that has been deleted.
                 self.track_orphans(&target);
@@ -154,11 +154,11 @@ impl Node {
                 // The target may have been deleted or handed over since its check failed.
                 Effect::Resume(slot, _) if !self.owns(slot) => {}
                 Effect::Resume(slot, at) => {
-                    self.verdicts(|verdicts, cx| verdicts.set_resumed(cx, slot, at))
+                    self.with_verdicts(|verdicts, cx| verdicts.set_resumed(cx, slot, at))
                 }
                 Effect::Excuse(slot, end) => {
-                    self.heartbeats(|heartbeats, cx| heartbeats.excuse_failure(cx, slot));
-                    self.verdicts(|verdicts, cx| verdicts.excuse_job(cx, slot, end));
+                    self.with_heartbeats(|heartbeats, cx| heartbeats.excuse_failure(cx, slot));
+                    self.with_verdicts(|verdicts, cx| verdicts.excuse_job(cx, slot, end));
                 }
             }
         }
@@ -181,7 +181,7 @@ impl Node {
                 }
                 Effect::Event(event) => self.log(event),
                 Effect::Define(name, source, definition) => {
-                    self.define(&name, source, definition);
+                    self.set_or_remove_definition(&name, source, definition);
                     self.orphans.defined(&self.shared.context(), &name);
                 }
                 Effect::Unreadable(name) => {
@@ -190,7 +190,7 @@ impl Node {
                 }
                 Effect::Reply(request, reply) => self.reply(request, reply),
                 Effect::FilesChanged => self.snapshot.invalidate_members(),
-                Effect::Reloaded => self.verdicts(Verdicts::try_all_again),
+                Effect::Reloaded => self.with_verdicts(Verdicts::try_all_again),
                 Effect::Applied { has_targets } => self.file_applied(has_targets),
                 Effect::Loaded(diff) => self.shared.staging.open.loaded.push(diff),
             }
@@ -202,7 +202,7 @@ impl Node {
         let cx = &mut self.shared.context();
         let deleted = self.orphans.file_applied(cx, has_targets);
         for (name, status) in deleted {
-            self.events(|events, cx| events.close_outage(cx, &name, &status));
+            self.with_events(|events, cx| events.close_outage(cx, &name, &status));
             let cx = &mut self.shared.context();
             self.journal.target_deleted(cx, &name, &status, cx.now);
         }
@@ -247,7 +247,7 @@ impl Node {
 
         // Only an owner can merge concurrent versions of a status, and the previous owner may have left some
         // unmerged. Merge them now.
-        self.verdicts(|verdicts, cx| verdicts.collapse(cx, slot));
+        self.with_verdicts(|verdicts, cx| verdicts.collapse(cx, slot));
         self.verdicts.touch_overall(slot);
 
         // The rest are bugs that tests can plant.
@@ -262,7 +262,7 @@ impl Node {
 
     /// Does what `heartbeats`, the component for `push` targets, has requested. [`heartbeats::Effect`]
     /// describes each request.
-    fn apply_push_effects(&mut self) {
+    fn apply_heartbeat_effects(&mut self) {
         use heartbeats::Effect;
         while let Some(effect) = self.heartbeats.poll() {
             match effect {
@@ -271,12 +271,12 @@ impl Node {
                 }
                 Effect::CheckNow(_) => {}
                 Effect::Retry(slot, at) => self.verdicts.retry_at(at, slot),
-                Effect::TestUplink(input) => self.uplink(input),
+                Effect::TestUplink(input) => self.tell_uplink(input),
                 Effect::Unknown(slot, detail) => {
                     self.declare(slot, State::Unknown, Reason::None, detail)
                 }
                 Effect::Amend(slot, status) => {
-                    self.verdicts(|verdicts, cx| verdicts.write_entry(cx, slot, status, None))
+                    self.with_verdicts(|verdicts, cx| verdicts.write_entry(cx, slot, status, None))
                 }
                 Effect::RecordChanged(target) => self.track_orphans(&target),
             }
@@ -298,7 +298,7 @@ impl Node {
 
     /// Starts a check by asking the agent to run its probe. A `push` target has no probe: the node evaluates
     /// the target's heartbeats itself, and passes the outcome to the agent.
-    pub(super) fn probe(&mut self, check: Check) {
+    pub(super) fn start_probe(&mut self, check: Check) {
         let cx = &mut self.shared.context();
         let has_sinks = self.incidents.is_watching();
         let push_outcome = self
@@ -308,7 +308,7 @@ impl Node {
             return self.outputs.push_back(Output::Probe(check));
         };
 
-        self.apply_push_effects();
+        self.apply_heartbeat_effects();
         self.outputs
             .push_back(Output::Heartbeat(check, Box::new(outcome)));
     }
@@ -320,24 +320,24 @@ impl Node {
         reason: Reason,
         detail: Option<Arc<str>>,
     ) {
-        self.verdicts(|verdicts, cx| verdicts.declare(cx, slot, to, reason, detail));
+        self.with_verdicts(|verdicts, cx| verdicts.declare(cx, slot, to, reason, detail));
     }
 
-    pub(super) fn uplink(&mut self, input: uplink::Input) {
+    pub(super) fn tell_uplink(&mut self, input: uplink::Input) {
         self.verdicts.update_uplink(self.shared.now, input);
     }
 
-    pub(super) fn alert(&mut self, input: alerts::Input) {
-        self.incidents(|incidents, cx| incidents.handle(cx, input));
+    pub(super) fn tell_alerts(&mut self, input: alerts::Input) {
+        self.with_incidents(|incidents, cx| incidents.handle(cx, input));
     }
 
     /// Writes or deletes an entry through the component that owns it.
     pub(super) fn write_entry(&mut self, key: Key, value: Option<Vec<u8>>) -> Version {
         match key {
             Key::Heartbeat(target) => {
-                self.heartbeats(|heartbeats, cx| heartbeats.write(cx, &target, value))
+                self.with_heartbeats(|heartbeats, cx| heartbeats.write(cx, &target, value))
             }
-            key => self.incidents(|incidents, cx| incidents.write_entry(cx, key, value)),
+            key => self.with_incidents(|incidents, cx| incidents.write_entry(cx, key, value)),
         }
     }
 

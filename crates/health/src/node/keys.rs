@@ -22,16 +22,16 @@ pub(crate) enum Kind {
     /// A piece of an encoded config section: the hash of the whole section, and the piece's index.
     Chunk(u64, u16),
     /// An update of a status page notice: (notice id, update id).
-    Update(Arc<str>, u64),
+    NoticeUpdate(Arc<str>, u64),
     /// The checksums of the given node's config file, as it last read the file.
-    Reading(NodeId),
+    FileChecksums(NodeId),
     Pause(Selector),
     /// A yield, with which a node passes on a target that it cannot check: (node name, target name).
-    Unable(Arc<str>, Arc<str>),
+    Yield(Arc<str>, Arc<str>),
     /// The origins, or writer IDs, under which the given node has written to the store.
     Origins(NodeId),
     /// The request to retire the origins of a forgotten node.
-    Gone(NodeId),
+    Retirement(NodeId),
     Alerts(alerts::Key),
     Item(ItemId),
     Journal(RecordId),
@@ -48,13 +48,13 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
         b's' => Some(Kind::Status(name()?)),
         b'p' => Some(Kind::Pause(Selector::from_key(key)?)),
         b'o' => Some(Kind::Origins(node_of(rest)?)),
-        b'x' => Some(Kind::Gone(node_of(rest)?)),
-        b'c' => Some(Kind::Reading(node_of(rest)?)),
+        b'x' => Some(Kind::Retirement(node_of(rest)?)),
+        b'c' => Some(Kind::FileChecksums(node_of(rest)?)),
         // `I` marks a notice for named pages, which older releases must not show.
         b'i' | b'I' => {
             let (update, id) = rest.split_first_chunk()?;
             let id = std::str::from_utf8(id).ok()?;
-            Some(Kind::Update(id.into(), u64::from_be_bytes(*update)))
+            Some(Kind::NoticeUpdate(id.into(), u64::from_be_bytes(*update)))
         }
         b'd' => {
             let (sum, index) = rest.split_first_chunk()?;
@@ -75,7 +75,7 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
         b'u' => {
             let text = std::str::from_utf8(rest).ok()?;
             let (node, target) = text.split_once('\0')?;
-            Some(Kind::Unable(node.into(), target.into()))
+            Some(Kind::Yield(node.into(), target.into()))
         }
         _ => None,
     }
@@ -106,13 +106,13 @@ mod tests {
             (manifest_key("alerts"), Kind::Manifest("alerts".into())),
             (
                 unable_key("n1", "web"),
-                Kind::Unable("n1".into(), "web".into()),
+                Kind::Yield("n1".into(), "web".into()),
             ),
         ];
         let node = NodeId(0x0102_0304_0506_0708);
         assert_eq!(kind_of(&origins_key(node)), Some(Kind::Origins(node)));
-        assert_eq!(kind_of(&gone_key(node)), Some(Kind::Gone(node)));
-        assert_eq!(kind_of(&reading_key(node)), Some(Kind::Reading(node)));
+        assert_eq!(kind_of(&gone_key(node)), Some(Kind::Retirement(node)));
+        assert_eq!(kind_of(&reading_key(node)), Some(Kind::FileChecksums(node)));
         assert_eq!(kind_of(b"oshort"), None);
         for (key, kind) in table {
             assert_eq!(kind_of(&key), Some(kind));

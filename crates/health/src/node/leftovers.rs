@@ -32,11 +32,11 @@ impl Leftovers {
     /// Notes a key that has changed in the store.
     pub(super) fn stored(&mut self, kind: &Kind) {
         match kind {
-            Kind::Unable(node, _)
+            Kind::Yield(node, _)
             | Kind::Alerts(Key::Able(node) | Key::Isolation(node) | Key::Gaps(node)) => {
                 self.names.entry(Arc::clone(node)).or_default();
             }
-            Kind::Origins(node) | Kind::Reading(node) => {
+            Kind::Origins(node) | Kind::FileChecksums(node) => {
                 self.ids.entry(*node).or_default();
             }
             _ => {}
@@ -99,8 +99,8 @@ impl Node {
         let members = self.shared.members();
         let is_member = |name: &Arc<str>| *name == members.name || members.knows(name);
         for name in take_expired(names, self.shared.now, kept_for, |name| !is_member(name)) {
-            self.delete_entries_of(&name);
-            self.incidents(|incidents, cx| incidents.delete_announcements_of(cx, &name));
+            self.delete_yields_and_gaps_of(&name);
+            self.with_incidents(|incidents, cx| incidents.delete_announcements_of(cx, &name));
             self.shared.freshness.assignments.release(&name);
         }
     }

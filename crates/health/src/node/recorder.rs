@@ -136,8 +136,8 @@ impl Recorder {
         // An outage that has outlasted a maintenance window is excused until a check confirms it. If this
         // result ends it instead, the time until the next check counts as up.
         let has_failed = matches!(result, CheckResult::Failed(_));
-        let is_after_maintenance = node.is_excused(slot, has_failed);
-        let has_recovered = is_after_maintenance && node.has_risen(slot);
+        let is_after_maintenance = node.is_held_after_maintenance(slot, has_failed);
+        let has_recovered = is_after_maintenance && node.is_up_by_own_checks(slot);
         let state = if has_recovered {
             State::Up
         } else {
@@ -191,7 +191,7 @@ impl Recorder {
         };
         let is_owner = node.owns(slot);
         let has_failed = false;
-        let is_excused = || node.is_excused(slot, has_failed) || is_maintained(row);
+        let is_excused = || node.is_held_after_maintenance(slot, has_failed) || is_maintained(row);
 
         // Only a node in a cluster tracks the ownership. A new owner trusts the previous owner's state for a
         // while.

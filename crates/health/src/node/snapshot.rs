@@ -76,7 +76,11 @@ impl Snapshot {
 
     /// The version vector of the store's writes that the next view includes. Writes that are not on disk yet
     /// are excluded. The vector is cached until the store sees a new write.
-    fn seen(&mut self, store: &store::Store, defect: Option<Defect>) -> Arc<store::Vector> {
+    fn visible_writes(
+        &mut self,
+        store: &store::Store,
+        defect: Option<Defect>,
+    ) -> Arc<store::Vector> {
         let is_cache_current = self.cached_seen_growths == store.growths();
         let vector = match defect {
             // These are bugs that tests can plant.
@@ -99,7 +103,7 @@ impl Snapshot {
     }
 
     /// Brings the cached members and watermarks up to date for the next [`ClusterView`].
-    fn take_watermarks(&mut self, cx: &mut Context<'_>, config: &ConfigSync) {
+    fn refresh_members_and_watermarks(&mut self, cx: &mut Context<'_>, config: &ConfigSync) {
         let cluster = &*cx.cluster;
         let freshness = &mut *cx.freshness;
 
@@ -149,7 +153,7 @@ impl Snapshot {
     }
 
     /// Builds a new [`ClusterView`], if one is due. `own` is the version of this node's own latest event.
-    pub(crate) fn update(
+    pub(crate) fn rebuild_if_due(
         &mut self,
         cx: &mut Context<'_>,
         config: &ConfigSync,
@@ -172,7 +176,7 @@ impl Snapshot {
         self.needs_rebuild = false;
         self.rebuild_at = now + REBUILD_EVERY;
 
-        self.take_watermarks(cx, config);
+        self.refresh_members_and_watermarks(cx, config);
         let watermarks = self
             .watermarks
             .iter()
@@ -188,7 +192,7 @@ impl Snapshot {
             names: Arc::clone(cx.freshness.assignments.names()),
             watermarks,
             spacing: cx.freshness.spacing(cx.cluster),
-            seen: self.seen(&cx.cluster.store, Defect::of(cx.defect)),
+            seen: self.visible_writes(&cx.cluster.store, Defect::of(cx.defect)),
             version: cx.cluster.store.version().unwrap_or_default(),
             own,
         };

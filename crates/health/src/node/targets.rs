@@ -22,7 +22,7 @@ impl Node {
     /// Sets the definition that the config file or the API has for a target name, or removes it if
     /// `definition` is `None`. Then adds, changes or removes the target, according to the definition that is
     /// now in effect.
-    pub(super) fn define(
+    pub(super) fn set_or_remove_definition(
         &mut self,
         name: &Arc<str>,
         source: Source,
@@ -50,12 +50,12 @@ impl Node {
         // `from` selects the zones that check the target. They must be updated before the row changes.
         let has_locations = |definition: &Definition| definition.from.is_some();
         let involves_zones = old.is_some_and(has_locations) || new.is_some_and(has_locations);
-        self.update_locations(slot, name, old, new);
+        self.unmask_and_relocate(slot, name, old, new);
 
         match (before, after) {
             (None, Some(winner)) => self.add_target(slot, &winner),
             (Some(before), Some(after)) if before.definition == after.definition => {
-                self.rebind(slot, &before, after)
+                self.refresh_equal_definition(slot, &before, after)
             }
             (Some(before), Some(after)) => self.redefine(slot, &before, after),
             (_, None) => self.remove_target(slot, is_standby_of_job),
@@ -76,7 +76,7 @@ impl Node {
     /// Prepares a target's row for a change of its definition from `old` to `new`: removes any mask, and
     /// applies a change of the zones that check the target. `None` means that the target is new, or is being
     /// removed.
-    fn update_locations(
+    fn unmask_and_relocate(
         &mut self,
         slot: Slot,
         name: &Arc<str>,
@@ -131,7 +131,7 @@ impl Node {
         self.shared.targets.put(row.clone());
         self.shared.staging.change(slot, Some(row));
         self.incidents.touch(slot);
-        self.verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, slot));
+        self.with_verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, slot));
     }
 
     /// Creates the row of a new target, with any status that it already has, and has its owners computed.
@@ -156,7 +156,7 @@ impl Node {
             self.verdicts.status_stored(slot, &entry);
         }
         // No events were emitted for that status while the target was undefined.
-        self.events(|events, cx| events.emit_early_transitions(cx, name, &row));
+        self.with_events(|events, cx| events.emit_early_transitions(cx, name, &row));
         self.put_row(row);
 
         // Let `ownership` choose the target's owner and standbys.
@@ -175,7 +175,7 @@ impl Node {
 
     /// Updates a row whose definition has the same content as before. Three things may still differ: the
     /// source, whether it overrides an API definition, and the allocation that the row shares with the store.
-    fn rebind(&mut self, slot: Slot, before: &Winner, after: Winner) {
+    fn refresh_equal_definition(&mut self, slot: Slot, before: &Winner, after: Winner) {
         // If only the allocation can differ, there is nothing to do unless the store has one to share.
         let has_same_source = *before == after;
         let key = definition_key(after.source, &after.definition.name);
@@ -212,7 +212,7 @@ impl Node {
     /// Replaces a target's definition, and adapts its schedule and counters. Its status stays.
     fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
         // The present watermarks will stop covering the target, so keep the check time that they prove.
-        self.scheduler(|scheduler, cx| scheduler.carry_freshness(cx, slot));
+        self.with_scheduler(|scheduler, cx| scheduler.carry_freshness(cx, slot));
 
         // Take the target out of the schedule and the watermark's round, which depend on its old interval.
         let role = self.shared.active[slot.index()].role;
@@ -220,10 +220,10 @@ impl Node {
             self.scheduler.unschedule(slot, &self.row(slot).scheduled());
         }
         if role == Role::Owner {
-            self.scheduler(|scheduler, cx| scheduler.disown(cx, slot));
+            self.with_scheduler(|scheduler, cx| scheduler.disown(cx, slot));
         }
         // Discard any votes being collected, because they are about the old definition.
-        self.verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
+        self.with_verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
 
         // Build the new row, and schedule the target by it.
         let bytes = targets::encode(&mut self.shared.cluster.store, &after);
@@ -247,13 +247,13 @@ impl Node {
         self.put_row(row);
 
         // With the new row in place, put the target back into its owner's checksum and round.
-        self.scheduler(|scheduler, cx| scheduler.refresh_assignment(cx, slot));
+        self.with_scheduler(|scheduler, cx| scheduler.refresh_assignment(cx, slot));
         if role == Role::Owner {
-            self.scheduler(|scheduler, cx| scheduler.join_round(cx, slot));
+            self.with_scheduler(|scheduler, cx| scheduler.join_round(cx, slot));
         }
         if change == CheckChange::Changed {
             // If this node has yielded the target, the change may have fixed the cause.
-            self.verdicts(|verdicts, cx| verdicts.take_back_target(cx, &new.name));
+            self.with_verdicts(|verdicts, cx| verdicts.take_back_target(cx, &new.name));
         }
         self.pause_or_resume(slot);
     }
@@ -280,18 +280,18 @@ impl Node {
 
         // End any outage in the log of events. If the target is defined again while its status is still in
         // the store, the transitions of that status must not be emitted twice.
-        self.events(|events, cx| events.close_outage(cx, &name, &status));
+        self.with_events(|events, cx| events.close_outage(cx, &name, &status));
         if self.shared.cluster.store.get(&status_key(&name)).is_some() {
             self.events.mark_emitted(Arc::clone(&name), &status);
         }
 
-        self.scheduler(|scheduler, cx| scheduler.remove(cx, &row));
+        self.with_scheduler(|scheduler, cx| scheduler.remove(cx, &row));
         let wall = self.shared.context().wall();
         self.incidents.remove(slot, &name, wall);
         self.journal.forget(slot);
         self.verdicts.forget_container(slot);
         // Delete this node's yield of the target, if it has one.
-        self.verdicts(|verdicts, cx| verdicts.take_back_target(cx, &name));
+        self.with_verdicts(|verdicts, cx| verdicts.take_back_target(cx, &name));
 
         let deletes_status = is_standby_of_job || matches!(role, Role::Owner | Role::HandingOver);
         let cx = &mut self.shared.context();
@@ -310,7 +310,7 @@ impl Node {
             self.outputs.push_back(Output::Undefine(slot));
         }
         // Clear the votes even if this node is not the owner: a former owner collects votes in a handover.
-        self.verdicts(|verdicts, cx| verdicts.remove(cx, slot));
+        self.with_verdicts(|verdicts, cx| verdicts.remove(cx, slot));
         self.shared
             .cluster
             .own_target(self.shared.now, ownership::Input::Undefined(slot));
@@ -359,7 +359,7 @@ impl Node {
             Some((entry, version)) => self.adopt_status(slot, name, &entry, version),
             None => self.reset_status(slot, name),
         }
-        self.mask(slot);
+        self.update_mask(slot);
     }
 
     /// Returns the store's bytes of a status, so that the row can share them instead of copying them.
@@ -390,7 +390,7 @@ impl Node {
         let has_new_status = previous.status != entry.status;
         let has_changed = has_new_status || previous.votes != entry.votes;
         if has_changed {
-            self.events(|events, _| {
+            self.with_events(|events, _| {
                 events.emit_transitions(name, entry, |transition| {
                     transition.number > previous_transition
                 })
@@ -404,11 +404,11 @@ impl Node {
 
         // Earlier watermarks must not vouch for a new status that the owner may not know.
         if has_new_status {
-            let is_excluded = self.scheduler(|scheduler, cx| {
+            let is_excluded = self.with_scheduler(|scheduler, cx| {
                 scheduler.exclude_from_watermarks(cx, slot, entry, version.origin)
             });
             if is_excluded {
-                self.scheduler(|scheduler, cx| scheduler.await_new_check(cx, slot));
+                self.with_scheduler(|scheduler, cx| scheduler.await_new_check(cx, slot));
             }
         } else {
             self.update_checksum(slot);
@@ -419,7 +419,7 @@ impl Node {
             is_superseded,
             is_first: previous_transition == 0,
         };
-        self.scheduler(|scheduler, cx| scheduler.status_stored(cx, slot, stored));
+        self.with_scheduler(|scheduler, cx| scheduler.status_stored(cx, slot, stored));
 
         // If an outage has begun or ended, the same may be true of the target's dependencies.
         if entry.status.is_outage() != previous.status.is_outage() {
@@ -430,7 +430,7 @@ impl Node {
         // The owner also resolves concurrent writes, and corrects a status that disagrees with a pause.
         if self.owns(slot) {
             self.scheduler.update_failing(&self.shared.active, slot);
-            self.verdicts(|verdicts, cx| verdicts.collapse(cx, slot));
+            self.with_verdicts(|verdicts, cx| verdicts.collapse(cx, slot));
             self.pause_or_resume(slot);
         }
     }
@@ -445,7 +445,7 @@ impl Node {
             return;
         }
 
-        self.events(|events, cx| events.close_outage(cx, name, &old_row.status()));
+        self.with_events(|events, cx| events.close_outage(cx, name, &old_row.status()));
         let status = Status::new(self.shared.context().wall());
         let votes = None;
         self.shared.active[slot.index()].counters = Counters::new(State::Unknown);
@@ -456,7 +456,7 @@ impl Node {
             let cx = &mut self.shared.context();
             self.journal
                 .target_deleted(cx, name, &old_row.status(), cx.now);
-            self.verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
+            self.with_verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
             self.pause_or_resume(slot);
         }
     }
@@ -488,7 +488,7 @@ impl Node {
                 shadowed: row.shadowed(),
             };
             self.redefine(slot, &winner.clone(), winner);
-            self.mask(slot);
+            self.update_mask(slot);
         }
 
         self.shared.staging.open.pauses = Some(Arc::clone(self.pauses.pauses()));
@@ -510,7 +510,7 @@ impl Node {
         // Delete a paused target's warnings. If they were kept, a resume would notify them again before any
         // check.
         if shows_pause && self.incidents.warnings().contains_key(row.name()) && self.owns(slot) {
-            self.incidents(|incidents, cx| incidents.store_warnings(cx, slot, &[]));
+            self.with_incidents(|incidents, cx| incidents.store_warnings(cx, slot, &[]));
         }
 
         match (is_paused, shows_pause) {
@@ -520,11 +520,11 @@ impl Node {
         }
     }
 
-    fn replace_row(&mut self, row: Row) {
+    fn put_row_and_refresh_checksum(&mut self, row: Row) {
         let slot = row.slot;
         self.put_row(row);
         // The checksum of an owner's targets includes the node that wrote each status. A row that is masked
         // as `unknown` (its zones have no live node) does not name that node, so update the checksum.
-        self.scheduler(|scheduler, cx| scheduler.refresh_assignment(cx, slot));
+        self.with_scheduler(|scheduler, cx| scheduler.refresh_assignment(cx, slot));
     }
 }

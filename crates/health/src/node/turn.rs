@@ -39,7 +39,7 @@ impl Node {
         self.update_zones();
 
         // Run the uplink logic again, because the steps above may have requested a test of the uplink.
-        self.verdicts(Verdicts::turn_uplink);
+        self.with_verdicts(Verdicts::turn_uplink);
         let reconnected_at = self.verdicts.uplink().restored();
         self.shared.continuity.set_reconnected(reconnected_at);
 
@@ -49,7 +49,7 @@ impl Node {
         self.apply_cluster_effects();
         self.complete_empty_flushes();
         if self.config_sync.is_busy() {
-            self.config_sync(ConfigSync::report_loads);
+            self.with_config_sync(ConfigSync::report_loads);
         }
         self.send_packets();
 
@@ -66,7 +66,7 @@ impl Node {
         let has_slept = interruption == Some(Interruption::Sleep);
         if has_slept && !self.shared.is_booting {
             // Clients have given up their requests during the sleep, so heartbeats may have been lost.
-            self.heartbeats(Heartbeats::requests_refused);
+            self.with_heartbeats(Heartbeats::requests_refused);
         }
 
         // Run the timers of the cluster's protocols. They may change the members, and so the targets' owners.
@@ -82,23 +82,23 @@ impl Node {
             self.check_all_owned();
         }
         if let Some(interruption) = interruption {
-            self.incidents(|incidents, cx| incidents.interrupted(cx, interruption));
+            self.with_incidents(|incidents, cx| incidents.interrupted(cx, interruption));
         }
         if has_slept {
             self.verdicts.woke(now);
         }
 
         // A job cannot report to a node that is not running, so its deadline may have to be extended.
-        self.heartbeats(Heartbeats::allow_for_restart);
+        self.with_heartbeats(Heartbeats::allow_for_restart);
     }
 
     /// Advances the tests of the uplink and the vote rounds, and starts the probes that peers have requested.
     fn advance_verdicts(&mut self) {
-        self.verdicts(Verdicts::turn_uplink);
-        self.verdicts(Verdicts::decide_votes);
+        self.with_verdicts(Verdicts::turn_uplink);
+        self.with_verdicts(Verdicts::decide_votes);
         if !self.scheduler.is_stopping() {
             let (rate, spare) = self.scheduler.capacity();
-            self.verdicts(|verdicts, cx| verdicts.make_confirmation_probes(cx, rate, spare));
+            self.with_verdicts(|verdicts, cx| verdicts.make_confirmation_probes(cx, rate, spare));
         }
     }
 
@@ -121,11 +121,11 @@ impl Node {
                 self.shared.cluster.advance_first_sync(config);
                 self.apply_cluster_effects();
             }
-            self.config_sync(ConfigSync::choose_files);
+            self.with_config_sync(ConfigSync::choose_files);
         }
 
         self.continue_loads();
-        self.config_sync(ConfigSync::update_sections);
+        self.with_config_sync(ConfigSync::update_sections);
     }
 
     /// Updates the holds and the incidents, and executes what the alerts request.
@@ -139,7 +139,7 @@ impl Node {
         }
 
         if self.incidents.has_outputs() {
-            self.incidents(Incidents::execute_outputs);
+            self.with_incidents(Incidents::execute_outputs);
         }
     }
 
@@ -160,16 +160,16 @@ impl Node {
         if !self.shared.members().is_sole {
             self.cluster_housekeeping();
         }
-        self.verdicts(Verdicts::retry);
+        self.with_verdicts(Verdicts::retry);
         self.review_members_and_incidents();
 
         // Keep the watermarks moving, and queue the extra checks of dependencies.
-        self.scheduler(Scheduler::except_hanging);
-        self.scheduler(Scheduler::review_dependencies);
+        self.with_scheduler(Scheduler::except_hanging);
+        self.with_scheduler(Scheduler::review_dependencies);
 
         // Drop what has expired.
         self.origins.retire_earlier(&mut self.shared.cluster, now);
-        self.scheduler(Scheduler::expire_streaks);
+        self.with_scheduler(Scheduler::expire_streaks);
         self.scheduler.forget_stopped(now);
         let wall = self.shared.clock.wall(now);
         self.notices
@@ -179,7 +179,7 @@ impl Node {
         self.review_journal();
         self.sweep_orphans();
         self.sweep_leftovers();
-        self.heartbeats(Heartbeats::add_timestamps);
+        self.with_heartbeats(Heartbeats::add_timestamps);
         self.pauses.expire(&mut self.shared.cluster, (now, wall));
 
         // Look after this node itself.
@@ -231,7 +231,7 @@ impl Node {
 
     /// Raises the warning about overload with this text, or clears it.
     fn report_overload(&mut self, warning: Option<&str>) {
-        self.incidents(|incidents, cx| incidents.report_fault(cx, Fault::Overload, warning));
+        self.with_incidents(|incidents, cx| incidents.report_fault(cx, Fault::Overload, warning));
     }
 
     /// Treats each write that no peer has confirmed in time as confirmed by the local disk alone.
@@ -257,7 +257,7 @@ impl Node {
     /// The housekeeping that only a node with present or past peers needs.
     fn cluster_housekeeping(&mut self) {
         let now = self.shared.now;
-        self.verdicts(Verdicts::decide_alone);
+        self.with_verdicts(Verdicts::decide_alone);
 
         // Tell the peers about this node. Its origins, the IDs under which it has written to the store, go
         // before the watermarks. A peer that receives a watermark then waits for the list before it trusts
@@ -267,7 +267,7 @@ impl Node {
         self.incidents
             .publish_sinks(&mut self.shared.context(), self.verdicts.uplink());
         self.apply_effects();
-        self.scheduler(Scheduler::publish_watermarks);
+        self.with_scheduler(Scheduler::publish_watermarks);
 
         // Find the owners whose watermarks are late, and log them after the summary of the past second.
         let has_alert = |node: &str| self.incidents.is_node_out(node);
@@ -278,14 +278,14 @@ impl Node {
             self.outputs.push_back(Output::Log(Box::new(event)));
         }
 
-        self.verdicts(Verdicts::expire_yields);
-        self.verdicts(Verdicts::yield_for_older);
+        self.with_verdicts(Verdicts::expire_yields);
+        self.with_verdicts(Verdicts::yield_for_older);
 
         // Clean up after the nodes and identities that are gone, and save the members if they have changed.
         self.origins
             .finish_retirements(&mut self.shared.cluster, now);
         origins::delete_former_identities(&mut self.shared.cluster, now);
-        self.config_sync(ConfigSync::update_cluster_identity);
+        self.with_config_sync(ConfigSync::update_cluster_identity);
         self.save_members();
     }
 
@@ -319,7 +319,7 @@ impl Node {
             Effect::Stored(key) => self.key_stored(&key),
             Effect::Confirmed(version) => self.write_confirmed(version),
             Effect::VoteRequest(from, request) => {
-                self.verdicts(|verdicts, cx| verdicts.vote_requested(cx, from, request))
+                self.with_verdicts(|verdicts, cx| verdicts.vote_requested(cx, from, request))
             }
             Effect::VoteReply(from, reply) => self.verdicts.vote_received(cx.now, from, reply),
             // The member may have restarted and lost this node's watermarks and streaks, so send them again.
@@ -343,7 +343,7 @@ impl Node {
                 self.outputs.push_back(Output::Posted(sender, bytes));
             }
             Effect::Seated(name) => {
-                self.verdicts(|verdicts, cx| verdicts.member_returned(cx, &name))
+                self.with_verdicts(|verdicts, cx| verdicts.member_returned(cx, &name))
             }
             Effect::Suspect(name, is_suspect) => self.set_suspect(&name, is_suspect),
             Effect::Members => self.members_changed(),
@@ -353,11 +353,11 @@ impl Node {
             // An operator or a timeout has removed a member. Only the node whose name sorts first cleans up.
             Effect::Forgotten(id, name) if cx.cluster.is_first() => {
                 origins::request_retirement(cx.cluster, cx.now, id);
-                self.delete_entries_of(&name);
+                self.delete_yields_and_gaps_of(&name);
             }
             Effect::Forgotten(..) => {}
             Effect::Dropped(name) => {
-                self.incidents(|incidents, cx| incidents.keep_absence(cx, &name))
+                self.with_incidents(|incidents, cx| incidents.keep_absence(cx, &name))
             }
             Effect::Refused(name, at) => self.outputs.push_back(Output::Refused { name, at }),
             Effect::Left => self.outputs.push_back(Output::Left),
@@ -369,7 +369,7 @@ impl Node {
     fn peer_responded(&mut self, peer: NodeId) {
         let contact = crate::uplink::Contact::Peer(peer);
         let result = model::Connection::Prompt;
-        self.uplink(crate::uplink::Input::Contacted(contact, None, result));
+        self.tell_uplink(crate::uplink::Input::Contacted(contact, None, result));
     }
 
     /// Handles a peer's report of a target's streak, the results that have not changed its status yet.
@@ -408,7 +408,7 @@ impl Node {
         self.snapshot.invalidate_members();
         self.snapshot.invalidate();
         self.commits.members_changed();
-        self.config_sync(ConfigSync::files_changed);
+        self.with_config_sync(ConfigSync::files_changed);
     }
 
     fn first_sync_advanced(&mut self) {
@@ -417,7 +417,7 @@ impl Node {
         // could mistake a partial store for a complete one.
         self.commits.members_changed();
         self.save_members();
-        self.config_sync(ConfigSync::files_changed);
+        self.with_config_sync(ConfigSync::files_changed);
     }
 
     /// Reviews this node's role for every target, because it takes no role before the cluster is ready.
@@ -426,8 +426,8 @@ impl Node {
         self.snapshot.invalidate();
         self.scheduler.begin_review(None);
         self.review_roles();
-        self.config_sync(ConfigSync::files_changed);
-        self.alert(alerts::Input::Complete);
+        self.with_config_sync(ConfigSync::files_changed);
+        self.tell_alerts(alerts::Input::Complete);
     }
 
     /// Passes a key that has been written or deleted in the store to the component that owns it, which then
@@ -443,24 +443,24 @@ impl Node {
         let cx = &mut self.shared.context();
         match kind {
             Kind::Definition(source, name) => {
-                self.config_sync(|sync, cx| sync.definition_stored(cx, source, &name, key))
+                self.with_config_sync(|sync, cx| sync.definition_stored(cx, source, &name, key))
             }
             Kind::Status(name) => self.status_stored(&name),
             Kind::Manifest(part) => {
-                self.config_sync(|sync, cx| sync.manifest_stored(cx, &part, key))
+                self.with_config_sync(|sync, cx| sync.manifest_stored(cx, &part, key))
             }
             Kind::Chunk(sum, index) => {
-                self.config_sync(|sync, cx| sync.chunk_stored(cx, sum, index))
+                self.with_config_sync(|sync, cx| sync.chunk_stored(cx, sum, index))
             }
-            Kind::Update(id, update) => {
+            Kind::NoticeUpdate(id, update) => {
                 self.notices
                     .update_stored(&cx.cluster.store, cx.now, &id, update, key)
             }
-            Kind::Reading(node) => {
-                self.config_sync(|sync, cx| sync.checksums_stored(cx, node, key))
+            Kind::FileChecksums(node) => {
+                self.with_config_sync(|sync, cx| sync.checksums_stored(cx, node, key))
             }
-            Kind::Unable(node, target) => {
-                self.verdicts(|verdicts, cx| verdicts.yield_stored(cx, &node, &target, key))
+            Kind::Yield(node, target) => {
+                self.with_verdicts(|verdicts, cx| verdicts.yield_stored(cx, &node, &target, key))
             }
             Kind::Pause(selector) => self
                 .pauses
@@ -478,19 +478,21 @@ impl Node {
                     .list_stored(cx.cluster, cx.freshness, node, key);
                 self.snapshot.invalidate_members();
             }
-            Kind::Gone(node) => self
+            Kind::Retirement(node) => self
                 .origins
                 .retirement_stored(cx.cluster, cx.now, node, key),
             Kind::Alerts(Key::Heartbeat(target)) => {
-                self.heartbeats(|heartbeats, cx| heartbeats.record_stored(cx, &target))
+                self.with_heartbeats(|heartbeats, cx| heartbeats.record_stored(cx, &target))
             }
             Kind::Alerts(Key::Container(target)) => self.track_orphans(&target),
-            Kind::Alerts(key) => self.incidents(|incidents, cx| incidents.entry_stored(cx, key)),
+            Kind::Alerts(key) => {
+                self.with_incidents(|incidents, cx| incidents.entry_stored(cx, key))
+            }
         }
     }
 
     fn write_confirmed(&mut self, write: Version) {
-        self.incidents(|incidents, cx| incidents.write_confirmed(cx, write));
+        self.with_incidents(|incidents, cx| incidents.write_confirmed(cx, write));
         if let Some((request, answer)) = self.commits.confirmed(write) {
             self.reply(request, Reply::Now(answer));
         }
@@ -498,9 +500,9 @@ impl Node {
 
     /// Deletes a removed node's store entries about its yields and gaps, unless a current member has the same
     /// name. The node's fault warnings stay for a while, because it may have returned with a new ID.
-    pub(super) fn delete_entries_of(&mut self, node: &str) {
+    pub(super) fn delete_yields_and_gaps_of(&mut self, node: &str) {
         if !self.shared.members().knows(node) {
-            self.incidents(|incidents, cx| incidents.delete_gaps_of(cx, node));
+            self.with_incidents(|incidents, cx| incidents.delete_gaps_of(cx, node));
             self.verdicts
                 .delete_yields_of(&mut self.shared.context(), node);
         }
@@ -509,15 +511,15 @@ impl Node {
     /// Does one slice of the remaining work of loading a config file or repairing an incomplete revision.
     pub(super) fn continue_loads(&mut self) {
         if self.config_sync.is_busy() {
-            self.config_sync(ConfigSync::advance);
+            self.with_config_sync(ConfigSync::advance);
             self.apply_cluster_effects();
         }
     }
 
     /// Applies a slice of the newest revision, if all its entries have arrived.
     pub(super) fn apply_revision(&mut self) {
-        self.config_sync(ConfigSync::apply_revision);
-        self.config_sync(ConfigSync::finish_slice);
+        self.with_config_sync(ConfigSync::apply_revision);
+        self.with_config_sync(ConfigSync::finish_slice);
     }
 
     /// Handles a change of a target's owner or standbys: records them, and updates this node's role.
@@ -526,7 +528,7 @@ impl Node {
         self.snapshot.invalidate_members();
         let slot = change.slot;
         let was_yielded_by_all = self.shared.staging.owned(slot).is_fallback;
-        self.scheduler(|scheduler, cx| scheduler.assign(cx, change));
+        self.with_scheduler(|scheduler, cx| scheduler.assign(cx, change));
         if !self.shared.targets.is_live(slot) {
             return;
         }
@@ -538,7 +540,7 @@ impl Node {
             self.incidents.touch(slot);
         }
         // The target's zones may have lost their last live node, or regained one.
-        self.mask(slot);
+        self.update_mask(slot);
 
         // The streak must be sent before the role changes, because only an owner sends it.
         let cx = &mut self.shared.context();
@@ -551,7 +553,7 @@ impl Node {
 
     pub(super) fn update_role(&mut self, slot: Slot, lapse: Option<Lapse>) {
         if self.shared.members().is_ready() {
-            self.mask(slot);
+            self.update_mask(slot);
             self.scheduler
                 .update_role(&mut self.shared.context(), &self.verdicts, slot, lapse);
             self.apply_scheduler_effects();
@@ -560,7 +562,7 @@ impl Node {
 
     fn review_roles(&mut self) {
         while self.scheduler.is_reviewing()
-            && let Some((slot, lapse)) = self.scheduler(Scheduler::next_review)
+            && let Some((slot, lapse)) = self.with_scheduler(Scheduler::next_review)
         {
             self.update_role(slot, Some(lapse));
         }
@@ -568,7 +570,7 @@ impl Node {
 
     fn end_handovers(&mut self) {
         while self.scheduler.is_handover_due(self.shared.now) && self.shared.cluster.slice.take() {
-            if let Some(slot) = self.scheduler(Scheduler::end_handover) {
+            if let Some(slot) = self.with_scheduler(Scheduler::end_handover) {
                 // Recompute the role, because this node may now be the first standby of a suspected owner.
                 self.update_role(slot, None);
             }
@@ -581,7 +583,7 @@ impl Node {
         self.scheduler.prepare(cx.now, cx.clock, cx.active);
 
         while let Some(start) = self.next_check() {
-            self.start(start);
+            self.run_check(start);
         }
     }
 
@@ -592,11 +594,11 @@ impl Node {
     }
 
     /// Runs a check that the scheduler has started: a probe, or the evaluation of a target's per-zone checks.
-    pub(super) fn start(&mut self, start: Start) {
+    pub(super) fn run_check(&mut self, start: Start) {
         match start {
             Start::Probe(check) => {
                 self.verdicts.check_started(&self.shared.context(), &check);
-                self.probe(check);
+                self.start_probe(check);
             }
             Start::Overall(slot) => {
                 self.verdicts.check_overall(
@@ -617,7 +619,7 @@ impl Node {
             let active = &mut self.shared.active[slot.index()];
             if is_owner && !active.in_flight {
                 let start = self.scheduler.start(now, active, &self.verdicts, slot, now);
-                self.start(start);
+                self.run_check(start);
             }
         }
     }
@@ -632,7 +634,7 @@ impl Node {
         let have_members_changed = self.incidents.take_member_change();
         if have_members_changed && !self.shared.members().is_sole {
             self.update_absences();
-            self.incidents(Incidents::update_senders);
+            self.with_incidents(Incidents::update_senders);
         }
         self.turn_incidents();
 
@@ -676,7 +678,9 @@ impl Node {
         }
 
         let is_reviewing = self.incidents.is_reviewing_all();
-        self.verdicts(|verdicts, cx| verdicts.set_late_owners(cx, &attendance.late, is_reviewing));
+        self.with_verdicts(|verdicts, cx| {
+            verdicts.set_late_owners(cx, &attendance.late, is_reviewing)
+        });
         self.incidents
             .update_absences(&mut self.shared.context(), &self.verdicts, &attendance);
         self.apply_effects();

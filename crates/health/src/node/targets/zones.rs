@@ -18,9 +18,9 @@ impl Node {
     pub(super) fn restrict(&mut self, slot: Slot, zones: Option<Zones>) {
         let zones = zones.filter(|_| !Defect::OtherZonesCheck.is_in(self.shared.defect));
         if !self.shared.members().is_eligible(zones.as_ref()) && self.shared.targets.is_live(slot) {
-            self.scheduler(|scheduler, cx| scheduler.stop_checking(cx, slot));
+            self.with_scheduler(|scheduler, cx| scheduler.stop_checking(cx, slot));
         }
-        self.verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
+        self.with_verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
         self.shared
             .cluster
             .own_target(self.shared.now, ownership::Input::Restricted(slot, zones));
@@ -44,12 +44,12 @@ impl Node {
 
         for check in obsolete {
             let row = self.row(check);
-            self.define(&row.shared_name(), row.source, None);
+            self.set_or_remove_definition(&row.shared_name(), row.source, None);
         }
 
         // The target's new zones may have no live node.
         if self.shared.targets.is_live(slot) {
-            self.mask(slot);
+            self.update_mask(slot);
         }
     }
 
@@ -68,7 +68,7 @@ impl Node {
     /// Defines a per-zone check. It inherits its target's source, which decides whether it may read secrets.
     fn define_zone_check(&mut self, definition: Definition, source: Source) -> Slot {
         let name = Arc::clone(&definition.name);
-        self.define(&name, source, Some(Arc::new(definition)));
+        self.set_or_remove_definition(&name, source, Some(Arc::new(definition)));
 
         // If the target's source has changed, remove the definition that the check had from the old one.
         let entry = self.shared.targets.get(&name).expect("it was just defined");
@@ -77,7 +77,7 @@ impl Node {
                 Source::File => Source::Api,
                 Source::Api => Source::File,
             };
-            self.define(&name, other, None);
+            self.set_or_remove_definition(&name, other, None);
         }
         entry.slot
     }
@@ -89,7 +89,7 @@ impl Node {
         if self.shared.targets.are_zones_old() {
             // Apply the change of members to target ownership before the zones are recomputed.
             self.apply_cluster_effects();
-            self.verdicts(|verdicts, cx| verdicts.update_witnesses(cx));
+            self.with_verdicts(|verdicts, cx| verdicts.update_witnesses(cx));
             self.shared.targets.update_zones(&self.shared.cluster);
         }
         if self.shared.targets.is_reviewing_zones() {
@@ -120,14 +120,14 @@ impl Node {
 
         // The zones of a restricted target may have lost their last live node, or regained one.
         while let Some(slot) = self.shared.targets.next_to_mask(&mut self.shared.cluster) {
-            self.mask(slot);
+            self.update_mask(slot);
         }
         self.apply_cluster_effects();
     }
 
     /// Shows a target as `unknown` if none of its zones has a live node, and restores its real row otherwise.
     /// This *mask* replaces only the local row, not the stored status.
-    pub(in crate::node) fn mask(&mut self, slot: Slot) {
+    pub(in crate::node) fn update_mask(&mut self, slot: Slot) {
         let defect = self.shared.defect;
         let lost_zones = match self
             .shared
@@ -146,7 +146,7 @@ impl Node {
         if Defect::MaskIsStored.is_in(defect) {
             self.store_mask(slot, &masked_row);
         }
-        self.replace_row(masked_row);
+        self.put_row_and_refresh_checksum(masked_row);
     }
 
     /// Implements the injected bug `MaskIsStored`: writes a status with enough transitions to beat the real
@@ -160,13 +160,13 @@ impl Node {
         for _ in 0..TRANSITIONS {
             status = status.changed(State::Up, status.since, Reason::None, None, 0);
         }
-        self.verdicts(|verdicts, cx| verdicts.write_entry(cx, slot, status, None));
+        self.with_verdicts(|verdicts, cx| verdicts.write_entry(cx, slot, status, None));
     }
 
-    /// Undoes [`Self::mask`]. Call it before changing the target's row.
+    /// Undoes [`Self::update_mask`]. Call it before changing the target's row.
     pub(super) fn unmask(&mut self, slot: Slot) {
         if let Some(row) = self.shared.targets.unmask(slot) {
-            self.replace_row(row);
+            self.put_row_and_refresh_checksum(row);
         }
     }
 }
