@@ -1,12 +1,32 @@
 //! One whole node, which routes inputs and effects between its components.
 //!
-//! Start reading at [`Node::handle`], where each input is one match arm. `turn.rs` has the step that follows
-//! every input, and `effects.rs` routes what the components return. A standalone node is a cluster of one.
-//! Targets live in arrays indexed by slot, so the work per check does not grow with their number. This module
-//! knows nothing of sockets, disks, YAML or HTTP.
+//! Start reading at [`Node::handle`], where each input is one match arm. `turn.rs` has the *turn*,
+//! the step that follows every input. A standalone node is a cluster of one. This module knows
+//! nothing of sockets, disks, YAML or HTTP: the *agent*, the program around the node, runs its
+//! probes and does its I/O.
 //!
-//! The *agent* is the program around the node, which runs its probes and does its I/O. A target's *row* holds
-//! its definition and status. Readers see the rows in an immutable *view*, once their changes are on disk.
+//! Components do not call each other. They queue *effects*, which `effects.rs` passes on.
+//! `self.with_verdicts(...)` and its like call a component and then apply its effects.
+//! `self.apply_effects()` applies those of `verdicts` and `incidents` after a direct call.
+//!
+//! Readers must not see a change that a crash could undo. So changes are collected in the open
+//! *batch* (`staging.open`), which is then *sealed*: closed and handed to the disk. Once the disk
+//! has confirmed it, its changes are published in an immutable *view*.
+//!
+//! Other terms:
+//!
+//! - A *slot* is a target's index on this node. Targets live in arrays indexed by slot, so the work
+//!   per check does not grow with their number. A target's *row* holds its definition and status.
+//! - A *slice* is the number of targets that one input may process during *bulk work*, such as a
+//!   reload of a million targets.
+//! - A *streak* is a run of check results that has not changed the target's status yet.
+//! - A node *yields* a target that it cannot check, which passes it to the next node.
+//! - A *job* is a program that sends heartbeats to a `push` target.
+//! - The *uplink* is this node's own connection to the network. A *sink* is a destination for
+//!   notifications.
+//! - The *journal* is the stored record of past and open incidents.
+//! - An *origin* is an ID under which one process has written to the replicated store.
+//! - A *watermark* is a time since which an owner has checked all its targets of one interval.
 
 mod boot;
 #[cfg(test)]
@@ -94,7 +114,8 @@ impl Node {
             return Err(ConfigError::NoCapacity);
         }
 
-        // This `Cluster` is a placeholder. `restore` replaces it once the disk has been read.
+        // The members and the store come from the disk, which has not been read yet. Until
+        // `restore` replaces it, the node has an empty cluster that knows no peers.
         let cluster = Cluster::new(
             &config.cluster,
             Known::nobody(config.cluster.fresh_id),
@@ -162,7 +183,8 @@ impl Node {
             // No checks run yet, and the boot cannot finish without all targets.
             usize::MAX
         } else if !is_tick && self.has_bulk_work() {
-            // Only a tick continues bulk work, such as a reload, so that a check result runs no slice.
+            // Bulk work is in progress, and only ticks continue it. Otherwise every check result
+            // and every packet would have to wait for a slice.
             0
         } else {
             self.config.slice.max(1)
@@ -197,8 +219,8 @@ impl Node {
                 self.reply(request, reply);
             }
             Input::Probed(mut probed) => {
-                // For a job, take the latency from its own record. The durations in an outcome saturate at 71
-                // minutes, and a job may run for longer.
+                // For a job, the latency is the run time that `heartbeats` has recorded. The
+                // durations in an outcome saturate at 71 minutes, and a job may run for longer.
                 probed.latency = self.heartbeats.run_time(cx, probed.slot).or(probed.latency);
                 self.probe_finished(probed);
             }
@@ -248,7 +270,8 @@ impl Node {
             Input::Alerting(plan) => self.configure_alerting(plan),
             Input::Alerted(id, answer) => {
                 self.journal.answered(cx, id, &answer);
-                // A failed notification may be the first sign of a lost uplink, so take a quick look at it.
+                // A failed notification may be the first sign of a lost uplink, so request a quick
+                // test of the uplink.
                 if let alerts::Answer::Refused(_) = answer {
                     self.tell_uplink(uplink::Input::Glance);
                 }
@@ -283,13 +306,15 @@ impl Node {
         }
     }
 
-    /// Handles the result of a probe, which is either a regular check or an extra probe for a vote or a test.
+    /// Handles the result of a probe, which is either a regular check or an *extra probe*. An extra
+    /// probe lets this node vote on a failure that a peer has seen, or tests the uplink.
     fn probe_finished(&mut self, probed: Probed) {
         let slot = probed.slot;
         let cx = &mut self.shared.context();
         self.scheduler.probe_ended();
 
-        // An extra probe does not count as a check.
+        // `take_confirmation` consumes the result of an extra probe, which does not count as a
+        // check.
         let was_extra_probe = self.verdicts.take_confirmation(cx, &probed);
         if was_extra_probe {
             return self.apply_effects();
@@ -298,25 +323,36 @@ impl Node {
         // The result is dropped if its target has been removed or redefined since the check started.
         let is_current = self.scheduler.accept_result(cx.active, &probed);
         if is_current {
-            self.incidents.update_warnings(cx, &probed);
-            if let Some(report) = &probed.container {
-                self.verdicts.store_container_watch(cx, slot, report);
-            }
-            self.journal.probed(cx, &probed);
-            cx.active[slot.index()].had_result = true;
-            self.verdicts
-                .update_onset(cx, &probed, schedule::previous_due);
-            self.verdicts.count(cx, probed);
+            self.record_check_result(probed);
         }
         self.apply_effects();
 
-        // Checks of a target never overlap, so one that became due during this check has had to wait.
+        // Checks of a target never overlap. If the next one became due while this one was running,
+        // it is *owed*, and may start now.
         let cx = &mut self.shared.context();
         if cx.active[slot.index()].is_check_owed
             && let Some(start) = self.scheduler.owed_check(cx, &self.verdicts, slot)
         {
             self.run_check(start);
         }
+    }
+
+    /// Passes the result of a regular check to each component that learns from it.
+    fn record_check_result(&mut self, probed: Probed) {
+        let slot = probed.slot;
+        let cx = &mut self.shared.context();
+        self.incidents.update_warnings(cx, &probed);
+        if let Some(report) = &probed.container {
+            self.verdicts.store_container_watch(cx, slot, report);
+        }
+        self.journal.probed(cx, &probed);
+        cx.active[slot.index()].had_result = true;
+
+        // Estimate when a failure began (its onset). Then count the result towards the target's
+        // streak, which may change its status.
+        self.verdicts
+            .update_onset(cx, &probed, schedule::previous_due);
+        self.verdicts.count(cx, probed);
     }
 
     fn record_wall_clock(&mut self, wall: Wall) {
@@ -330,7 +366,9 @@ impl Node {
 
     /// Deletes the definition that the API has for a target.
     fn delete_target(&mut self, request: Request, name: &Arc<str>) {
-        // The target's owner records the deletion in the journal too, unless it has just died.
+        // Unless the config file defines it too, the target disappears, so end any outage of it in
+        // the journal. The target's owner does the same, but if it has just died, the outage would
+        // stay open.
         let cx = &mut self.shared.context();
         if let Some(entry) = cx.known(name)
             && !entry.in_file
@@ -342,7 +380,8 @@ impl Node {
         self.with_config_sync(|sync, cx| sync.delete(cx, request, name));
     }
 
-    /// Responds to a query for a target's statistics, now that the agent has supplied the recent results.
+    /// Responds to a query for the statistics of a target, which come from its owner. The node does
+    /// not keep a target's recent results, so it has first had to ask the agent for `results`.
     fn complete_stats(&mut self, query: StatsQuery, results: RecentResults) {
         // There are no statistics if the target has been deleted since the query.
         let slot = query.slot;
@@ -365,7 +404,8 @@ impl Node {
         self.outputs.extend(effects.map(Output::from));
     }
 
-    /// Applies a new alerting plan. The servers of its sinks also serve as witnesses of the uplink.
+    /// Applies a new alerting config (`plan`). The uplink tests are told about the servers of its
+    /// sinks, because a response from one of them proves that this node's network works.
     fn configure_alerting(&mut self, plan: Arc<alerts::Plan>) {
         let servers = plan.sinks.iter().flat_map(|sink| {
             sink.servers
@@ -406,25 +446,29 @@ impl Node {
         }
     }
 
-    /// Handles an operator's request to remove the dead member `name` for good, with its entries in the
-    /// store.
+    /// Handles an operator's request to remove the dead member `name` for good: ends the incident
+    /// about its absence, and deletes its entries in the store. A live member is refused.
     fn forget_member(&mut self, request: Request, name: &str) {
         if self.shared.members().living(name).is_some() {
             return self.reply(request, Reply::Now(Answer::Alive));
         }
 
-        // The name may stand for several node IDs, including some that only peers remember. A member that has
-        // been dead for long may have no ID left, but only an open incident about its absence.
+        // Collect the node IDs that the name has had: first those that this node knows, and then
+        // those that only its peers remember. A member that has been dead for long may have no ID
+        // left, but only an open incident about its absence.
         let mut ids = BTreeSet::from_iter(self.shared.cluster.forget(self.shared.now, name));
         ids.extend(self.with_incidents(|incidents, cx| incidents.forget_unseen(cx, name)));
         let had_incident = self.with_incidents(|incidents, cx| incidents.end_absence(cx, name));
         let was_found = had_incident || !ids.is_empty();
 
-        // Have all nodes retire the origins under which the member has written to the store.
+        // Have all nodes retire the origins under which the member has written, because the store
+        // can hold only a limited number of origins.
         for id in ids {
             origins::request_retirement(&mut self.shared.cluster, self.shared.now, id);
         }
         self.delete_yields_and_gaps_of(name);
+
+        // End the warnings about the member's own faults, such as a full disk.
         if !self.shared.members().knows(name) {
             self.with_incidents(|incidents, cx| incidents.delete_faults_of(cx, name));
         }
@@ -456,7 +500,8 @@ impl Node {
         }
     }
 
-    /// Publishes the changes that have reached the disk, with the events and responses that waited for them.
+    /// Publishes the changes that have reached the disk as a new view, followed by what has waited
+    /// for them: events, reports of loaded config files, and API responses.
     fn publish_view_if_due(&mut self) {
         let staging = &mut self.shared.staging;
         let rows = self.shared.targets.rows();
@@ -488,12 +533,13 @@ impl Node {
     /// once the disk has confirmed it.
     fn seal_batch(&mut self) {
         let cx = &mut self.shared.context();
+        // The description of the cluster is rebuilt only now and then. `None` keeps the old one.
         let cluster_view =
             self.snapshot
                 .rebuild_if_due(cx, &self.config_sync, self.events.version());
 
-        // The counter of events is committed together with the events, so that no number is reused after a
-        // crash.
+        // Events are numbered by a counter. Save it in the same batch as the events, so that no
+        // number is reused after a crash.
         let batch = &mut self.shared.staging.open;
         if !batch.writes.is_empty() {
             batch.writes.extend(self.events.take_counter());
@@ -501,7 +547,7 @@ impl Node {
         batch.notices = self.notices.take_changed();
         batch.cluster_view = cluster_view;
 
-        // A batch without writes does not go to the disk.
+        // `staging.seal` returns nothing for a batch without writes, which need not go to the disk.
         let version = self.shared.cluster.store.version().unwrap_or_default();
         if let Some((batch, writes)) = self.shared.staging.seal(version) {
             self.commits.sealed(batch);
@@ -625,9 +671,12 @@ impl Node {
         self.shared.cluster.dropped(&self.shared.freshness)
     }
 
-    /// Returns the targets whose status has siblings: concurrent versions that the owner has not merged yet.
-    /// A tombstone counts as a version only on the owner. Other nodes may keep a tombstone that the owner has
-    /// already garbage-collected, and that the owner therefore cannot overwrite.
+    /// Returns the targets whose status has siblings: concurrent versions that the owner has not
+    /// merged yet.
+    ///
+    /// A tombstone (the record of a deletion) counts as a version only on the owner. Other nodes
+    /// may keep a tombstone that the owner has already garbage-collected, and that the owner
+    /// therefore cannot overwrite.
     #[must_use]
     pub fn siblings(&self) -> Vec<Arc<str>> {
         let has_siblings = |slot: Slot, row: &Row| {
@@ -683,7 +732,7 @@ impl Node {
         self.orphans.missing()
     }
 
-    /// The targets of the config file that yield to those of the API, because they lack a secret.
+    /// The targets of the config file that lack a secret, and so give way to those of the API.
     pub fn targets_set_aside(&self) -> impl Iterator<Item = &model::Definition> {
         let definitions = self.shared.targets.catalogue().set_aside().values();
         definitions.map(Arc::as_ref)
@@ -707,8 +756,10 @@ impl Node {
         self.is_yielded(row) && is_stale()
     }
 
-    /// Whether the target's maintenance is over, but no result has confirmed its failure since. `has_failed`
-    /// reports a failure that may still be waiting for a test of the uplink.
+    /// Whether the target's maintenance window is over, but no result has confirmed its failure
+    /// since. That time does not count as downtime. `has_failed` is whether the caller has a failed
+    /// result, which may still be waiting for a test of the uplink and so has not ended the wait
+    /// yet.
     pub(crate) fn is_held_after_maintenance(&self, slot: Slot, has_failed: bool) -> bool {
         let holds = &self.incidents.holds;
         let is_confirmed = || {
@@ -724,6 +775,7 @@ impl Node {
         self.shared.active[slot.index()].counters.state == model::State::Up
     }
 
+    /// Whether any node has yielded this target.
     pub(crate) fn is_yielded(&self, row: &Row) -> bool {
         self.verdicts.yields().nodes(row.name()).next().is_some()
     }

@@ -1,4 +1,18 @@
-//! Boots a node: passes the records from its disk to the components, and migrates those of older releases.
+//! Boots a node: passes the records from its disk to the components, and migrates those of older
+//! releases.
+//!
+//! The boot has two steps. `Node::restore` receives the disk's *records*, and `Node::load` receives
+//! the first config file. No check runs in between.
+//!
+//! Most records make up the replicated *store*, whose *entries* all nodes share. Older standalone
+//! releases had no store, and kept each status, definition and alert in a record of its own. The
+//! boot *migrates* such a record: it writes the content to the store, and removes the record.
+//!
+//! A *streak* is a run of check results that has not changed a target's status yet. A *transition*
+//! is a change of state. A *revision* is one version of the cluster-wide config. A node *yields* a
+//! target that it cannot check, which passes it to the next node. A *slice* is the number of
+//! targets that one input may process. A node is *sole* if it runs alone and has never been part of
+//! a cluster.
 
 use std::sync::Arc;
 
@@ -24,22 +38,19 @@ impl Node {
         self.shared.is_booting = true;
         self.lifecycle.count_unreadable(saved.unreadable);
 
-        // Rebuild the members and the replicated store. No checks run yet, so the work is not sliced.
-        let (mut cluster, copied_disk_event) = saved.take_cluster(self.config.cluster.clone());
-        cluster.slice.renew(usize::MAX);
-        cluster.plant(self.shared.defect);
-        let checking_since = if is_first_boot {
-            saved.oldest_status(&cluster)
+        self.restore_cluster(&mut saved);
+
+        // Statuses on such a disk show that the node has run standalone before. If it founds a
+        // cluster, that counts as the cluster's age, so that its config is not treated as
+        // brand-new.
+        let standalone_since = if is_first_boot {
+            saved.oldest_status(&self.shared.cluster)
         } else {
             None
         };
-        self.shared.cluster = cluster;
-        self.verdicts.seed(self.config.cluster.seed);
-        if let Some(event) = copied_disk_event {
-            self.log(event);
-        }
 
-        // Restore the log of events, and the streaks that were saved with the statuses.
+        // Restore the log of events, and the streaks that were saved with the statuses. `replay`
+        // hands the past events to the agent, the program around the node.
         let stored_events = self.with_events(|events, cx| {
             events.restore(cx, saved.log, &saved.statuses, is_first_boot)
         });
@@ -50,19 +61,33 @@ impl Node {
 
         // Define the targets: first those of the API, and then those of the cluster's config revision.
         self.restore_store(saved.definitions);
-        self.with_config_sync(|sync, cx| sync.restore_checksums(cx, checking_since));
+        self.with_config_sync(|sync, cx| sync.restore_checksums(cx, standalone_since));
         self.apply_revision();
 
         self.restore_alerts(saved.alerts);
+    }
+
+    /// Rebuilds the members and the replicated store from their records, taken out of `saved`.
+    fn restore_cluster(&mut self, saved: &mut Saved) {
+        let (mut cluster, copied_disk_event) = saved.take_cluster(self.config.cluster.clone());
+        // No checks run yet that bulk work could delay, so the slice is unlimited.
+        cluster.slice.renew(usize::MAX);
+        cluster.plant(self.shared.defect);
+        self.shared.cluster = cluster;
+        self.verdicts.seed(self.config.cluster.seed);
+        if let Some(event) = copied_disk_event {
+            self.log(event);
+        }
     }
 
     fn remove_record(&mut self, key: Key) {
         self.shared.staging.open.writes.push(Write::Remove(key));
     }
 
-    /// Handles the disk record that holds a target's streak, and the `status` that the streak belongs to. An
-    /// older release kept no other copy of the status, so it is moved to the replicated store if that has
-    /// none.
+    /// Handles the disk record that holds a target's streak, and the `status` that the streak
+    /// belongs to. The streak goes to the scheduler, and the record is removed if the streak is
+    /// empty. An older release kept no other copy of the status, so it is migrated to the store if
+    /// that has none.
     fn restore_status(&mut self, name: Arc<str>, status: Status, streak: SavedStreak) {
         let is_record_needed = self.with_scheduler(|scheduler, cx| {
             scheduler.restore_streak(cx, &name, status.transition, streak)
@@ -111,15 +136,13 @@ impl Node {
             }
         }
 
-        // Sort by check time before slots are assigned, so that consecutive checks touch adjacent memory.
+        // Targets get their slots, the indexes into all arrays, in the order of their definition.
+        // Sort them by when they are checked (`phase` is the offset within the interval), so that
+        // consecutive checks touch adjacent memory.
         definitions
             .sort_by_cached_key(|target| (target.interval, phase(&target.name, target.interval)));
         for definition in definitions {
-            self.set_or_remove_definition(
-                &Arc::clone(&definition.name),
-                Source::Api,
-                Some(definition),
-            );
+            self.set_definition(&Arc::clone(&definition.name), Source::Api, definition);
         }
     }
 
@@ -151,11 +174,11 @@ impl Node {
         self.with_config_sync(|sync, cx| sync.stored_definition(cx, Source::Api, name))
     }
 
-    /// Moves the disk's alert records, each a key and a value, into the replicated store. They come from an
-    /// older standalone node, or from the restore of a backup, which also keeps the journal's records this
-    /// way.
+    /// Migrates the disk's alert records, each a key and a value, to the store. An older standalone
+    /// node has written them, or the tool that restores a backup. That tool also stores the records
+    /// of the journal of incidents this way.
     fn restore_alerts(&mut self, records: Vec<(Vec<u8>, Vec<u8>)>) {
-        // A restore marks the disk with a record whose key is empty (`Key::RESTORED`).
+        // Restoring a backup marks the disk with a record whose key is empty (`Key::RESTORED`).
         let is_from_backup = records.iter().any(|(key, _)| key.is_empty());
 
         for (key, value) in records {
@@ -171,8 +194,8 @@ impl Node {
             self.remove_record(Key::Alert(key));
         }
 
-        // A backup lacks the notifications and heartbeats since it was taken, which the components must allow
-        // for.
+        // A backup knows nothing of the notifications and heartbeats since it was taken. Tell the
+        // components that their records may be outdated.
         if is_from_backup {
             self.tell_alerts(alerts::Input::Restored);
             self.heartbeats.started_from_backup();

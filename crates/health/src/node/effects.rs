@@ -1,8 +1,28 @@
 //! Calls the components, and routes their effects.
 //!
-//! Components do not call each other. Each queues *effects*, which this file turns into outputs of the node
-//! or into calls of other components. A call such as `self.with_verdicts(|verdicts, cx| ...)` runs the closure on
-//! that component, and then applies the effects that it has queued.
+//! Components do not call each other. Each queues *effects*, which this file turns into outputs of
+//! the node or into calls of other components. A call such as `self.with_verdicts(|verdicts, cx|
+//! ...)` runs the closure on that component, and then applies the effects that it has queued. For
+//! example, `verdicts` queues `CheckSoon`, and this file passes that request to the scheduler.
+//!
+//! Terms:
+//!
+//! - The *agent* is the program around the node. It executes the outputs: `Output::Define` makes it
+//!   prepare a target's probe, and `Output::Undefine` makes it drop the probe.
+//! - A *slot* is a target's index on this node. A target's *owner* is the node that checks it.
+//! - `staging.open` is the next *batch* of changes for the disk. Readers see them once they are on
+//!   it.
+//! - A *streak* is a run of check results that has not changed the status yet. A target's
+//!   *counters* count it.
+//! - A *gap* is a time in which no node can check a target.
+//! - To *touch* a target is to mark it, so that its incident or its overall state is evaluated
+//!   again.
+//! - A target with `from.each` has a hidden *per-zone check* for each zone. Its *overall* state is
+//!   computed from theirs.
+//! - A *job* is a program that sends heartbeats to a `push` target.
+//! - The *journal* is the stored record of past and open incidents.
+//! - *Orphans* are store entries that no target needs any more.
+//! - A `Defect` is a bug that tests inject, to prove that they would catch it.
 
 use std::sync::Arc;
 
@@ -77,6 +97,7 @@ impl Node {
             Effect::RareEvent(event) => self.log(event),
             // No probe starts during a shutdown.
             Effect::Probe(_) if self.scheduler.is_stopping() => {}
+            // This probe is not a regular check. It confirms a peer's failure, or tests the uplink.
             Effect::Probe(check) => {
                 self.scheduler.confirmation_started();
                 self.start_probe(check);
@@ -91,11 +112,11 @@ impl Node {
                 self.with_scheduler(|scheduler, cx| scheduler.streak_changed(cx, slot))
             }
             Effect::RoleChanged(slot) => self.update_role(slot, None),
+            // The target's alert may be on hold, waiting for just such a new failure.
             Effect::StillFailing(slot) => {
                 let cx = &self.shared.context();
                 self.incidents.holds.check_failed(cx, slot);
             }
-            // `touch` marks a target, so that its incident is evaluated again.
             Effect::GapChanged(slot) => self.incidents.touch(slot),
             Effect::AllGapsChanged => {
                 let rows = self.shared.targets.rows().iter();
@@ -117,7 +138,8 @@ impl Node {
         use incidents::Effect;
         match effect {
             Effect::Send(mut message) => {
-                // The journal knows when each gap began, and records the notification once it is answered.
+                // Fill in when each gap in the message began, which the journal knows. The journal
+                // also keeps the message, to record it once its sink has responded.
                 self.journal.date_gaps(&self.shared.context(), &mut message);
                 self.journal.sending(&message);
                 self.outputs.push_back(Output::Alert(message));
@@ -128,7 +150,8 @@ impl Node {
             Effect::Warned(target, warnings) => {
                 self.outputs
                     .push_back(Output::Warned(Arc::clone(&target), warnings));
-                // The warnings of a per-zone check are copied to its target.
+                // If this is a per-zone check, its warnings must be copied to the target that it
+                // belongs to.
                 if let Some(entry) = self.shared.targets.get(&target) {
                     self.with_verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, entry.slot));
                 }
@@ -138,24 +161,28 @@ impl Node {
         }
     }
 
-    /// Updates the *holds*, and does what they request. A hold makes an alert wait for a new failure, for
-    /// example after a maintenance window has ended. `is_review` is set once a second, to review all holds as
-    /// well.
-    pub(super) fn update_holds(&mut self, is_review: bool) {
+    /// Updates the *holds*, and does what they request. A hold makes an alert wait for a new
+    /// failure, for example after a maintenance window, because a failure from before its end says
+    /// nothing about the time after it. `reviews_all_holds` is set once a second, to examine the
+    /// existing holds too.
+    pub(super) fn update_holds(&mut self, reviews_all_holds: bool) {
         use incidents::holds::Effect;
         let cx = &self.shared.context();
         self.incidents
-            .update_holds(cx, &self.verdicts, &self.heartbeats, is_review);
+            .update_holds(cx, &self.verdicts, &self.heartbeats, reviews_all_holds);
 
         while let Some(effect) = self.incidents.holds.poll() {
             match effect {
                 Effect::Changed(slot) => self.incidents.touch(slot),
                 Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
-                // The target may have been deleted or handed over since its check failed.
+                // The owner tells the other nodes that a hold is over through the field `resumed`
+                // of the status. But the target may have been deleted or handed over since its
+                // check failed.
                 Effect::Resume(slot, _) if !self.owns(slot) => {}
                 Effect::Resume(slot, at) => {
                     self.with_verdicts(|verdicts, cx| verdicts.set_resumed(cx, slot, at))
                 }
+                // A maintenance window of a job has ended. The job is `unknown` until its next run.
                 Effect::Excuse(slot, end) => {
                     self.with_heartbeats(|heartbeats, cx| heartbeats.excuse_failure(cx, slot));
                     self.with_verdicts(|verdicts, cx| verdicts.excuse_job(cx, slot, end));
@@ -168,7 +195,8 @@ impl Node {
     fn apply_config_effects(&mut self) {
         use config::Effect;
 
-        // The cluster must know whether a revision of the config is still being applied.
+        // Whatever `config_sync` has just done, the cluster must know whether a revision (a version
+        // of the cluster-wide config) is still being applied.
         self.shared.cluster.revision = self.config_sync.files().state();
         self.apply_effects();
 
@@ -197,7 +225,9 @@ impl Node {
         }
     }
 
-    /// Closes the outages of the targets whose statuses a config file has deleted, and ends the boot.
+    /// Finishes the load of a config file on a node that never had peers. If this deletes the
+    /// statuses of targets that no longer exist, ends their outages. Then ends the boot.
+    /// `has_targets` is whether the file has a `targets` key.
     fn file_applied(&mut self, has_targets: bool) {
         let cx = &mut self.shared.context();
         let deleted = self.orphans.file_applied(cx, has_targets);
@@ -242,11 +272,12 @@ impl Node {
 
     /// Takes up the duties of an owner for a target that this node has just acquired.
     fn acquired(&mut self, slot: Slot) {
-        // The previous owner may not have written the status for a pause, or for its end.
+        // If the target was paused or resumed, the previous owner may not have written the status
+        // that says so.
         self.pause_or_resume(slot);
 
-        // Only an owner can merge concurrent versions of a status, and the previous owner may have left some
-        // unmerged. Merge them now.
+        // Two nodes may have written the status concurrently, as in a partition. Only an owner
+        // merges such versions (`collapse`), and the previous owner may have left some unmerged.
         self.with_verdicts(|verdicts, cx| verdicts.collapse(cx, slot));
         self.verdicts.touch_overall(slot);
 
@@ -254,7 +285,7 @@ impl Node {
         let active = &self.shared.active[slot.index()];
         let defect = self.shared.defect;
         if Defect::TakeoverResetsState.is_in(defect) && active.was_checked {
-            self.declare(slot, State::Unknown, Reason::None, None);
+            self.declare_without_reason(slot, State::Unknown);
         } else if Defect::StreakInventsDown.is_in(defect) && active.counters.failures > 0 {
             self.declare(slot, State::Down, Reason::Refused, None);
         }
@@ -313,6 +344,7 @@ impl Node {
             .push_back(Output::Heartbeat(check, Box::new(outcome)));
     }
 
+    /// Writes a new state for a target, without a check or a vote.
     pub(super) fn declare(
         &mut self,
         slot: Slot,
@@ -323,6 +355,11 @@ impl Node {
         self.with_verdicts(|verdicts, cx| verdicts.declare(cx, slot, to, reason, detail));
     }
 
+    /// Like [`Self::declare`], for a state that needs neither a reason nor a detail text.
+    pub(super) fn declare_without_reason(&mut self, slot: Slot, to: State) {
+        self.declare(slot, to, Reason::None, None);
+    }
+
     pub(super) fn tell_uplink(&mut self, input: uplink::Input) {
         self.verdicts.update_uplink(self.shared.now, input);
     }
@@ -331,7 +368,7 @@ impl Node {
         self.with_incidents(|incidents, cx| incidents.handle(cx, input));
     }
 
-    /// Writes or deletes an entry through the component that owns it.
+    /// Writes a store entry through the component that owns it, or deletes it if `value` is `None`.
     pub(super) fn write_entry(&mut self, key: Key, value: Option<Vec<u8>>) -> Version {
         match key {
             Key::Heartbeat(target) => {

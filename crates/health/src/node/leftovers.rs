@@ -1,7 +1,14 @@
-//! The component that finds the nodes that are gone but still have entries in the store or in memory.
+//! The component that finds the nodes that are gone but still have entries in the store or in
+//! memory: their *leftovers*.
 //!
-//! The cleanup that follows the removal of a member depends on one node, which may be restarting at the time.
-//! This sweep is done by every node instead, each after a different delay.
+//! The cleanup that follows the removal of a member depends on one node, which may be restarting at
+//! the time. So every node also sweeps for leftovers, each after a different delay.
+//!
+//! Some entries are stored under a node's name: the targets that it has *yielded* because it could
+//! not check them, the times at which targets went unchecked (*gaps*), and its *announcements* of
+//! its notification sinks and of being cut off from its targets. Others are stored under its ID:
+//! the checksums of its config file, and its *origins*, the IDs under which it has written to the
+//! store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,12 +27,22 @@ const ID_KEPT: Duration = Duration::from_hours(25);
 /// How often the members are compared with the entries.
 const REVIEW_EVERY: Duration = Duration::from_secs(10);
 
-/// The nodes that have entries, each with the time since which it has not been a member.
+/// The names and IDs that have entries, each with the time since which it has not been a member's.
+/// The time is `None` until a sweep finds that the node is gone.
 #[derive(Debug, Default)]
 pub(crate) struct Leftovers {
     names: BTreeMap<Arc<str>, Option<Time>>,
     ids: BTreeMap<NodeId, Option<Time>>,
     review_at: Time,
+}
+
+/// When a sweep deletes the entries of a node that is gone.
+#[derive(Clone, Copy, Debug)]
+enum Expiry {
+    /// Once the node has been gone for this long.
+    After(Duration),
+    /// Not in this sweep. The time for which the node has been gone still counts.
+    Suspended,
 }
 
 impl Leftovers {
@@ -44,21 +61,21 @@ impl Leftovers {
     }
 }
 
-/// Updates since when each node in `all` has been gone, and removes and returns those that have been gone for
-/// `kept_for`. If that is `None`, the times are updated but nothing expires.
+/// Updates since when each node in `gone_since_by_node` has been gone, and removes and returns
+/// those whose entries have expired.
 fn take_expired<K: Ord>(
-    all: &mut BTreeMap<K, Option<Time>>,
+    gone_since_by_node: &mut BTreeMap<K, Option<Time>>,
     now: Time,
-    kept_for: Option<Duration>,
+    expiry: Expiry,
     is_gone: impl Fn(&K) -> bool,
 ) -> Vec<K> {
-    let expired = all.extract_if(.., |node, gone_since| {
+    let expired = gone_since_by_node.extract_if(.., |node, gone_since| {
         if !is_gone(node) {
             *gone_since = None;
             return false;
         }
         let gone_for = now.since(*gone_since.get_or_insert(now));
-        kept_for.is_some_and(|limit| gone_for >= limit)
+        matches!(expiry, Expiry::After(limit) if gone_for >= limit)
     });
     expired.map(|(node, _)| node).collect()
 }
@@ -69,28 +86,37 @@ impl Node {
         let now = self.shared.now;
         let cluster = &self.shared.cluster;
 
-        // Each node waits the longer, the later its name sorts, so that usually only one deletes the entries.
+        // The later a node's name sorts among the members (its rank), the longer it waits. So
+        // usually the first node deletes the entries, and the others find nothing left to do.
         let delay = LEFTOVERS_TURN * cluster.rank().min(15);
 
-        // Nothing expires while this node's knowledge may be incomplete: the other side of a partition, or a
-        // revision in transit, may have what is missing here. The time still counts, because frequent joins
-        // would otherwise prevent the deletion for ever.
+        // Delete nothing while this node's knowledge may be incomplete. A node or sink that seems
+        // gone may exist on the other side of a partition, or in a config that is still arriving.
+        // The time still counts, because frequent joins would otherwise prevent the deletion for
+        // ever.
         let may_delete = cluster.is_informed() && self.shared.continuity.is_current(now);
-        let names_kept_for = may_delete.then_some(LEFTOVERS_KEPT + delay);
-        let ids_kept_for = may_delete.then_some(ID_KEPT + delay);
+        let expiry_after = |kept_for: Duration| {
+            if may_delete {
+                Expiry::After(kept_for + delay)
+            } else {
+                Expiry::Suspended
+            }
+        };
 
+        let sinks_kept_for = may_delete.then_some(LEFTOVERS_KEPT + delay);
         self.incidents
-            .sweep_sinks(&mut self.shared.context(), names_kept_for);
+            .sweep_sinks(&mut self.shared.context(), sinks_kept_for);
         if now >= self.leftovers.review_at && !self.shared.is_alone {
             self.leftovers.review_at = now + REVIEW_EVERY;
-            self.sweep_names(names_kept_for);
-            self.sweep_ids(ids_kept_for);
+            self.sweep_names(expiry_after(LEFTOVERS_KEPT));
+            self.sweep_ids(expiry_after(ID_KEPT));
         }
     }
 
-    /// Deletes what is stored under the names that have not been a member's for `kept_for`, if that is set.
-    fn sweep_names(&mut self, kept_for: Option<Duration>) {
-        // Besides its entries in the store, every owner and standby has an index in memory.
+    /// Deletes what is stored under the names that have not been a member's for long enough.
+    fn sweep_names(&mut self, expiry: Expiry) {
+        // A node that has owned a target, or stood by for one, also has an index in `assignments`,
+        // in memory. Track those names too, so that their indexes are released.
         let names = &mut self.leftovers.names;
         for name in self.shared.freshness.assignments.placed() {
             names.entry(Arc::clone(name)).or_default();
@@ -98,31 +124,35 @@ impl Node {
 
         let members = self.shared.members();
         let is_member = |name: &Arc<str>| *name == members.name || members.knows(name);
-        for name in take_expired(names, self.shared.now, kept_for, |name| !is_member(name)) {
+        for name in take_expired(names, self.shared.now, expiry, |name| !is_member(name)) {
             self.delete_yields_and_gaps_of(&name);
             self.with_incidents(|incidents, cx| incidents.delete_announcements_of(cx, &name));
             self.shared.freshness.assignments.release(&name);
         }
     }
 
-    /// Deletes what is stored under the node IDs that have not been a member's for `kept_for`, if that is
-    /// set.
-    fn sweep_ids(&mut self, kept_for: Option<Duration>) {
+    /// Deletes what is stored under the node IDs that have not been a member's for long enough.
+    fn sweep_ids(&mut self, expiry: Expiry) {
         let now = self.shared.now;
         let cluster = &mut self.shared.cluster;
-        // An ID may belong to a node that only its peers remember. Forgetting it would end its incident, so
-        // nothing expires while any node has one.
-        let kept_for = kept_for.filter(|_| !self.incidents.has_node_incidents());
+        // An ID that this node does not know may belong to a dead node that its peers still
+        // remember. Deleting its entries would end the incident about its absence. So delete
+        // nothing while any node has an incident.
+        let expiry = if self.incidents.has_node_incidents() {
+            Expiry::Suspended
+        } else {
+            expiry
+        };
 
         let is_gone = |id: &NodeId| !cluster.members().knows_id(*id);
-        for id in take_expired(&mut self.leftovers.ids, now, kept_for, is_gone) {
+        for id in take_expired(&mut self.leftovers.ids, now, expiry, is_gone) {
             // Drop the node's origins in the store, the checksums of its config file, and its former IDs.
             origins::request_retirement(cluster, now, id);
             if cluster.store.get(&reading_key(id)).is_some() {
                 cluster.write(now, reading_key(id), None);
             }
-            let former_ids = Vec::new();
-            cluster.gives_up(id, former_ids);
+            let no_former_ids = Vec::new();
+            cluster.gives_up(id, no_former_ids);
         }
     }
 }

@@ -1,4 +1,8 @@
-//! The component that tracks the node's start, its once-a-second housekeeping and its exit from a cluster.
+//! The component that tracks the node's start, its once-a-second housekeeping and its exit from a
+//! cluster.
+//!
+//! A node that leaves first *hands over* its targets: other nodes become their owners, while it
+//! keeps checking them for a while, so that no check is missed.
 
 use base::{Duration, Time};
 
@@ -71,8 +75,9 @@ impl Lifecycle {
         self.housekeeping_at = cx.now + LEAVING_EVERY;
     }
 
-    /// If this node is leaving the cluster, completes that once the handover of its targets is done, is
-    /// impossible or has timed out. Unless the time is up, it also waits until `are_alerts_settled`.
+    /// If this node is leaving the cluster, completes that once the handover of its targets is done
+    /// or impossible, and the alerts have nothing left to do (`are_alerts_settled`). It leaves
+    /// without waiting for either if it is the only live member, or if its time is up.
     pub(crate) fn finish_leave(&mut self, cx: &mut Context<'_>, are_alerts_settled: bool) {
         let Some(Leaving { since, until }) = self.leaving else {
             return;

@@ -1,4 +1,10 @@
-//! The component that limits the log events that come in bursts, and summarizes changes of ownership.
+//! The component that limits the log events that come in bursts, and summarizes changes of
+//! ownership.
+//!
+//! When a node fails, thousands of targets may get a new *owner*, the node that checks them.
+//! Instead of a line for each, the log gets one line per second for each kind of move. A node
+//! *yields* a target that it cannot check, and is *draining* while it hands all its targets to
+//! other nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -71,8 +77,8 @@ impl LogLimiter {
             return;
         };
         let me = &cx.members().name;
-        let is_own_move = former != new && (former == me || new == me);
-        if !is_own_move || !cx.members().is_ready() {
+        let involves_this_node = former != new && (former == me || new == me);
+        if !involves_this_node || !cx.members().is_ready() {
             return;
         }
 

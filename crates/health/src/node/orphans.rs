@@ -1,8 +1,15 @@
-//! The component that deletes the statuses, heartbeats and warnings of removed targets, so that a later
-//! target of the same name does not inherit them.
+//! The component that deletes the statuses, heartbeats and warnings of removed targets, so that a
+//! later target of the same name does not inherit them.
 //!
-//! Normally the owner deletes these entries with the target. This module covers the other cases, for example
-//! a target that was removed while its owner was stopped.
+//! Normally a target's *owner*, the node that checks it, deletes these store entries with the
+//! target. This module covers the other cases, for example a target that was removed while its
+//! owner was stopped. The entries that remain are *orphans*.
+//!
+//! An entry without a definition is not always an orphan, because a peer may send a status before
+//! the target's definition. So a node in a cluster notes when it first saw such an entry, and
+//! deletes it only if the name is still undefined after [`ORPHAN_TTL`]. Only one node does that
+//! (`may_sweep`): the one whose name sorts first, and only while it knows all targets. A node that
+//! never had peers (`is_sole`) deletes orphans as soon as it has loaded a config file with targets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -92,8 +99,9 @@ impl Orphans {
         }
     }
 
-    /// Handles a config file on a node that never had peers. The first file that has targets deletes the
-    /// statuses of undefined targets at once, because no peer can send a definition later. Returns the
+    /// Handles a config file on a node that never had peers. `has_targets` is whether the file has
+    /// a `targets` key. The first file that has one deletes the statuses of undefined targets at
+    /// once, because no peer can send a definition later. Later files do nothing here. Returns the
     /// deleted statuses.
     pub(crate) fn file_applied(
         &mut self,
@@ -133,7 +141,8 @@ impl Orphans {
         let is_expired = |_: &Arc<str>, since: &mut Time| now.since(*since) > ORPHAN_TTL;
         let mut deleted = Vec::new();
         for (name, since) in self.statuses.extract_if(.., is_expired) {
-            // A definition from a newer release has no row on this node, but its target exists.
+            // This node ignores a definition that only a newer release can read. Its target exists
+            // nevertheless, and must keep its status.
             let is_defined = cx.known(&name).is_some() || has_stored_definition(cx, &name);
             if !is_defined {
                 let status = stored_status(cx, &name);
@@ -183,6 +192,8 @@ fn stored_status(cx: &Context<'_>, name: &str) -> Option<Status> {
     entry.map(|entry| entry.status)
 }
 
+/// Starts the timer of `name` if it is an orphan and has none yet, or cancels it if it is no
+/// orphan.
 fn track(names: &mut BTreeMap<Arc<str>, Time>, now: Time, name: &Arc<str>, is_orphan: bool) {
     if is_orphan {
         names.entry(Arc::clone(name)).or_insert(now);
@@ -191,8 +202,8 @@ fn track(names: &mut BTreeMap<Arc<str>, Time>, now: Time, name: &Arc<str>, is_or
     }
 }
 
-/// The keys of the store's entries for the target `name` that no definition needs: its heartbeats, its
-/// warnings and the memory of its container.
+/// The keys of the store's entries for the target `name` that no definition needs: its heartbeats,
+/// its warnings, and what its checks remember about a container.
 pub(crate) fn unneeded(
     cx: &Context<'_>,
     heartbeats: &Heartbeats,

@@ -1,7 +1,16 @@
 //! Turns a node's outputs into [`Note`]s for the uptime history.
 //!
-//! The agent and the simulator share it, so both count the same time as up and as down. Only a target's owner
-//! records its uptime. Time is *excused* if it counts as neither, as during a maintenance window.
+//! The agent and the simulator share it, so both count the same time as up and as down. Only a
+//! target's *owner*, the node that checks it, records its uptime. So besides each check result, the
+//! notes say when this node gains a target (a *takeover*) and when it loses one.
+//!
+//! Time is *excused* if it counts as neither up nor down, as during a maintenance window. After the
+//! window, a target that is still shown as down is *held*: its time stays excused until a new check
+//! has failed.
+//!
+//! A *slot* is a target's index on this node, and its *row* holds its definition and status. The
+//! *view* is the copy of the rows that readers see, which lags behind until changes are on disk. A
+//! node *yields* a target that it cannot check, which passes it to the next node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,9 +33,9 @@ pub struct Recorder {
     /// The members in the last view, to detect membership changes, which also move targets.
     members: Arc<[MemberView]>,
     /// The ownership of each slot. The map is empty on a standalone node.
-    owned: BTreeMap<Slot, Ownership>,
+    noted_ownership: BTreeMap<Slot, Ownership>,
     /// Slots whose owner may have changed.
-    moved: BTreeSet<Slot>,
+    maybe_moved: BTreeSet<Slot>,
 }
 
 /// What the notes so far say about the owner of a target.
@@ -39,7 +48,7 @@ struct Ownership {
 }
 
 /// The state that is counted for uptime. An unconfirmed outage counts as down, because users experience it.
-const fn counted(state: State, is_outage: bool) -> State {
+const fn state_for_uptime(state: State, is_outage: bool) -> State {
     if is_outage { State::Down } else { state }
 }
 
@@ -53,8 +62,15 @@ fn resumed_at(node: &Node, row: &Row, now: Wall) -> Wall {
     Wall(now.0 - i64::try_from(interval.as_millis()).unwrap_or(0))
 }
 
-/// A target's row as readers see it. Slots are reused, so this returns `None` if the view still shows a
-/// deleted target in the slot.
+/// Whether some node has been checking the target: it has a status, and is not paused.
+fn was_being_checked(row: &Row) -> bool {
+    let has_status = row.transition() > 0;
+    let is_paused = row.state() == State::Paused || row.is_paused();
+    has_status && !is_paused
+}
+
+/// A target's row as readers see it. Slots are reused, so this returns `None` if the view still
+/// shows a deleted target in the slot.
 fn row_in_view(node: &Node, slot: Slot) -> Option<&Row> {
     let shown = node.view().row(slot)?;
     let latest = node.latest_row(slot)?;
@@ -65,8 +81,8 @@ impl Recorder {
     /// Handles [`crate::Output::Define`]: tells the history how to count the results of the target in `slot`.
     /// `is_clustered` is whether the node may have peers, and so may gain and lose the target.
     pub fn define(&mut self, slot: Slot, definition: &Definition, is_clustered: bool) {
-        // Responses up to this time are satisfactory for the Apdex score. The overall state of a target that
-        // is checked from each zone has no response times.
+        // Responses up to this time are satisfactory for the Apdex score. A target that is checked
+        // separately from each zone (`is_overall`) has no response times of its own.
         let latency_threshold = if definition.is_overall() {
             Duration::ZERO
         } else {
@@ -79,7 +95,8 @@ impl Recorder {
         let until_next_result = definition.interval + definition.timeout + LATE;
         let terms = Terms {
             name: name_of(&definition.name),
-            // A check result counts for uptime until the target would be reported as stale.
+            // A result counts for uptime until the target would be reported as stale, which allows
+            // for one missed check.
             good_for: definition.interval + until_next_result,
             content: latency_threshold,
         };
@@ -87,30 +104,31 @@ impl Recorder {
 
         // After a takeover, the previous owner's state counts until this node can have a result of its own.
         if is_clustered {
-            self.owned.entry(slot).or_default().trusted_for = until_next_result;
+            self.noted_ownership.entry(slot).or_default().trusted_for = until_next_result;
         }
-        self.moved.insert(slot);
+        self.maybe_moved.insert(slot);
     }
 
     /// Handles [`crate::Output::Undefine`].
     pub fn undefine(&mut self, slot: Slot) {
-        self.owned.remove(&slot);
-        self.moved.remove(&slot);
+        self.noted_ownership.remove(&slot);
+        self.maybe_moved.remove(&slot);
         self.notes.push(Note::Gone(slot));
     }
 
     /// Records a change of state.
     pub fn transition(&mut self, event: &Event) {
         let transition = event.transition;
-        let to = counted(transition.to, transition.reason == Reason::Unconfirmed);
+        let to = state_for_uptime(transition.to, transition.reason == Reason::Unconfirmed);
         let name = name_of(&event.target);
         self.notes.push(Note::StateChanged(name, transition.at, to));
         // Send the note to the history at once, because an outage that readers can see must survive a crash.
         self.is_urgent = true;
     }
 
-    /// Records a check's time, result and latency, with the target's state. Only the owner's results count
-    /// towards uptime. `is_maintained` returns whether a target is in a maintenance window.
+    /// Records a check's time, result and latency, with the target's state. Only the owner's
+    /// results count towards uptime, so any other node only notes that it does not own the target.
+    /// `is_maintained` returns whether a target is in a maintenance window.
     pub fn check(
         &mut self,
         node: &Node,
@@ -123,9 +141,13 @@ impl Recorder {
         }
 
         // After a takeover, a result can arrive before the view shows the new owner. Note the takeover first.
-        let may_have_moved = self.moved.remove(&slot);
-        let is_noted_as_foreign = || self.owned.get(&slot).is_some_and(|noted| !noted.is_owner);
-        if may_have_moved || is_noted_as_foreign() {
+        let may_have_moved = self.maybe_moved.remove(&slot);
+        let is_noted_as_not_owned = || {
+            self.noted_ownership
+                .get(&slot)
+                .is_some_and(|noted| !noted.is_owner)
+        };
+        if may_have_moved || is_noted_as_not_owned() {
             self.follow_owner(node, slot, at, &is_maintained);
         }
 
@@ -133,18 +155,19 @@ impl Recorder {
             return;
         };
 
-        // An outage that has outlasted a maintenance window is excused until a check confirms it. If this
-        // result ends it instead, the time until the next check counts as up.
+        // If the target is held after a maintenance window, the view still shows its old outage. If
+        // the checks now show the target as up, count the time until the next check as up.
+        // Otherwise that time stays excused until a failure confirms the outage.
         let has_failed = matches!(result, CheckResult::Failed(_));
-        let is_after_maintenance = node.is_held_after_maintenance(slot, has_failed);
-        let has_recovered = is_after_maintenance && node.is_up_by_own_checks(slot);
+        let is_held = node.is_held_after_maintenance(slot, has_failed);
+        let has_recovered = is_held && node.is_up_by_own_checks(slot);
         let state = if has_recovered {
             State::Up
         } else {
-            counted(row.state(), row.is_outage())
+            state_for_uptime(row.state(), row.is_outage())
         };
 
-        let awaits_confirmation = is_after_maintenance && !has_recovered;
+        let awaits_confirmation = is_held && !has_recovered;
         let is_excused = awaits_confirmation || is_maintained(row) || row.awaits_first_heartbeat();
         let is_conclusive = matches!(result, CheckResult::Passed | CheckResult::Failed(_));
         let seen = Seen {
@@ -160,25 +183,28 @@ impl Recorder {
     /// Starts or stops recording uptime for the targets that this node has gained or lost. This cannot wait
     /// for their next check, which may be hours away.
     pub fn follow_owners(&mut self, node: &Node, now: Wall, is_maintained: impl Fn(&Row) -> bool) {
-        // The view has a new list of members whenever targets have moved, so only then compare all owners.
+        // Comparing all owners is expensive. The view gets a new list of members whenever targets
+        // have moved, so compare them only then.
         if let Some(cluster_view) = node.view().cluster_view()
             && !Arc::ptr_eq(&cluster_view.members, &self.members)
         {
             self.members = Arc::clone(&cluster_view.members);
             self.is_urgent = true;
-            for (slot, noted) in &self.owned {
+            for (slot, noted) in &self.noted_ownership {
                 if node.owns(*slot) != noted.is_owner {
-                    self.moved.insert(*slot);
+                    self.maybe_moved.insert(*slot);
                 }
             }
         }
 
-        for slot in std::mem::take(&mut self.moved) {
+        for slot in std::mem::take(&mut self.maybe_moved) {
             self.follow_owner(node, slot, now, &is_maintained);
         }
     }
 
-    /// Tells the history that this node has gained or lost a target, unless the notes already show that.
+    /// Tells the history that this node has gained or lost a target, unless the notes already show
+    /// that. On a standalone node, this notes that the checks of a target resume, as after a
+    /// restart.
     fn follow_owner(
         &mut self,
         node: &Node,
@@ -193,15 +219,16 @@ impl Recorder {
         let has_failed = false;
         let is_excused = || node.is_held_after_maintenance(slot, has_failed) || is_maintained(row);
 
-        // Only a node in a cluster tracks the ownership. A new owner trusts the previous owner's state for a
-        // while.
-        if let Some(noted) = self.owned.get_mut(&slot) {
+        // Only a node in a cluster has an entry here. A new owner has no result of its own yet, so
+        // it counts the state that the previous owner has left (`Trusted`). If the time is excused,
+        // there is nothing to count, just as for a target that has `Left` this node.
+        if let Some(noted) = self.noted_ownership.get_mut(&slot) {
             if noted.is_owner == is_owner {
                 return;
             }
             noted.is_owner = is_owner;
             let note = if is_owner && !is_excused() {
-                let state = counted(row.state(), row.is_outage());
+                let state = state_for_uptime(row.state(), row.is_outage());
                 Note::Trusted(slot, at, state, noted.trusted_for)
             } else {
                 Note::Left(slot)
@@ -209,14 +236,21 @@ impl Recorder {
             self.notes.push(note);
         }
 
-        // The rest continues the record of a target that some node has been checking.
-        let has_status = row.transition() > 0;
-        let is_paused = row.state() == State::Paused || row.is_paused();
-        let was_being_checked = has_status && !is_paused;
-        if !is_owner || !was_being_checked {
-            return;
+        if is_owner && was_being_checked(row) {
+            self.note_resumed_checks(node, row, at, is_excused);
         }
+    }
 
+    /// Tells the history that this node continues the checks of a target from the time `at`, so
+    /// that it can account for the time since the previous check.
+    fn note_resumed_checks(
+        &mut self,
+        node: &Node,
+        row: &Row,
+        at: Wall,
+        is_excused: impl Fn() -> bool,
+    ) {
+        let slot = row.slot;
         self.notes.push(Note::Resumed {
             slot,
             at: resumed_at(node, row, at),
@@ -224,8 +258,8 @@ impl Recorder {
             is_excused: is_excused() || row.awaits_first_heartbeat(),
         });
 
-        // If one node after another yields the target, no node owns it for long enough to notice that the
-        // target is not being checked. Record the gap now instead.
+        // If one node after another yields the target, no node owns it for long enough to notice
+        // that it is not being checked. Record that now instead.
         if node.is_passed_around(row) && !is_excused() {
             self.notes.push(Note::Unchecked(slot));
         }

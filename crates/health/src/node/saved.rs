@@ -2,6 +2,9 @@
 //!
 //! Nearly everything is in the replicated store. Older standalone nodes kept statuses, definitions, events
 //! and alerts in separate records. The boot migrates these to the store and to the ring buffer of events.
+//!
+//! A *streak* is a run of check results that has not changed a target's status yet. The *members*
+//! are this node's ID and the peers that it remembers ([`Known`]).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,15 +83,15 @@ impl Saved {
         &mut self,
         mut config: ClusterConfig,
     ) -> (Cluster, Option<LogEvent>) {
-        // `Known` holds this node's ID and its peers. Its `home` is the name and address that the node last
-        // had.
+        // A new disk has no members, so the node starts with a fresh ID and no peers.
         let mut known = self
             .members
             .take()
             .unwrap_or_else(|| Known::nobody(config.fresh_id));
         if config.is_alone {
-            // Keep the stored address. With a different address, the node would get a new ID when it rejoins
-            // its cluster.
+            // This node runs standalone now, but may have been in a cluster. Keep the address that
+            // it last had (`home`). With a different address, the node would get a new ID when it
+            // rejoins its cluster. Its peers are set aside until then.
             if let Some(home) = &known.home {
                 config.address = home.address;
             }
@@ -96,7 +99,9 @@ impl Saved {
             known = known.alone();
         }
 
-        // Compare the saved name and address with the present ones, which reveals a copied disk.
+        // If the saved name or address differs from the present one, the disk may be a copy of
+        // another node's. Two nodes must not share an ID, so `at_home` then switches to the fresh
+        // one, and returns the saved name and address.
         let (known, copied_from) = known.at_home(&config.name, config.address, config.fresh_id);
         let cluster = Cluster::new(&config, known, std::mem::take(&mut self.store))
             .expect("the config and every record were checked");

@@ -1,5 +1,13 @@
 //! The component that limits how often views are published, and rebuilds their [`ClusterView`] (the
 //! *snapshot*) a few times a second while the cluster changes.
+//!
+//! A *view* is the immutable copy of the node's state that readers such as the API see. Its
+//! [`ClusterView`] lists the members, the store's writes that the view includes, and the
+//! watermarks. Building either for every change would cost too much, so both have a timer.
+//!
+//! A *watermark* is a time since which an *owner*, the node that checks a target, has checked all
+//! its targets of one interval. Readers compute from it how fresh a status is. An owner has one
+//! watermark for each interval and each [`Basis`], which says what the watermark guarantees.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,16 +31,21 @@ const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     view_every: Duration,
+    /// The earliest time at which the next view is published.
     view_at: Time,
     needs_rebuild: bool,
+    /// Whether `members` and `watermarks` must be built again from scratch.
     are_members_old: bool,
     /// The earliest time at which the [`ClusterView`] is rebuilt again.
     rebuild_at: Time,
     members: Arc<[MemberView]>,
+    /// The newest watermark for each (index of the owner's name, interval, basis), with the ID of
+    /// the node that sent it.
     watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
-    /// The value of `Store::growths` at the last `update`. That counter rises as the store sees new writes.
+    /// The value of `Store::growths` at the last `rebuild_if_due`. That counter rises as the store
+    /// sees new writes.
     growths: u64,
-    /// The cached result of `seen`.
+    /// The cached result of `visible_writes`.
     cached_seen: Arc<store::Vector>,
     /// The value of `Store::growths` at the time that `cached_seen` was built.
     cached_seen_growths: u64,
@@ -59,7 +72,8 @@ impl Snapshot {
         staging.is_ready().then_some(self.view_at)
     }
 
-    /// Whether to publish a view now. Views are rate-limited, unless an API response is waiting.
+    /// Returns whether to publish a view now, and if so, sets the timer for the next one. The timer
+    /// is ignored while an API response is waiting.
     pub(crate) fn start_view(&mut self, now: Time, staging: &Staging, rows: &Rows) -> bool {
         let is_due = staging.is_ready() && (now >= self.view_at || staging.is_awaited());
         if is_due {
@@ -74,8 +88,8 @@ impl Snapshot {
         self.needs_rebuild.then_some(self.rebuild_at)
     }
 
-    /// The version vector of the store's writes that the next view includes. Writes that are not on disk yet
-    /// are excluded. The vector is cached until the store sees a new write.
+    /// The store's writes that the next view includes, as a version vector. Those are the writes
+    /// that are on disk (`Store::claimed`). The vector is cached until the store sees a new write.
     fn visible_writes(
         &mut self,
         store: &store::Store,
@@ -107,7 +121,9 @@ impl Snapshot {
         let cluster = &*cx.cluster;
         let freshness = &mut *cx.freshness;
 
-        // After a change of members, rebuild their list and start again from all accepted watermarks.
+        // Normally only the watermarks that have arrived since the last call are merged into the
+        // cache. After a change of members, rebuild their list, and fill the cache again from all
+        // watermarks that this node holds.
         let mut updates = Vec::new();
         if std::mem::take(&mut self.are_members_old) {
             self.members = cluster
@@ -130,8 +146,10 @@ impl Snapshot {
                 except: update.except,
             };
 
-            // If two node IDs share a name, keep the newer watermark. Always accept an update from the same
-            // ID: one node's watermarks arrive in order, even if jitter makes a later watermark look older.
+            // Two node IDs may share a name, as when a node has returned with a new ID. Keep the
+            // watermark with the later time then. From the same ID, always take the update: one
+            // node's watermarks arrive in order, even if network delays make a later one look
+            // older.
             let replaces_cached = match self.watermarks.get(&key) {
                 Some((cached_owner, cached)) => *cached_owner == owner || cached.at <= watermark.at,
                 None => true,
@@ -160,8 +178,8 @@ impl Snapshot {
         own: Version,
     ) -> Option<Arc<ClusterView>> {
         let now = cx.now;
-        // Rebuild whenever the store has seen a new write. A write that was already superseded changes no
-        // row, but a reader may be waiting for a view that includes its version.
+        // Rebuild whenever the store has seen a new write, even one that changes nothing because it
+        // was already superseded. A client may be waiting for a view that includes that write.
         let growths = cx.cluster.store.growths();
         if growths != self.growths {
             self.growths = growths;

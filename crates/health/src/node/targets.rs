@@ -1,16 +1,36 @@
 //! Passes each change of a target's definition, status, pause or zones to the components.
 //!
-//! The config file and the API can both define a name, and the definition in effect is the [`Winner`]. A
-//! target's *row* holds that definition and its status, and shares their bytes with the store. While none of
-//! a target's zones has a live node, its row is *masked*: replaced with one that shows `unknown`
-//! (`zones.rs`).
+//! The config file and the API can both define a name. The definition in effect is the [`Winner`],
+//! and its *source* is where it comes from. Start reading at `Node::set_or_remove_definition` for
+//! definitions, and at `Node::status_stored` for statuses.
+//!
+//! A target's *slot* is its index on this node. Its *row* holds its definition and status. To save
+//! memory, the row does not copy their bytes, but shares the store's allocations. While none of the
+//! zones that may check a target has a live node, its row is *masked*: replaced with one that shows
+//! `unknown` (`zones.rs`). The mask is lifted before the real row changes.
+//!
+//! Other terms:
+//!
+//! - A target's *owner* checks it, and its *standbys* would take over. This node's *role* says
+//!   whether it checks the target, and why. `Output::Define` makes the *agent*, the program around
+//!   the node, prepare the target's probe.
+//! - A *job* is a program that sends heartbeats to a `push` target.
+//! - A node *yields* a target that it cannot check, which passes it to the next node.
+//! - A *transition* is a change of state. They are numbered from 1, so a row whose `transition()`
+//!   is 0 has no status yet. Each is emitted once as an *event*. The *journal* records outages.
+//! - A *watermark* is a time since which an owner has checked all its targets of one interval. It
+//!   tells the peers that their statuses are fresh. The owner's *round* tracks the checks that the
+//!   next watermark waits for. A *checksum* of the owner's targets lets a peer verify that both
+//!   mean the same targets and statuses.
+//! - *Orphans* are store entries that no target needs any more, such as a removed target's
+//!   warnings.
 
 mod zones;
 
 use std::sync::Arc;
 
 use base::{Slot, Version};
-use model::{Definition, Reason, Source, State, Status};
+use model::{Definition, Source, State, Status};
 
 use super::input::Output;
 use super::{Node, orphans};
@@ -18,7 +38,27 @@ use crate::cluster::{definition_key, status_key};
 use crate::schedule::{self, CheckChange, StoredStatus};
 use crate::targets::{self, Counters, Role, Row, StatusEntry, Winner};
 
+/// Where the definition in effect comes from, and whether it overrides a definition of the API.
+const fn provenance(winner: &Winner) -> (Source, bool) {
+    (winner.source, winner.shadowed)
+}
+
 impl Node {
+    /// Sets the definition that `source` has for the target `name`.
+    pub(super) fn set_definition(
+        &mut self,
+        name: &Arc<str>,
+        source: Source,
+        definition: Arc<Definition>,
+    ) {
+        self.set_or_remove_definition(name, source, Some(definition));
+    }
+
+    /// Removes the definition that `source` has for the target `name`.
+    fn remove_definition(&mut self, name: &Arc<str>, source: Source) {
+        self.set_or_remove_definition(name, source, None);
+    }
+
     /// Sets the definition that the config file or the API has for a target name, or removes it if
     /// `definition` is `None`. Then adds, changes or removes the target, according to the definition that is
     /// now in effect.
@@ -28,6 +68,7 @@ impl Node {
         source: Source,
         definition: Option<Arc<Definition>>,
     ) {
+        // `before` and `after` are the definitions in effect. `None` means that there is no target.
         let (slot, before, after) = self.shared.targets.define(name, source, definition);
         match (&before, &after) {
             (None, None) => return,
@@ -39,15 +80,17 @@ impl Node {
         let old = before.as_ref().map(|winner| &*winner.definition);
         let new = after.as_ref().map(|winner| &*winner.definition);
 
-        // The owner deletes a removed target's store entries. For a push target, the first standby deletes
-        // them too, in case the owner has just died. A new job of the same name would inherit leftovers.
+        // Decide who cleans up while the old ownership is still known. The owner deletes a removed
+        // target's store entries. For a job, the first standby does so too, in case the owner has
+        // just died. Otherwise a new job of the same name would inherit the old one's heartbeats.
         let is_standby_of_job = self.heartbeats.is_push(slot) && self.is_first_standby(slot);
         let deletes_orphans = is_standby_of_job || self.owns(slot);
 
         self.heartbeats.define(slot, new);
         self.incidents.define(slot, new);
 
-        // `from` selects the zones that check the target. They must be updated before the row changes.
+        // A definition's `from` selects the zones that check the target. A change of zones must be
+        // applied before the row changes.
         let has_locations = |definition: &Definition| definition.from.is_some();
         let involves_zones = old.is_some_and(has_locations) || new.is_some_and(has_locations);
         self.unmask_and_relocate(slot, name, old, new);
@@ -68,14 +111,15 @@ impl Node {
         }
         self.track_orphans(name);
 
+        // With `from.each`, the target has a hidden check for each zone. Add or remove those.
         if involves_zones {
             self.define_zone_checks(slot);
         }
     }
 
-    /// Prepares a target's row for a change of its definition from `old` to `new`: removes any mask, and
-    /// applies a change of the zones that check the target. `None` means that the target is new, or is being
-    /// removed.
+    /// Prepares a target's row for a change of its definition from `old` to `new`: lifts any mask,
+    /// and applies a change of the zones that check the target (`from`). `old` is `None` for a new
+    /// target, and `new` is `None` for one that is being removed.
     fn unmask_and_relocate(
         &mut self,
         slot: Slot,
@@ -85,15 +129,17 @@ impl Node {
     ) {
         let old_from = old.and_then(|definition| definition.from.as_ref());
         let new_from = new.and_then(|definition| definition.from.as_ref());
-        let has_moved = old_from != new_from;
+        let have_zones_changed = old_from != new_from;
 
         let is_redefined = old.is_some() && new.is_some();
-        if has_moved && is_redefined {
+        if have_zones_changed && is_redefined {
+            // From now on, only the new zones decide when an open outage ends.
             self.incidents.relocate(slot, name);
         }
         self.unmask(slot);
 
-        if has_moved {
+        // Update the index of zones, and let only the nodes of the new zones own the target.
+        if have_zones_changed {
             let members = self.shared.cluster.members();
             let zones = self
                 .shared
@@ -136,18 +182,18 @@ impl Node {
 
     /// Creates the row of a new target, with any status that it already has, and has its owners computed.
     fn add_target(&mut self, slot: Slot, winner: &Winner) {
-        // Begin with the status that the boot has migrated from an older release, or else with `unknown`.
         let name = &winner.definition.name;
         let bytes = targets::encode(&mut self.shared.cluster.store, winner);
+
+        // Begin with the status that the boot has migrated from an older release, or else with
+        // `unknown`.
         let status = self
             .orphans
             .take_migrated(name)
             .unwrap_or_else(|| Status::new(self.shared.context().wall()));
-        let origin = (winner.source, winner.shadowed);
-        let votes = None;
-        let mut row = self
-            .pauses
-            .apply(Row::new(slot, bytes, origin, &status, &votes));
+        let no_votes = None;
+        let new_row = Row::new(slot, bytes, provenance(winner), &status, &no_votes);
+        let mut row = self.pauses.apply(new_row);
 
         // The store may already hold a status, from a peer or from before a restart.
         let (stored, _siblings) = self.shared.cluster.held_write(name);
@@ -155,7 +201,8 @@ impl Node {
             row = row.with_entry(self.share_status(name, &entry, version), entry.status.state);
             self.verdicts.status_stored(slot, &entry);
         }
-        // No events were emitted for that status while the target was undefined.
+        // While the target was undefined, the transitions of that status could not be emitted as
+        // events. Emit them now.
         self.with_events(|events, cx| events.emit_early_transitions(cx, name, &row));
         self.put_row(row);
 
@@ -173,64 +220,60 @@ impl Node {
         }
     }
 
-    /// Updates a row whose definition has the same content as before. Three things may still differ: the
-    /// source, whether it overrides an API definition, and the allocation that the row shares with the store.
+    /// Updates a row whose new definition has the same content as the old one, as when a target
+    /// moves from the API to the config file. Only its [`provenance`] can differ, and the
+    /// allocation in which the store keeps the definition.
     fn refresh_equal_definition(&mut self, slot: Slot, before: &Winner, after: Winner) {
-        // If only the allocation can differ, there is nothing to do unless the store has one to share.
-        let has_same_source = *before == after;
+        // With the same provenance, the only reason to update the row is to share the store's
+        // allocation. There is none if the store does not hold the definition.
+        let has_same_provenance = *before == after;
         let key = definition_key(after.source, &after.definition.name);
-        if has_same_source && self.shared.cluster.store.get(&key).is_none() {
+        if has_same_provenance && self.shared.cluster.store.get(&key).is_none() {
             return;
         }
 
-        // The store may have rewritten the unchanged definition into a new allocation. Unless the row already
-        // shares that one, it is updated below, which frees the old allocation.
+        // The store may have rewritten the definition into a new allocation. A row that still
+        // points to the old one would keep both in memory.
         let bytes = targets::encode(&mut self.shared.cluster.store, &after);
-        if has_same_source && self.row(slot).keeps(&bytes) {
+        let is_already_shared = self.row(slot).keeps(&bytes);
+        if has_same_provenance && is_already_shared {
             return;
         }
 
+        let new_provenance = provenance(&after);
         if self.row(slot).source != after.source && self.is_prepared(slot) {
-            // The source decides whether a probe may read secrets, so the agent prepares the probe again.
+            // The source decides whether a probe may read secrets, so the agent prepares the probe
+            // again.
             self.outputs
                 .push_back(Output::Define(slot, after.definition, after.source));
         }
-        let origin = (after.source, after.shadowed);
-        self.put_row(self.row(slot).with_definition(bytes, origin));
+        self.put_row(self.row(slot).with_definition(bytes, new_provenance));
     }
 
     /// Changes only a target's title, which its checks, votes and timers do not depend on.
     fn retitle(&mut self, slot: Slot, after: &Winner) {
         let bytes = targets::encode(&mut self.shared.cluster.store, after);
-        let origin = (after.source, after.shadowed);
-        if let Some(saved) = self.shared.targets.masked_mut(slot) {
-            *saved = saved.with_definition(Arc::clone(&bytes), origin);
+        if let Some(real_row) = self.shared.targets.masked_mut(slot) {
+            *real_row = real_row.with_definition(Arc::clone(&bytes), provenance(after));
         }
-        self.put_row(self.row(slot).with_definition(bytes, origin));
+        self.put_row(self.row(slot).with_definition(bytes, provenance(after)));
     }
 
-    /// Replaces a target's definition, and adapts its schedule and counters. Its status stays.
+    /// Replaces a target's definition. Takes the target out of everything that depends on the old
+    /// one, applies the operator's pauses to the new one, and schedules the target again. Its
+    /// status stays, unless the change pauses or resumes it.
     fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
-        // The present watermarks will stop covering the target, so keep the check time that they prove.
+        // The present watermarks will stop covering the target. Save the time of the last check
+        // that they prove, or the target would look stale until a new watermark covers it.
         self.with_scheduler(|scheduler, cx| scheduler.carry_freshness(cx, slot));
 
-        // Take the target out of the schedule and the watermark's round, which depend on its old interval.
         let role = self.shared.active[slot.index()].role;
-        if role != Role::None {
-            self.scheduler.unschedule(slot, &self.row(slot).scheduled());
-        }
-        if role == Role::Owner {
-            self.with_scheduler(|scheduler, cx| scheduler.disown(cx, slot));
-        }
-        // Discard any votes being collected, because they are about the old definition.
-        self.with_verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
+        self.detach_from_old_definition(slot, role);
 
         // Build the new row, and schedule the target by it.
         let bytes = targets::encode(&mut self.shared.cluster.store, &after);
-        let origin = (after.source, after.shadowed);
-        let row = self
-            .pauses
-            .apply(self.row(slot).with_definition(bytes, origin));
+        let redefined_row = self.row(slot).with_definition(bytes, provenance(&after));
+        let row = self.pauses.apply(redefined_row);
         let new = after.definition;
         let change = self.check_change(&before.definition, &new);
         let cx = &mut self.shared.context();
@@ -258,6 +301,22 @@ impl Node {
         self.pause_or_resume(slot);
     }
 
+    /// Takes a target that is about to be redefined out of the schedule, the owner's round and any
+    /// vote. `role` is this node's role for the target.
+    fn detach_from_old_definition(&mut self, slot: Slot, role: Role) {
+        // The schedule and the owner's round both file the target under its old interval. `disown`
+        // takes it out of the round, but this node remains its owner.
+        if role != Role::None {
+            self.scheduler.unschedule(slot, &self.row(slot).scheduled());
+        }
+        if role == Role::Owner {
+            self.with_scheduler(|scheduler, cx| scheduler.disown(cx, slot));
+        }
+
+        // Discard any votes being collected, because they are about the old definition.
+        self.with_verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
+    }
+
     /// Whether the results of checks under the `old` definition still apply under the `new` one.
     fn check_change(&self, old: &Definition, new: &Definition) -> CheckChange {
         let has_same_probe = self.config.probes.are_equal(&old.probe, &new.probe);
@@ -268,8 +327,9 @@ impl Node {
         }
     }
 
-    /// Removes a target from all components, and frees its slot. The target's owner deletes its stored
-    /// status, and so does the first standby of a `push` target (`is_standby_of_job`).
+    /// Removes a target from all components, ends any outage of it, and frees its slot. Its stored
+    /// status is deleted by its owner, by a former owner that is still handing it over, and by the
+    /// first standby of a job (`is_standby_of_job`).
     fn remove_target(&mut self, slot: Slot, is_standby_of_job: bool) {
         let is_prepared = self.is_prepared(slot);
         let role = self.shared.active[slot.index()].role;
@@ -278,8 +338,8 @@ impl Node {
         let name = row.shared_name();
         let status = row.status();
 
-        // End any outage in the log of events. If the target is defined again while its status is still in
-        // the store, the transitions of that status must not be emitted twice.
+        // End any outage in the log of events. The status may stay in the store for a while. If the
+        // target is defined again meanwhile, its transitions must not be emitted a second time.
         self.with_events(|events, cx| events.close_outage(cx, &name, &status));
         if self.shared.cluster.store.get(&status_key(&name)).is_some() {
             self.events.mark_emitted(Arc::clone(&name), &status);
@@ -294,16 +354,12 @@ impl Node {
         self.with_verdicts(|verdicts, cx| verdicts.take_back_target(cx, &name));
 
         let deletes_status = is_standby_of_job || matches!(role, Role::Owner | Role::HandingOver);
-        let cx = &mut self.shared.context();
         if deletes_status {
+            let cx = &mut self.shared.context();
             self.journal.target_deleted(cx, &name, &status, cx.now);
             orphans::delete_status(cx, &name);
-        } else if status.is_outage() {
-            // The target may have no owner, for example while the only node of its zone restarts. An outage
-            // must not linger, so start the expiry of its status at once.
-            self.orphans.status_stored(cx, &name);
         } else {
-            self.orphans.leave_to_owner(cx, &name);
+            self.await_deletion_of_status(&name, &status);
         }
 
         if is_prepared {
@@ -314,6 +370,18 @@ impl Node {
         self.shared
             .cluster
             .own_target(self.shared.now, ownership::Input::Undefined(slot));
+    }
+
+    /// Starts a timer for the `status` of a removed target, in case no other node deletes it.
+    fn await_deletion_of_status(&mut self, name: &Arc<str>, status: &Status) {
+        let cx = &self.shared.context();
+        if status.is_outage() {
+            // The target may have no owner, for example while the only node of its zone restarts.
+            // An outage must not stay open for long, so treat its status as an orphan at once.
+            self.orphans.status_stored(cx, name);
+        } else {
+            self.orphans.leave_to_owner(cx, name);
+        }
     }
 
     /// Starts or cancels the expiry of the store's entries for `name` that no definition needs.
@@ -344,7 +412,9 @@ impl Node {
     /// Applies a status that was added, changed or deleted in the store.
     pub(super) fn status_stored(&mut self, name: &Arc<str>) {
         let Some(slot) = self.shared.targets.get(name).map(|entry| entry.slot) else {
-            // The target is unknown, because the status arrived before the definition or after its deletion.
+            // The target is unknown, because the status arrived before the definition or after its
+            // deletion. Such a status is an orphan until a definition arrives. Once it is deleted,
+            // the event log need not remember which of its transitions were emitted.
             let status_exists = self.orphans.status_stored(&self.shared.context(), name);
             if !status_exists {
                 self.events.remove(name);
@@ -362,7 +432,9 @@ impl Node {
         self.update_mask(slot);
     }
 
-    /// Returns the store's bytes of a status, so that the row can share them instead of copying them.
+    /// Returns the store's bytes of a status and the offset at which it begins, so that the row can
+    /// share them instead of copying them. Also tells `origins` about the write, in case this node
+    /// made it before a restart.
     fn share_status(
         &mut self,
         name: &str,
@@ -377,10 +449,12 @@ impl Node {
             .expect("it was just read")
     }
 
-    /// Applies the status `entry` that the store now holds for a target, whichever node has written it: emits
-    /// its new transitions as events, and updates the target's row, watermarks and counters.
+    /// Applies the status `entry` that the store now holds for a target, whichever node has written
+    /// it. Emits its new transitions as events, and updates the target's row, watermarks and
+    /// counters of results. If an outage has begun or ended, has the target's dependencies checked.
     fn adopt_status(&mut self, slot: Slot, name: &Arc<str>, entry: &StatusEntry, version: Version) {
         let (bytes, offset) = self.share_status(name, entry, version);
+        // The status is superseded if this node has written a newer one that is not on disk yet.
         let is_superseded = self.verdicts.status_stored(slot, entry);
         let row = self.row(slot).clone();
         let previous = row.entry();
@@ -402,18 +476,13 @@ impl Node {
             self.put_row(row.with_entry((bytes, offset), state));
         }
 
-        // Earlier watermarks must not vouch for a new status that the owner may not know.
         if has_new_status {
-            let is_excluded = self.with_scheduler(|scheduler, cx| {
-                scheduler.exclude_from_watermarks(cx, slot, entry, version.origin)
-            });
-            if is_excluded {
-                self.with_scheduler(|scheduler, cx| scheduler.await_new_check(cx, slot));
-            }
+            self.exclude_if_unknown_to_owner(slot, entry, version);
         } else {
             self.update_checksum(slot);
         }
 
+        // Make the counters of check results agree with the stored state.
         let stored = StoredStatus {
             state,
             is_superseded,
@@ -427,7 +496,8 @@ impl Node {
             self.scheduler.check_dependencies(cx, &self.verdicts, slot);
         }
 
-        // The owner also resolves concurrent writes, and corrects a status that disagrees with a pause.
+        // The owner also merges concurrently written statuses (`collapse`), and corrects a status
+        // that disagrees with a pause.
         if self.owns(slot) {
             self.scheduler.update_failing(&self.shared.active, slot);
             self.with_verdicts(|verdicts, cx| verdicts.collapse(cx, slot));
@@ -435,8 +505,21 @@ impl Node {
         }
     }
 
-    /// Resets a target to `unknown` because its stored status was deleted although the target exists. That
-    /// can happen when a target is deleted and defined again, so the old one's outage ends as at a deletion.
+    /// Updates a target's part of the checksum for its new status. If the owner may not know that
+    /// status, its earlier checks do not prove that the status is fresh. Its watermarks then stop
+    /// covering the target until it has checked the target again.
+    fn exclude_if_unknown_to_owner(&mut self, slot: Slot, entry: &StatusEntry, version: Version) {
+        let is_excluded = self.with_scheduler(|scheduler, cx| {
+            scheduler.exclude_from_watermarks(cx, slot, entry, version.origin)
+        });
+        if is_excluded {
+            self.with_scheduler(|scheduler, cx| scheduler.await_new_check(cx, slot));
+        }
+    }
+
+    /// Resets a target to `unknown` because its stored status was deleted although the target
+    /// exists. That can happen when a target is deleted and then defined again. The status belonged
+    /// to the deleted target, so any outage in it is ended as for a deletion.
     fn reset_status(&mut self, slot: Slot, name: &Arc<str>) {
         // There is nothing to reset if the target has no status yet, or if a new one is on its way.
         let old_row = self.row(slot).clone();
@@ -447,9 +530,9 @@ impl Node {
 
         self.with_events(|events, cx| events.close_outage(cx, name, &old_row.status()));
         let status = Status::new(self.shared.context().wall());
-        let votes = None;
+        let no_votes = None;
         self.shared.active[slot.index()].counters = Counters::new(State::Unknown);
-        self.put_row(old_row.with_status(&status, &votes));
+        self.put_row(old_row.with_status(&status, &no_votes));
         self.update_checksum(slot);
 
         if self.owns(slot) {
@@ -479,7 +562,8 @@ impl Node {
                 continue;
             }
 
-            // Redefining a target with its unchanged definition applies the pauses to its row and schedule.
+            // `redefine` applies the pauses to a row and its schedule, so call it with the
+            // unchanged definition.
             self.unmask(slot);
             let row = self.row(slot);
             let winner = Winner {
@@ -494,8 +578,10 @@ impl Node {
         self.shared.staging.open.pauses = Some(Arc::clone(self.pauses.pauses()));
     }
 
-    /// Writes the state `paused` for a target that has been paused, or `unknown` for one that has been
-    /// resumed. Does nothing if the status already agrees, or if this node may not write it.
+    /// Makes a target's status agree with whether it is paused: writes the state `paused` for a
+    /// target that has been paused, or `unknown` for one that has been resumed. Writes no state if
+    /// the status already agrees, or if this node may not write it. The owner also deletes a paused
+    /// target's warnings.
     pub(super) fn pause_or_resume(&mut self, slot: Slot) {
         let row = self.row(slot);
         // Do nothing during the boot, or while the row lacks the latest pause change. In the second case,
@@ -504,22 +590,24 @@ impl Node {
             return;
         }
 
-        let is_paused = row.is_paused();
-        let shows_pause = row.state() == State::Paused;
+        let should_be_paused = row.is_paused();
+        let status_is_paused = row.state() == State::Paused;
 
-        // Delete a paused target's warnings. If they were kept, a resume would notify them again before any
+        // If a paused target kept its warnings, resuming it would notify them again before any
         // check.
-        if shows_pause && self.incidents.warnings().contains_key(row.name()) && self.owns(slot) {
+        if status_is_paused && self.incidents.warnings().contains_key(row.name()) && self.owns(slot)
+        {
             self.with_incidents(|incidents, cx| incidents.store_warnings(cx, slot, &[]));
         }
 
-        match (is_paused, shows_pause) {
-            (true, false) => self.declare(slot, State::Paused, Reason::None, None),
-            (false, true) => self.declare(slot, State::Unknown, Reason::None, None),
+        match (should_be_paused, status_is_paused) {
+            (true, false) => self.declare_without_reason(slot, State::Paused),
+            (false, true) => self.declare_without_reason(slot, State::Unknown),
             (true, true) | (false, false) => {}
         }
     }
 
+    /// Stores a row that sets or lifts a mask.
     fn put_row_and_refresh_checksum(&mut self, row: Row) {
         let slot = row.slot;
         self.put_row(row);

@@ -1,7 +1,44 @@
-//! The *turn* after every input: calls the components that have work, and routes the cluster's effects.
+//! The *turn* after every input: calls the components that have work, and routes the cluster's
+//! effects.
 //!
-//! The order of the calls matters, because each may write to the store or change a row that a later one
-//! reads. Start reading at `Node::turn`.
+//! The order of the calls matters, because each may write to the store or change a row that a later
+//! one reads. Start reading at `Node::turn`. `self.with_verdicts(...)` and its like call a
+//! component and then apply the effects that it has queued. `self.apply_effects()` applies those of
+//! `verdicts` and `incidents` after a direct call.
+//!
+//! Who checks a target:
+//!
+//! - A *slot* is a target's index on this node, and its *row* holds its definition and status.
+//! - A target's *owner* checks it, and its *standbys* would take over. This node's *role* says
+//!   whether it checks the target, and why. In a *handover*, a former owner keeps checking for a
+//!   while.
+//! - A *lapse* is a period in which no node may have checked a target, as after its owner has died.
+//!   The checks that were due in it count as missed.
+//! - A node *yields* a target that it cannot check, which passes it to the next node. A *gap* is a
+//!   time in which no node can check a target.
+//! - A *watermark* is a time since which an owner has checked all its targets of one interval. It
+//!   tells the peers that the statuses are fresh.
+//!
+//! How results become alerts:
+//!
+//! - A *streak* is a run of results that has not changed the status yet. In a *vote round*, the
+//!   owner asks peers to confirm a failure with a probe of their own.
+//! - The *uplink* is this node's own connection to the network. It is tested so that its loss is
+//!   not blamed on the targets.
+//! - A *hold* makes an alert wait for a new failure, for example after a maintenance window.
+//! - The *journal* is the stored record of past and open incidents.
+//!
+//! The node itself:
+//!
+//! - *Housekeeping* is the work that is done once a second.
+//! - A *slice* is the number of targets that one input may process during bulk work.
+//! - A *revision* is one version of the cluster-wide config.
+//! - An *origin* is an ID under which one process has written to the replicated store. A *flush* is
+//!   a group of the store's writes. It goes to the disk in a *batch* of the node's changes.
+//! - A node is *sole* (`is_sole`) if it runs alone and has never been part of a cluster.
+//! - `snapshot` builds the description of the cluster that readers see. Invalidating it requests a
+//!   new one.
+//! - A `Defect` is a bug that tests inject, to prove that they would catch it.
 
 use std::sync::Arc;
 
@@ -38,7 +75,8 @@ impl Node {
         self.apply_pauses();
         self.update_zones();
 
-        // Run the uplink logic again, because the steps above may have requested a test of the uplink.
+        // The steps above may have requested a test of the uplink, so advance the tests again. Then
+        // record when the network last began to work again.
         self.with_verdicts(Verdicts::turn_uplink);
         let reconnected_at = self.verdicts.uplink().restored();
         self.shared.continuity.set_reconnected(reconnected_at);
@@ -57,15 +95,16 @@ impl Node {
         self.start_checks();
     }
 
-    /// Brings the cluster and this node's roles up to date, and tells the components if the node was
-    /// interrupted since its previous turn.
+    /// Brings the cluster and this node's roles up to date, and tells the components if the node
+    /// was interrupted since its previous turn, for example because its machine was asleep.
     fn begin_turn(&mut self) {
         let now = self.shared.now;
-        let idle = now.since(self.shared.continuity.last_turn());
+        let since_last_turn = now.since(self.shared.continuity.last_turn());
         let interruption = self.shared.continuity.turn(now, &self.shared.cluster);
         let has_slept = interruption == Some(Interruption::Sleep);
         if has_slept && !self.shared.is_booting {
-            // Clients have given up their requests during the sleep, so heartbeats may have been lost.
+            // Jobs could not deliver their heartbeats during the sleep. Extend their deadlines as
+            // if the API had refused their requests, or healthy jobs would be reported as late.
             self.with_heartbeats(Heartbeats::requests_refused);
         }
 
@@ -78,7 +117,9 @@ impl Node {
         self.apply_cluster_effects();
         self.review_roles();
 
-        if Defect::BurstAfterPause.is_in(self.shared.defect) && idle >= Duration::from_secs(2) {
+        if Defect::BurstAfterPause.is_in(self.shared.defect)
+            && since_last_turn >= Duration::from_secs(2)
+        {
             self.check_all_owned();
         }
         if let Some(interruption) = interruption {
@@ -88,7 +129,8 @@ impl Node {
             self.verdicts.woke(now);
         }
 
-        // A job cannot report to a node that is not running, so its deadline may have to be extended.
+        // The same goes for the heartbeats that were due while this node was restarting. This call
+        // does nothing once their deadlines have been extended.
         self.with_heartbeats(Heartbeats::allow_for_restart);
     }
 
@@ -110,13 +152,17 @@ impl Node {
         }
     }
 
-    /// Continues to apply the cluster's newest revision of the config, and this node's config files.
+    /// Continues the work on the config. In a cluster, that means applying the newest revision, and
+    /// comparing the nodes' files to decide whether to publish this node's. Every node also
+    /// continues to load its own file, and reports the config sections that have changed.
     fn advance_config(&mut self, is_housekeeping_due: bool) {
-        // A node that has never been in a cluster (`is_sole`) uses its own file, and needs no revisions.
+        // A sole node uses its own file, and needs no revisions.
         if !self.shared.members().is_sole {
             self.apply_revision();
             if is_housekeeping_due {
-                // The first sync of a new data directory also waits for the cluster's config to arrive.
+                // A node with a new data directory begins by copying the store from its peers.
+                // Whether that *first sync* is complete also depends on the config that has
+                // arrived.
                 let config = self.config_sync.files().stored(self.shared.members());
                 self.shared.cluster.advance_first_sync(config);
                 self.apply_cluster_effects();
@@ -130,10 +176,12 @@ impl Node {
 
     /// Updates the holds and the incidents, and executes what the alerts request.
     fn advance_alerts(&mut self, is_tick: bool, is_housekeeping_due: bool) {
-        // On a node that is short of CPU time, the next slice is always due. Leave it to the tick, or every
-        // check result and packet would wait for a slice. No tick follows during a shutdown.
-        let may_slice = is_tick || is_housekeeping_due || self.scheduler.is_stopping();
-        if may_slice || !self.incidents.is_slice_due(self.shared.now) {
+        // If `incidents` has a backlog, it works through one slice per call. On a node that is
+        // short of CPU time, the next slice is always due, so every check result and packet would
+        // have to wait for one. Therefore only a tick or the housekeeping runs such a slice. A
+        // shutdown is the exception, because no tick follows.
+        let may_run_slice = is_tick || is_housekeeping_due || self.scheduler.is_stopping();
+        if may_run_slice || !self.incidents.is_slice_due(self.shared.now) {
             self.update_holds(is_housekeeping_due);
             self.update_incidents();
         }
@@ -160,11 +208,14 @@ impl Node {
         if !self.shared.members().is_sole {
             self.cluster_housekeeping();
         }
+        // Repeat the checks that had no result.
         self.with_verdicts(Verdicts::retry);
         self.review_members_and_incidents();
 
-        // Keep the watermarks moving, and queue the extra checks of dependencies.
+        // A target whose check hangs would hold back this node's watermark, and all targets that it
+        // covers would look stale. List such targets as exceptions instead.
         self.with_scheduler(Scheduler::except_hanging);
+        // Queue the early checks of targets on which a failing or recovered target depends.
         self.with_scheduler(Scheduler::review_dependencies);
 
         // Drop what has expired.
@@ -257,11 +308,12 @@ impl Node {
     /// The housekeeping that only a node with present or past peers needs.
     fn cluster_housekeeping(&mut self) {
         let now = self.shared.now;
+        // End the vote rounds whose only possible voter is gone, as in a two-node cluster.
         self.with_verdicts(Verdicts::decide_alone);
 
-        // Tell the peers about this node. Its origins, the IDs under which it has written to the store, go
-        // before the watermarks. A peer that receives a watermark then waits for the list before it trusts
-        // the watermark.
+        // Tell the peers about this node: its origins, its sinks and its watermarks. The origins go
+        // before the watermarks, so that a peer that receives a watermark waits for the list of
+        // origins before it trusts the watermark.
         self.origins
             .publish(&mut self.shared.cluster, now, self.config.release);
         self.incidents
@@ -269,7 +321,7 @@ impl Node {
         self.apply_effects();
         self.with_scheduler(Scheduler::publish_watermarks);
 
-        // Find the owners whose watermarks are late, and log them after the summary of the past second.
+        // Log the summary of the past second, and then any owners whose watermarks are late.
         let has_alert = |node: &str| self.incidents.is_node_out(node);
         let watermark_events = self
             .verdicts
@@ -278,6 +330,8 @@ impl Node {
             self.outputs.push_back(Output::Log(Box::new(event)));
         }
 
+        // Take back the targets whose yields have expired. Yield targets on behalf of the members
+        // whose older release cannot run their probes.
         self.with_verdicts(Verdicts::expire_yields);
         self.with_verdicts(Verdicts::yield_for_older);
 
@@ -342,6 +396,7 @@ impl Node {
                 let sender = cx.members().name_of(from);
                 self.outputs.push_back(Output::Posted(sender, bytes));
             }
+            // A live member now has this name, so its earlier yields apply again.
             Effect::Seated(name) => {
                 self.with_verdicts(|verdicts, cx| verdicts.member_returned(cx, &name))
             }
@@ -350,12 +405,15 @@ impl Node {
             Effect::FirstSync => self.first_sync_advanced(),
             Effect::Watermarks => self.snapshot.invalidate(),
             Effect::Ready => self.became_ready(),
-            // An operator or a timeout has removed a member. Only the node whose name sorts first cleans up.
+            // An operator or a timeout has removed a member for good. One node is enough to clean
+            // up after it: the one whose name sorts first.
             Effect::Forgotten(id, name) if cx.cluster.is_first() => {
                 origins::request_retirement(cx.cluster, cx.now, id);
                 self.delete_yields_and_gaps_of(&name);
             }
             Effect::Forgotten(..) => {}
+            // A member has been dead for so long that it is no longer listed. The incident about
+            // its absence must stay open nevertheless.
             Effect::Dropped(name) => {
                 self.with_incidents(|incidents, cx| incidents.keep_absence(cx, &name))
             }
@@ -372,12 +430,14 @@ impl Node {
         self.tell_uplink(crate::uplink::Input::Contacted(contact, None, result));
     }
 
-    /// Handles a peer's report of a target's streak, the results that have not changed its status yet.
+    /// Handles a peer's report of a target's streak. The scheduler continues it if this node owns
+    /// the target, and otherwise keeps it in case this node takes the target over.
     fn streak_received(&mut self, streak: Streak) {
         let cx = &mut self.shared.context();
         self.verdicts.streak_received(cx, &streak);
 
-        // If the target has begun to fail, the cause may be a dependency that this node owns.
+        // If the target has begun to fail, the cause may be a target that it depends on. Check
+        // those of its dependencies that this node owns ahead of their schedule.
         if let Some(target) = cx.known(&streak.target)
             && streak.failures > 0
             && !cx.row(target.slot).is_outage()
@@ -522,7 +582,8 @@ impl Node {
         self.with_config_sync(ConfigSync::finish_slice);
     }
 
-    /// Handles a change of a target's owner or standbys: records them, and updates this node's role.
+    /// Handles a change of a target's owner or standbys. Records the new ones, has the target's gap
+    /// and its zones looked at again, logs the move, and updates this node's role.
     fn owners_changed(&mut self, change: &Change) {
         // The list of members shows how many targets each owns.
         self.snapshot.invalidate_members();
@@ -533,24 +594,31 @@ impl Node {
             return;
         }
 
-        // If this node or all nodes cannot probe the target, its gap depends on the owner. Evaluate it again.
+        // If this node or all nodes cannot probe the target, then whether it has a gap depends on
+        // who owns it. `touch` has its incident evaluated again.
         let is_yielded_by_all = change.is_fallback;
         let is_inconclusive_here = || self.verdicts.yields().cause(slot).is_some();
         if was_yielded_by_all || is_yielded_by_all || is_inconclusive_here() {
             self.incidents.touch(slot);
         }
-        // The target's zones may have lost their last live node, or regained one.
+        // A target is shown as `unknown` (masked) while none of the zones that may check it has a
+        // live node. That may just have begun or ended.
         self.update_mask(slot);
 
-        // The streak must be sent before the role changes, because only an owner sends it.
+        // If this node was the owner, send its streak to the new owner and standbys, so that they
+        // continue to count the results. Only an owner sends it, so do this before the role
+        // changes.
         let cx = &mut self.shared.context();
         self.log_limiter.owners_changed(cx, &self.verdicts, change);
         schedule::pass_on_streak(cx, slot);
+        // `lapse_after` returns `None` if the change cannot affect this node's role.
         if let Some(lapse) = self.scheduler.lapse_after(cx, &self.verdicts, change) {
             self.update_role(slot, Some(lapse));
         }
     }
 
+    /// Starts or stops checking a target, as its present owner and standbys require. A node takes
+    /// no role before it has caught up with its cluster.
     pub(super) fn update_role(&mut self, slot: Slot, lapse: Option<Lapse>) {
         if self.shared.members().is_ready() {
             self.update_mask(slot);
@@ -593,7 +661,9 @@ impl Node {
             .next_check(cx.now, cx.clock, cx.active, &self.verdicts)
     }
 
-    /// Runs a check that the scheduler has started: a probe, or the evaluation of a target's per-zone checks.
+    /// Runs a check that the scheduler has started. That is normally a probe. A target that is
+    /// checked separately from each zone has no probe of its own: its *overall* state is computed
+    /// from those of the zones.
     pub(super) fn run_check(&mut self, start: Start) {
         match start {
             Start::Probe(check) => {
@@ -638,15 +708,18 @@ impl Node {
         }
         self.turn_incidents();
 
-        // No alert is sent while the holds have work, and every gap that opens or closes gives them some. Do
-        // that work now and try again, or one such change per turn would block all alerts.
+        // `turn_incidents` sends no alert while the holds have changes left to process. But it can
+        // cause such changes itself, whenever it opens or closes a gap. If that happened in every
+        // turn, no alert would ever be sent. So process the changes now, and try again.
         if self.incidents.awaits_holds() {
-            let is_review = false;
-            self.update_holds(is_review);
+            let reviews_all_holds = false;
+            self.update_holds(reviews_all_holds);
             self.turn_incidents();
         }
     }
 
+    /// Evaluates the incidents of the targets that have changed. If none is left over and the holds
+    /// are up to date, also lets the alerts decide which notifications to send.
     fn turn_incidents(&mut self) {
         let is_any_failing = |cx: &Context<'_>| self.scheduler.is_any_failing(cx);
         self.incidents.turn(
@@ -677,6 +750,8 @@ impl Node {
             attendance.lost_zones.clear();
         }
 
+        // The targets of a late owner may have gaps, so `verdicts` has all targets reviewed from
+        // time to time. It must know whether the previous review is still running.
         let is_reviewing = self.incidents.is_reviewing_all();
         self.with_verdicts(|verdicts, cx| {
             verdicts.set_late_owners(cx, &attendance.late, is_reviewing)

@@ -1,8 +1,17 @@
 //! Adapts the targets that depend on zones to their definitions and to the cluster's members.
 //!
-//! A target with `from` is checked only from some zones. With `from.each`, it has one *per-zone check* for each
-//! of them, which is a hidden target of its own. While none of a target's zones has a live node, its row is
-//! *masked*: replaced with one that shows `unknown`.
+//! A *zone* is a group of nodes, such as a data center. A target with `from` is *restricted*: only
+//! the nodes of some zones may check it. With `from.each`, it has one *per-zone check* for each of
+//! those zones, which is a hidden target of its own. For example, a target that is checked from
+//! each of `eu` and `us` has two. The target's *overall* status is computed from theirs.
+//!
+//! While none of a target's zones has a live node, nobody checks it, so its stored status cannot be
+//! trusted. Its *row*, the definition and status that this node shows, is then *masked*: replaced
+//! with one that shows `unknown`.
+//!
+//! A *slot* is a target's index on this node. A definition's *source* is the config file or the
+//! API. A change of zones can affect every target, so the *review* that applies it is spread over
+//! several inputs, each of which may process a limited number of targets: a *slice*.
 
 use std::sync::Arc;
 
@@ -14,7 +23,9 @@ use crate::node::Node;
 use crate::targets::{self, Row};
 
 impl Node {
-    /// Restricts a target's checks to `zones`, or lifts the restriction. Call this before the row changes.
+    /// Lets only the nodes in `zones` check a target, or all nodes if that is `None`. This node
+    /// stops checking it if it is in another zone, and any vote about it is abandoned. Call this
+    /// before the row changes.
     pub(super) fn restrict(&mut self, slot: Slot, zones: Option<Zones>) {
         let zones = zones.filter(|_| !Defect::OtherZonesCheck.is_in(self.shared.defect));
         if !self.shared.members().is_eligible(zones.as_ref()) && self.shared.targets.is_live(slot) {
@@ -29,22 +40,24 @@ impl Node {
     /// Makes a target's per-zone checks agree with its definition. A target with `from.each` has one for each
     /// zone, which is a hidden target of its own. Any other target, or a removed one, has none.
     pub(super) fn define_zone_checks(&mut self, slot: Slot) {
-        // Define the checks that the target needs now. Those of its previous checks that remain are obsolete.
-        let mut obsolete = self.verdicts.overalls().zone_checks(slot).to_vec();
-        let overall = match self.latest_row(slot) {
+        // Define the checks that the target needs now, and tell `verdicts` about them. Each of its
+        // previous checks counts as obsolete unless it is among them.
+        let mut obsolete_checks = self.verdicts.overalls().zone_checks(slot).to_vec();
+        let definition_and_checks = match self.latest_row(slot) {
             Some(row) if row.is_overall() => {
                 let definition = row.definition();
                 let checks = self.define_check_per_zone(&definition, row.source);
-                obsolete.retain(|check| !checks.contains(check));
+                obsolete_checks.retain(|check| !checks.contains(check));
                 Some((definition, checks))
             }
             _ => None,
         };
-        self.verdicts.define_overall(slot, overall);
+        self.verdicts.define_overall(slot, definition_and_checks);
 
-        for check in obsolete {
+        // Remove the obsolete checks, such as that of a zone that the target no longer lists.
+        for check in obsolete_checks {
             let row = self.row(check);
-            self.set_or_remove_definition(&row.shared_name(), row.source, None);
+            self.remove_definition(&row.shared_name(), row.source);
         }
 
         // The target's new zones may have no live node.
@@ -68,7 +81,7 @@ impl Node {
     /// Defines a per-zone check. It inherits its target's source, which decides whether it may read secrets.
     fn define_zone_check(&mut self, definition: Definition, source: Source) -> Slot {
         let name = Arc::clone(&definition.name);
-        self.set_or_remove_definition(&name, source, Some(Arc::new(definition)));
+        self.set_definition(&name, source, Arc::new(definition));
 
         // If the target's source has changed, remove the definition that the check had from the old one.
         let entry = self.shared.targets.get(&name).expect("it was just defined");
@@ -77,7 +90,7 @@ impl Node {
                 Source::File => Source::Api,
                 Source::Api => Source::File,
             };
-            self.set_or_remove_definition(&name, other, None);
+            self.remove_definition(&name, other);
         }
         entry.slot
     }
@@ -86,9 +99,11 @@ impl Node {
     /// the targets whose per-zone checks have changed. Both steps do only as much as this turn's slice
     /// allows.
     pub(in crate::node) fn update_zones(&mut self) {
-        if self.shared.targets.are_zones_old() {
+        let have_members_changed = self.shared.targets.are_zones_old();
+        if have_members_changed {
             // Apply the change of members to target ownership before the zones are recomputed.
             self.apply_cluster_effects();
+            // If a member is missing, test whether this node's own network is the cause.
             self.with_verdicts(|verdicts, cx| verdicts.update_witnesses(cx));
             self.shared.targets.update_zones(&self.shared.cluster);
         }
@@ -96,8 +111,9 @@ impl Node {
             self.continue_zone_review();
         }
 
-        // This loop never sees a half-applied change of zones, because the review above stops early only when
-        // the slice is used up.
+        // An overall status must not be computed from a half-applied change of zones. That cannot
+        // happen here: if the review above is unfinished, it has used up the slice, and this loop
+        // does not run.
         while self.verdicts.overalls().is_due() && self.shared.cluster.slice.take() {
             self.verdicts
                 .evaluate_next(&mut self.shared.context(), self.incidents.warnings());
