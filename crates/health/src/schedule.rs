@@ -1,9 +1,24 @@
 //! The component that decides which targets this node checks, and when each check starts.
 //!
-//! For each target, the node may have a role, such as owner (`roles.rs`). If it does, the target has due
-//! times (`due_times.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A new owner makes up
-//! for a missed check (`lapse.rs`) and continues the streak (`streaks.rs`). Start reading at
-//! [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that takes a [`Context`].
+//! For each target, the node may have a *role*, such as owner (`roles.rs`). If it does, the target
+//! has due times (`due_times.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A
+//! new owner makes up for a missed check (`lapse.rs`) and continues the streak (`streaks.rs`).
+//! Start reading at [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that
+//! takes a [`Context`].
+//!
+//! - A *slot* is a target's index on this node. Its *row* holds its definition and its status. Its
+//!   [`ActiveCheck`] holds its counters, and exists only while this node has a role for it.
+//! - A *turn* is the handling of one input. A *tick* is the input that the node gets at its
+//!   deadline. Bulk work is split into *slices*, one per turn, so that checks and packets are
+//!   served in between.
+//! - A *streak* consists of the consecutive results that have not changed a target's status yet.
+//!   Changed streaks are *flushed*: saved to disk and sent to the *standbys*, the nodes that would
+//!   take the target over.
+//! - A *handover* is the time in which a former owner keeps checking a target that has moved.
+//! - A *watermark* is a time since which an owner has checked all its targets of one interval. The
+//!   owner derives it from *rounds*, each of which waits for a check of every target. Every node
+//!   keeps a *checksum* of each owner's targets, to tell which targets a watermark covers
+//!   (`watermarks.rs`).
 
 mod changes;
 mod checks;
@@ -43,18 +58,26 @@ pub(crate) use overload::Load;
 use overload::Overload;
 use pace::Pace;
 use progress::Progress;
-use roles::Review;
+use roles::RoleReview;
 use scan::Scan;
 use streaks::Streaks;
 pub(crate) use streaks::pass_on_streak;
-use watermarks::Hanging;
 pub(crate) use watermarks::update_checksum;
+use watermarks::{HangingSearch, remove_from_checksum};
 
 /// One turn may scan this many slices of targets, because a scan only reads a few fields of each target.
 const SLICES_PER_SCAN: usize = 32;
 
 /// A target's slot, its interval, and the offset of its checks within the interval in microseconds.
 type Timing = (Slot, Duration, u64);
+
+/// A target that is to be added to the schedule or removed from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ScheduleChange {
+    timing: Timing,
+    /// Numbers the additions and removals of one input in the order in which they were requested.
+    sequence: usize,
+}
 
 /// An action that the scheduler requests from the rest of the node.
 #[derive(Debug)]
@@ -78,18 +101,19 @@ pub(crate) enum Effect {
 /// Decides which targets this node checks, and when each check starts.
 #[derive(Debug, Default)]
 pub(crate) struct Scheduler {
-    schedule: Schedule,
+    due_times: Schedule,
+    /// The rate and concurrency limits, and the queues of the checks that wait for them.
     pace: Pace,
-    /// Whether the current input starts the due checks. If every input did, the results of each group would
-    /// start the next one early, and groups would stay small.
+    /// Whether the current input may start due checks. A busy node lets due checks wait briefly,
+    /// and starts them as a *group* to save CPU time. If every input started due checks, each
+    /// arriving result would start the few that are waiting, and no large group would form.
     is_group_due: bool,
     overload: Overload,
-    /// The targets to remove from and add to the schedule at the end of the current input. Each `usize` is a
-    /// sequence number that orders the changes across both lists.
-    removals: Vec<(Timing, usize)>,
-    additions: Vec<(Timing, usize)>,
+    /// The targets to remove from and add to `due_times` at the end of the current input.
+    removals: Vec<ScheduleChange>,
+    additions: Vec<ScheduleChange>,
     /// Due times that previous owners missed, for targets taken over during the current input.
-    missed: Vec<(NodeTime, Slot)>,
+    missed_due_times: Vec<(NodeTime, Slot)>,
     /// When the [`NodeClock`], on which checks are scheduled, last jumped to follow the wall clock.
     clock_jumped_at: Time,
     streaks: Streaks,
@@ -98,9 +122,11 @@ pub(crate) struct Scheduler {
     handovers: Deadlines,
     /// For each target that this node has recently stopped checking, the start of its last check. The time
     /// prevents a duplicate check if the target is assigned to this node again.
-    stopped: Deadlines,
-    reviews: VecDeque<Review>,
-    hanging: Scan<Hanging>,
+    last_starts_of_stopped: Deadlines,
+    role_reviews: VecDeque<RoleReview>,
+    /// The search for the owned targets that keep a watermark from advancing.
+    hanging: Scan<HangingSearch>,
+    /// Computes the substitute watermarks that are published while the regular ones lag.
     progress: Progress,
     /// The most targets that one turn may process (`slice`), and the most that it may scan (`scan_max`).
     slice: usize,
@@ -140,9 +166,9 @@ impl Scheduler {
         self.continue_flush(cx, verdicts);
         self.continue_repeats(cx);
         self.scan_hanging(cx);
-        let progress = self.progress.advance(cx, self.scan_max);
-        if !progress.is_empty() {
-            cx.freshness.publish(cx.cluster, cx.now, progress);
+        let watermarks = self.progress.advance(cx, self.scan_max);
+        if !watermarks.is_empty() {
+            cx.freshness.publish(cx.cluster, cx.now, watermarks);
         }
     }
 
@@ -172,7 +198,7 @@ impl Scheduler {
 
     /// When the next group of scheduled checks starts.
     fn next_group(&self, clock: &NodeClock) -> Option<Time> {
-        Some(clock.time(self.schedule.deadline()?) + self.pace.grouping())
+        Some(clock.time(self.due_times.deadline()?) + self.pace.grouping())
     }
 
     /// Forgets a deleted target, whose slot will be reused. `row` is the target's last row.
@@ -184,10 +210,7 @@ impl Scheduler {
         if role == Role::Owner {
             self.leave_round(cx, row);
         }
-        let no_checksum = None;
-        let no_foreign_status = 0;
-        let assignments = &mut cx.freshness.assignments;
-        assignments.count(cx.now, slot, row.name(), no_checksum, no_foreign_status);
+        remove_from_checksum(cx, row);
 
         // Stop checking it.
         self.delete_streak(row.name());
@@ -197,7 +220,8 @@ impl Scheduler {
         self.dependencies.remove(slot);
         cx.active.deactivate(slot);
 
-        // The next target in this slot must not inherit the time of this target's last check.
+        // Reset the slot's `Owned` record. It carries the time of this target's last check, which
+        // would make the next target in this slot look recently checked.
         self.effects
             .push_back(Effect::Owners(slot, Owned::default()));
     }
@@ -225,21 +249,23 @@ impl Scheduler {
     }
 }
 
-/// Explains a target's progress towards its next verdict, with its counters and its next due time.
+/// Describes for a user how close a target is to a change of status: its state, its counters and
+/// its next due time. For a target that this node does not check, only the state is known.
 pub(crate) fn explain(
     now: Time,
     clock: &NodeClock,
     row: &Row,
     active: &ActiveCheck,
 ) -> Explanation {
-    // A node has counters only for the targets that it checks.
-    if !active.is_live {
+    let is_checked_here = active.is_live;
+    if !is_checked_here {
         return Explanation {
             state: row.state(),
             ..Explanation::default()
         };
     }
 
+    // The phase is the offset of the target's due times within its interval.
     let phase = phase(row.name(), row.probe_tag(), active.interval);
     let next = next_due(clock.node(now), active.interval, phase);
     let is_scheduled = active.counters.state != State::Paused && active.role != Role::None;

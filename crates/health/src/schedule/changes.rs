@@ -1,9 +1,24 @@
 //! Adapts a target's counters and watermarks when its definition or its stored status changes.
+//!
+//! For example, an operator corrects the URL of a target that has failed twice. Those two failures
+//! must not count against the new URL, nor may the result of a probe that is still running.
+//!
+//! - A target's *row* holds its definition and its status. Its *counters* hold its state and its
+//!   *streak*, the consecutive results that have not changed the status yet.
+//! - A *ticket* numbers a target's checks. A result counts only if it has the current ticket.
+//! - An *early check* runs ahead of the schedule. A target whose `was_checked` is false gets one
+//!   when it is added to the schedule, unless its interval is very short.
+//! - A *watermark* is a time since which an owner has checked all its targets of one interval.
+//!   Other nodes show the statuses that it *covers* as fresh.
+//! - Every node keeps a *checksum* of each owner's targets, and counts the changes of all checksums
+//!   in an *epoch*. A watermark does not cover a target whose `Owned::epoch` is higher than its
+//!   own.
 
 use base::{Origin, Slot};
 use model::{Definition, State};
 
 use super::checks::renew_ticket;
+use super::watermarks::name_index;
 use super::{Effect, Scheduler, update_checksum};
 use crate::context::Context;
 use crate::defect::Defect;
@@ -30,15 +45,19 @@ pub(crate) struct StoredStatus {
 }
 
 /// Resets the counters, and changes the ticket (check ID) so that a running probe's result is dropped.
-fn restart(active: &mut ActiveCheck, state: State) {
+fn reset_checking(active: &mut ActiveCheck, state: State) {
     active.counters = Counters::new(state);
     renew_ticket(active);
     active.in_flight = false;
 }
 
 impl Scheduler {
-    /// Adapts a target's counters to its new `definition`, and schedules the target again. Call this before
-    /// `row`, the new row, replaces the old one.
+    /// Adapts a target's interval, rule and counters to its new `definition`, and schedules the
+    /// target again if this node checks it. `row` is the new row, and `cx` must still have the old
+    /// one.
+    ///
+    /// A changed check or a pause discards the streak and the result of any running probe. A
+    /// changed check, or the end of an operator's pause, requests an early check.
     pub(crate) fn redefine(
         &mut self,
         cx: &mut Context<'_>,
@@ -55,14 +74,16 @@ impl Scheduler {
         active.is_check_owed = false;
 
         // A resumed target is `unknown` until it is checked. Mark it as unchecked, so it is checked early.
-        let is_resumed = old_row.is_suspended() && !row.is_paused();
-        if is_resumed {
+        let was_paused_by_operator = old_row.is_suspended();
+        if was_paused_by_operator && !row.is_paused() {
             active.was_checked = false;
         }
 
-        // During the boot, the config file may merely override a definition from the API, as it did before.
+        // Results of the old check say nothing about the new one. The boot is an exception: the
+        // config file may then merely override a definition from the API, as it did before the
+        // restart, so the saved streak still applies.
         if change == CheckChange::Changed && !cx.is_booting {
-            restart(active, active.counters.state);
+            reset_checking(active, active.counters.state);
             // Check early, so that the operator sees soon whether the change works.
             active.was_checked = false;
             active.had_result = false;
@@ -72,12 +93,14 @@ impl Scheduler {
 
         let active = &mut cx.active[slot.index()];
         if row.is_paused() {
-            // A paused target must not count towards a watermark, so `restart` discards the result of any
-            // running probe. Setting the `Paused` state also stops a queued check from starting.
-            restart(active, State::Paused);
+            // The result of a running probe must not count towards a watermark, because no
+            // watermark covers a paused target. The `Paused` state also stops a queued check from
+            // starting.
+            reset_checking(active, State::Paused);
         } else if old_row.is_paused() && !verdicts.is_writing(slot) {
-            // The pause has ended, perhaps before the `Paused` status was written. No status change would
-            // then follow to reset the counters, so reset them here.
+            // The pause has ended, so the counters must leave the `Paused` state. `status_stored`
+            // does that when a new status reaches the disk. None is on its way, and none will come
+            // if the pause ended before its `Paused` status was written.
             active.counters = Counters::new(row.state());
         }
 
@@ -86,8 +109,9 @@ impl Scheduler {
         }
     }
 
-    /// Makes a target's counters follow a status that has reached the disk, which another node may have
-    /// written.
+    /// Handles a status that has reached the disk, which another node may have written. Resets the
+    /// counters if the status has a different state. A target's first status also cancels its early
+    /// check.
     pub(crate) fn status_stored(&mut self, cx: &mut Context<'_>, slot: Slot, stored: StoredStatus) {
         // While a newer local write is pending, the counters belong to that write and must stay.
         let active = &mut cx.active[slot.index()];
@@ -104,9 +128,12 @@ impl Scheduler {
         }
     }
 
-    /// Handles a target's new status. If the owner may not know that status, stops the owner's existing
-    /// watermarks from vouching for the target until its next check, and returns `true`. `origin` identifies
-    /// the process that wrote the status.
+    /// Handles a target's new status. If the owner may not know that status, its existing
+    /// watermarks must not make the status look fresh. This function then stops them from covering
+    /// the target, and returns `true`.
+    ///
+    /// `origin` identifies the process that wrote the status, and differs after each restart of a
+    /// node.
     pub(crate) fn exclude_from_watermarks(
         &mut self,
         cx: &mut Context<'_>,
@@ -119,20 +146,23 @@ impl Scheduler {
 
         // The owner surely knows only a status that it has written itself since its last restart. One that
         // was merely chosen among concurrent writes does not count as its own.
-        let [owner, ..] = owned.three;
-        let is_from_current_process = cx.freshness.writes_as(cx.cluster, &entry.by, origin);
-        let writer = cx.freshness.assignments.place(&entry.by);
-        let is_by_owner = writer == owner && !entry.is_chosen;
-        let is_known_to_owner = is_by_owner && is_from_current_process;
+        let [owner_index, ..] = owned.three;
+        let is_since_writers_restart = cx.freshness.writes_as(cx.cluster, &entry.by, origin);
+        let writer_index = name_index(cx, &entry.by);
+        let is_by_owner = writer_index == owner_index && !entry.is_chosen;
+        let is_known_to_owner = is_by_owner && is_since_writers_restart;
         if is_known_to_owner || Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
             return false;
         }
 
-        // Watermarks from an earlier epoch do not cover the target.
+        // A status from another node has changed the owner's checksum. Raising the target's epoch
+        // stops the watermarks with an older checksum from covering it.
         if let Some(epoch) = new_epoch {
             owned.epoch = epoch;
         }
-        // The owner wrote the status before its restart, and may have lost it.
+        // The owner wrote the status before its restart, and may have lost it. Such a status does
+        // not change the checksum, so record the time instead. Only a watermark from after that
+        // time can make the status look fresh.
         if is_by_owner {
             owned.mark_rewritten(cx.now);
         }

@@ -1,7 +1,23 @@
 //! Starts checks and matches their results.
 //!
-//! A check starts at its due time, or queues if the node is at its limit. A ticket number matches the result
-//! to the check. This code runs for every check, so it takes single fields instead of a [`Context`].
+//! Each target must be checked once per interval, but never by two probes at once, and a stall of
+//! this process must not end in a burst of checks. A check therefore starts at its due time, waits
+//! in a queue, or is skipped. This code runs for every check, so it takes single fields instead of
+//! a [`Context`].
+//!
+//! - A *slot* is a target's index on this node, and its [`ActiveCheck`] is the state of its checks.
+//!   Its `role` says why this node checks it, and is `Role::None` if it does not.
+//! - A target's *due times* are one interval apart. Its *phase* is their offset within the
+//!   interval.
+//! - A busy node lets due checks wait for a few milliseconds, and starts them as a *group*.
+//! - `self.pace` applies the rate and concurrency limits. It has three queues, in order of
+//!   priority: *due* checks that the limits have held back, checks to *catch up* on, such as those
+//!   that a previous owner missed, and *early* checks, such as a new target's first one. Checks
+//!   from the last two are outside the schedule.
+//! - A check is *owed* if it became due while the target's previous check was running.
+//! - A *ticket* numbers a target's checks. A result counts only if it has the current ticket.
+//! - A skipped check is counted in `self.totals` for the metrics. If it suggests that the node
+//!   lacks capacity, it is also counted in `self.overload`, which raises a warning.
 
 use base::{Slot, Time};
 use model::outcome::Probed;
@@ -9,7 +25,7 @@ use model::{Check, Definition, State};
 
 use super::due_times::{Next, next_due, phase};
 use super::pace::Released;
-use super::{Load, Scheduler, Timing};
+use super::{Load, ScheduleChange, Scheduler, Timing};
 use crate::context::Context;
 use crate::targets::{ActiveCheck, ActiveChecks, Role};
 use crate::timing::{FIRST_CHECK_AFTER, NodeClock, NodeTime, RECHECK, SKIP_COSTS_MAX, TOO_LATE};
@@ -20,7 +36,7 @@ use crate::verdicts::Verdicts;
 pub(crate) enum Start {
     /// Run the target's probe.
     Probe(Check),
-    /// Evaluate the overall state of a target with `each`.
+    /// Combine the results from the zones of a target with `each`, which has no probe of its own.
     Overall(Slot),
 }
 
@@ -37,13 +53,12 @@ fn is_just_checked(now: Time, active: &ActiveCheck, jumped_at: Time) -> bool {
 
 /// Whether one of the sorted `removals` undoes an addition to the schedule, which means that it has the same
 /// timing and a higher sequence number.
-fn is_undone(addition: &(Timing, usize), removals: &[(Timing, usize)]) -> bool {
+fn is_undone(addition: &ScheduleChange, removals: &[ScheduleChange]) -> bool {
     // Such a removal is the first that sorts after the addition.
-    let (added, _sequence) = addition;
     let next = removals.partition_point(|removal| removal <= addition);
     removals
         .get(next)
-        .is_some_and(|(removed, _)| removed == added)
+        .is_some_and(|removal| removal.timing == addition.timing)
 }
 
 /// Changes a target's ticket (check ID), so that the result of any earlier probe is dropped.
@@ -60,15 +75,15 @@ fn timing(slot: Slot, definition: &Definition) -> Timing {
 impl Scheduler {
     pub(crate) fn clock_jumped(&mut self, now: Time, clock: &NodeClock) {
         self.clock_jumped_at = now;
-        self.schedule.anchor(clock.node(now));
+        self.due_times.follow_clock_jump(clock.node(now));
     }
 
     /// Adds a target to the schedule at the end of the current input, unless it is paused.
     pub(crate) fn schedule(&mut self, slot: Slot, definition: &Definition) {
         if !definition.paused {
             self.pace.add(definition.interval);
-            let order = self.removals.len() + self.additions.len();
-            self.additions.push((timing(slot, definition), order));
+            let change = self.next_change(slot, definition);
+            self.additions.push(change);
         }
     }
 
@@ -76,12 +91,21 @@ impl Scheduler {
     pub(crate) fn unschedule(&mut self, slot: Slot, definition: &Definition) {
         if !definition.paused {
             self.pace.remove(definition.interval);
-            let order = self.removals.len() + self.additions.len();
-            self.removals.push((timing(slot, definition), order));
+            let change = self.next_change(slot, definition);
+            self.removals.push(change);
         }
     }
 
-    /// Updates the schedule and the queues. Call it once per input, before [`Self::next_check`].
+    fn next_change(&self, slot: Slot, definition: &Definition) -> ScheduleChange {
+        ScheduleChange {
+            timing: timing(slot, definition),
+            sequence: self.removals.len() + self.additions.len(),
+        }
+    }
+
+    /// Prepares the calls of [`Self::next_check`] for one input. Applies the input's changes to the
+    /// schedule, decides whether a group of due checks starts now, and clears the backlog that a
+    /// stall of this process has left in the queues.
     pub(crate) fn prepare(&mut self, now: Time, clock: &NodeClock, checks: &mut ActiveChecks) {
         if !self.removals.is_empty() || !self.additions.is_empty() {
             self.update_schedule(clock.node(now), checks);
@@ -94,7 +118,9 @@ impl Scheduler {
         // Due checks start in groups, which costs less CPU time than starting each on its own.
         self.is_group_due = self.next_group(clock).is_some_and(|at| at <= now);
 
-        // After a stall, the queued checks are skipped, unless the target's next check is too far away.
+        // The queues are drained only after a stall. Running that backlog would delay the checks
+        // that become due now, so it is skipped. A target with a long interval would then go
+        // unchecked for too long, so it gets an early check instead.
         for slot in self.pace.drain_after_stall(now) {
             let active = &mut checks[slot.index()];
             active.is_queued = false;
@@ -109,7 +135,7 @@ impl Scheduler {
 
     /// Queues the checks that previous owners have missed, the oldest first.
     fn queue_missed_checks(&mut self, checks: &mut ActiveChecks) {
-        let mut missed = std::mem::take(&mut self.missed);
+        let mut missed = std::mem::take(&mut self.missed_due_times);
         missed.sort_unstable();
         for (_due, slot) in missed {
             self.catch_up(checks, slot);
@@ -122,11 +148,13 @@ impl Scheduler {
         let mut removals = std::mem::take(&mut self.removals);
         let mut additions = std::mem::take(&mut self.additions);
 
-        // All removals are applied before the additions, so cancel an addition that was removed again.
+        // One input may add a target and then remove it again. Below, all removals are applied
+        // before the additions, which would leave that target scheduled. Drop such an addition.
         removals.sort_unstable();
         additions.retain(|addition| !is_undone(addition, &removals));
 
-        for &((slot, interval, _phase), _sequence) in &additions {
+        for addition in &additions {
+            let (slot, interval, _phase) = addition.timing;
             let active = &mut checks[slot.index()];
             let needs_early_check = interval > FIRST_CHECK_AFTER && !active.was_checked;
             if needs_early_check && !active.is_queued {
@@ -135,10 +163,10 @@ impl Scheduler {
             }
         }
 
-        self.schedule
-            .remove(now, removals.iter().map(|(timing, _)| *timing));
-        self.schedule
-            .add(now, additions.iter().map(|(timing, _)| *timing));
+        self.due_times
+            .remove(now, removals.iter().map(|change| change.timing));
+        self.due_times
+            .add(now, additions.iter().map(|change| change.timing));
     }
 
     /// Starts a check that is due, or else a queued one, if the limits allow. Call it until it returns
@@ -156,7 +184,7 @@ impl Scheduler {
 
         // The checks that have become due on the schedule go first.
         while self.is_group_due
-            && let Some(next) = self.schedule.next(clock.node(now), self.pace.grouping())
+            && let Some(next) = self.due_times.next(clock.node(now), self.pace.grouping())
         {
             match next {
                 Next::Due(slot, due) => {
@@ -181,12 +209,14 @@ impl Scheduler {
         verdicts: &Verdicts,
     ) -> Option<Start> {
         while let Some(Released { slot, due }) = self.pace.release(now) {
-            // Entries are never removed from the middle of a queue. Clearing `is_queued` cancels them
-            // instead.
+            // A queued check is cancelled by clearing its target's `is_queued`, while its entry
+            // stays in the queue. Read the flag before clearing it for the entry that has just
+            // left.
             let active = &mut checks[slot.index()];
             let is_cancelled = !active.is_queued;
             active.is_queued = false;
-            if due.is_some() {
+            let is_from_due_queue = due.is_some();
+            if is_from_due_queue {
                 active.is_overdue = false;
             }
 
@@ -207,8 +237,9 @@ impl Scheduler {
         None
     }
 
-    /// Returns whether a check that was `due` on the schedule may start now. If not, this queues the check or
-    /// skips it.
+    /// Returns whether a check that was `due` on the schedule may start now, in which case it
+    /// replaces any queued check of the target. Otherwise the check is queued, marked as owed, or
+    /// skipped.
     fn admit(&mut self, now: Time, active: &mut ActiveCheck, slot: Slot, due: Time) -> bool {
         if active.role == Role::None {
             // Drop the check, because the target is being removed from the schedule.
@@ -219,19 +250,21 @@ impl Scheduler {
             // Checks of a target never overlap. `owed_check` may start the due check once the probe ends.
             active.is_check_owed = true;
             self.totals.skipped += 1;
-            // A slow target is no sign of overload, unless its check has also started late.
+            // A probe that is still running may just have a slow target. It suggests overload only
+            // if this node has also started it late.
             if active.was_late {
-                self.overload.skipped();
+                self.overload.count_skipped();
             }
             return false;
         }
 
         if active.was_checked && is_just_checked(now, active, self.clock_jumped_at) {
-            // The target's last check is very recent, so skip the due check. This happens when the last check
-            // started late or early, or when the clock has jumped. Only a late start is a sign of overload.
+            // A second check so soon would show nothing new. This happens when the last check
+            // started late or early, or when the clock has jumped. Only after a late start has the
+            // target lost a check, so only that case counts as skipped.
             if active.was_late {
                 self.totals.skipped += 1;
-                self.overload.skipped();
+                self.overload.count_skipped();
             }
             return false;
         }
@@ -240,11 +273,13 @@ impl Scheduler {
             .dependencies
             .replaces_scheduled_check(now, slot, active)
         {
-            // The target is being checked at the pace of a failing dependent.
+            // A target that depends on this one is failing, so this one already gets extra checks
+            // (`dependencies.rs`). They take the place of the scheduled ones.
             return false;
         }
 
-        if !self.pace.has_capacity(now.since(due)) {
+        let delay = now.since(due);
+        if !self.pace.may_start_at_once(delay) {
             self.queue_due_check(active, slot, due);
             return false;
         }
@@ -257,21 +292,23 @@ impl Scheduler {
     /// Queues a due check that the limits hold back. Skips it if the target's previous one is still queued.
     fn queue_due_check(&mut self, active: &mut ActiveCheck, slot: Slot, due: Time) {
         active.is_queued = true;
-        if active.is_overdue {
+        let is_in_due_queue = active.is_overdue;
+        if is_in_due_queue {
             self.totals.skipped += 1;
-            self.overload.skipped();
+            self.overload.count_skipped();
             return;
         }
 
-        // Queue the due check even if the target's first check is already queued. First checks have the
-        // lowest priority, and may wait indefinitely.
+        // The target may also be in the queue of early checks. That is no substitute, because early
+        // checks have the lowest priority and may wait for a long time.
         active.is_overdue = true;
         let needed_since = active.last_start + active.interval;
         self.pace.queue_due(slot, due, needed_since);
     }
 
-    /// Records the start of a check that was `due`, regardless of the limits, and returns what the node must
-    /// run.
+    /// Starts a check that was `due`, regardless of the limits, and returns what the node must run.
+    /// For a probe, this issues a new ticket, marks the target as in flight, and counts the check
+    /// against the limits.
     pub(crate) fn start(
         &mut self,
         now: Time,
@@ -280,12 +317,14 @@ impl Scheduler {
         slot: Slot,
         due: Time,
     ) -> Start {
-        // A target that is checked from each zone has no probe of its own.
+        // A target with `each` has one check per zone, and no probe of its own.
         if verdicts.overalls().contains(slot) {
             return Start::Overall(slot);
         }
 
-        // The previous result expires by its age. Check that before the new start time makes it look recent.
+        // `confirms_status` says that the previous check agreed with the status, which counts only
+        // while `last_start` is recent. After a stall, the new `last_start` below would make an old
+        // result look recent, so clear the flag now if the result has expired.
         active.confirms_status = active.has_recent_result(now);
 
         renew_ticket(active);
@@ -323,11 +362,13 @@ impl Scheduler {
         is_current
     }
 
-    /// Makes up for the check that became due while the target's previous check was running. Returns it if it
-    /// can start now, and otherwise queues or skips it.
+    /// Makes up for the check that became due while the target's previous check was running. Call
+    /// it when that check has ended. Returns the owed check if it can start now, and otherwise
+    /// queues or skips it.
     ///
-    /// Without this step, an unresponsive target would miss the scheduled check that follows an early check.
-    /// If the target's timeout equals its interval, the target would miss every second check.
+    /// Without this step, a target whose timeout equals its interval would miss every second check
+    /// while it does not respond. An unresponsive target would also miss the scheduled check that
+    /// follows an early check.
     pub(crate) fn owed_check(
         &mut self,
         cx: &mut Context<'_>,
@@ -348,16 +389,17 @@ impl Scheduler {
         let next = next_due(cx.clock.node(now), interval, phase);
         let due = cx.clock.time(next) - interval;
 
-        // A check that is too late to start now is queued. It stays skipped if the previous check began
-        // shortly before it was due, or began late: the node is then overloaded, and an extra check would add
-        // load.
+        // The owed check stays skipped if it is too late to start now and not worth queueing. That
+        // is so if the previous check began only shortly before `due`, and so can stand in for it.
+        // It is also so if the previous check began late, because the node is then overloaded.
         let is_too_late = self.is_too_late(now, due);
         let was_just_checked = due.since(active.last_start) < RECHECK;
         if is_too_late && (was_just_checked || active.was_late) {
             return None;
         }
 
-        // `admit` counted the owed check as skipped while the previous check was running. Undo that count.
+        // `admit` counted the owed check as skipped when it became due. It gets another chance now,
+        // so undo that count. If `admit` skips it again below, it counts it again.
         self.totals.skipped -= 1;
         if is_too_late {
             self.check_soon(cx.active, slot);
@@ -376,18 +418,19 @@ impl Scheduler {
         }
     }
 
-    /// Like [`Self::check_soon`], but ahead of the first checks of new targets and at a higher rate.
+    /// Like [`Self::check_soon`], but in the queue of missed checks, which is served sooner and
+    /// faster.
     pub(crate) fn catch_up(&mut self, checks: &mut ActiveChecks, slot: Slot) {
         let active = &mut checks[slot.index()];
         if active.role != Role::None && !active.is_queued {
             active.is_queued = true;
-            self.pace.catch_up(slot);
+            self.pace.queue_missed(slot);
         }
     }
 
     /// The scheduled checks per second, and how many probes for peers' vote requests may start now.
     pub(crate) const fn capacity(&self) -> (u64, u32) {
-        (self.pace.per_second(), self.pace.spare())
+        (self.pace.per_second(), self.pace.spare_for_peers())
     }
 
     pub(crate) const fn confirmation_started(&mut self) {
@@ -396,7 +439,7 @@ impl Scheduler {
     }
 
     pub(crate) const fn confirmation_delayed(&mut self) {
-        self.overload.skipped();
+        self.overload.count_skipped();
     }
 
     /// Reports whether the node is overloaded; see [`Overload::review`](super::Overload::review). Call it
@@ -438,7 +481,7 @@ mod tests {
                     }
                 }
                 prepare(scheduler);
-                let is_scheduled = scheduler.schedule.deadline().is_some();
+                let is_scheduled = scheduler.due_times.deadline().is_some();
                 assert_eq!(is_scheduled, changes.ends_with('+'), "{changes}, {others}");
             }
         }

@@ -1,8 +1,19 @@
-//! Checks the dependencies of a failing target at that target's pace, until they are known to be up.
+//! Checks the dependencies of a failing target at that target's pace, until they are known to be
+//! up.
 //!
-//! A gateway that is checked less often than the shop behind it would otherwise go down after the shop's
-//! alert. The gateway's owner learns of the failure from the shop's streak and status. The gateway must recover
-//! at the same pace, or a short failure would be a long outage that suppresses the shop's alerts.
+//! Suppose that a shop is checked every 10 s, and depends on a gateway that is checked every 5
+//! minutes. If the gateway fails, the shop would go down and cause an alert long before the gateway
+//! does. When the gateway's owner learns that the shop is failing, it therefore checks the gateway
+//! every 10 s too. It keeps doing so while the gateway is down. Otherwise a short failure would
+//! become a long outage, which would suppress the shop's alerts.
+//!
+//! - The gateway is the *dependency*, and the shop is the *dependent*. A *slot* is the index of
+//!   either on this node.
+//! - A [`Request`] asks for *extra checks* of a dependency, which run outside its schedule. Its
+//!   *pace* is the time between them.
+//! - A *streak* consists of the consecutive results that have not changed a target's status yet. A
+//!   streak of `fall` failures takes the target down.
+//! - A target has an *outage* if it is down, or if it fails but too few nodes could confirm that.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +39,8 @@ struct Request {
     since: Time,
     /// The time between two checks while the dependency fails.
     pace: Duration,
-    /// A dependent's alert is waiting, so a larger `fall` of the dependency must not take long.
+    /// The dependent has an outage, whose alert waits for the verdict on the dependency. A failing
+    /// dependency is then checked at least every [`RECHECK`], in case it has a large `fall`.
     is_urgent: bool,
 }
 
@@ -51,24 +63,32 @@ impl Request {
             return Step::Wait;
         }
 
-        let is_due =
-            |pause| self.needs_extra_checks(active) && cx.now.since(active.last_start) >= pause;
-        match self.pause(active, cx.row(slot)) {
-            Some(pause) if is_due(pause) => Step::Check,
-            Some(_) => Step::Wait,
-            // The dependency is up. The end of its streak must reach the same nodes as the failures did, so
-            // keep the request until the streak has been sent.
-            None if active.is_streak_dirty => Step::Wait,
-            None => Step::Finish,
+        let Some(spacing) = self.time_between_checks(active, cx.row(slot)) else {
+            // The dependency is up, but its changed streak may not have been sent yet. The nodes
+            // that send alerts get that streak only while the request exists. Keep the request
+            // until then, or they would not learn that the failures have ended.
+            return if active.is_streak_dirty {
+                Step::Wait
+            } else {
+                Step::Finish
+            };
+        };
+
+        let is_due = cx.now.since(active.last_start) >= spacing;
+        if is_due && self.needs_extra_checks(active) {
+            Step::Check
+        } else {
+            Step::Wait
         }
     }
 
+    /// Whether the dependency's own schedule is too slow for this request.
     fn needs_extra_checks(&self, dependency: &ActiveCheck) -> bool {
         dependency.interval > self.pace.min(RECHECK)
     }
 
     /// The time between two checks of the dependency; `None` once it has been found up since the request.
-    fn pause(&self, dependency: &ActiveCheck, row: &Row) -> Option<Duration> {
+    fn time_between_checks(&self, dependency: &ActiveCheck, row: &Row) -> Option<Duration> {
         let is_down = dependency.counters.state == State::Down || row.is_outage();
         let is_failing = dependency.counters.failures > 0;
         let is_unchecked = dependency.last_start < self.since;
@@ -92,8 +112,10 @@ impl Dependencies {
         self.requests.remove(&slot);
     }
 
-    /// Whether a scheduled check is skipped. If it counted besides the extra checks, a failure that is
-    /// too short for either target's `fall` could be an outage.
+    /// Whether a dependency's scheduled check must be skipped, because the dependency is in a
+    /// streak and its last check is more recent than the requested pace. If both kinds of checks
+    /// counted, the streak would grow faster than that pace. A failure that is too short for either
+    /// target's `fall` could then become an outage.
     pub(super) fn replaces_scheduled_check(
         &self,
         now: Time,
@@ -108,8 +130,9 @@ impl Dependencies {
 }
 
 impl Scheduler {
-    /// Passes the streak of an owned target that has no outage yet to the owners of its dependencies, so that
-    /// they check those sooner if the target is failing.
+    /// Passes the streak of the dependent in `slot` to the owners of its dependencies, so that they
+    /// check those sooner if it is failing. Does nothing during an outage, of which they learn from
+    /// the dependent's status.
     pub(super) fn inform_dependencies(
         &mut self,
         cx: &mut Context<'_>,
@@ -143,10 +166,11 @@ impl Scheduler {
         }
     }
 
-    /// Requests extra checks of an owned `dependency` at the pace of the target that depends on it. An
-    /// earlier request is merged into the new one. [`Self::review_dependencies`] then queues the checks.
+    /// Requests extra checks of an owned `dependency` at the pace of the target that depends on it.
+    /// If there is an earlier request, the faster pace and the higher urgency of the two apply.
+    /// [`Self::review_dependencies`] then queues the checks.
     fn request_checks(&mut self, cx: &mut Context<'_>, dependency: Slot, dependent: Slot) {
-        // A job that misses a heartbeat sets no pace.
+        // A `push` target is not probed but waits for heartbeats, so it has no pace to follow.
         let dependent_row = cx.row(dependent);
         if dependent_row.probe_tag() == Push::TAG {
             return;
@@ -188,8 +212,12 @@ impl Scheduler {
     }
 }
 
-/// The dependent's interval, which is stretched while a smaller `fall` would bring the dependency down first.
-/// A restart that both targets tolerate would otherwise be an outage.
+/// The time between the extra checks of a dependency. This is the dependent's interval, unless the
+/// dependency would then go down before the dependent does.
+///
+/// For example, a dependent with an interval of 10 s and `fall: 5` tolerates a failure of 40 s. A
+/// dependency with `fall: 2` is then checked every 40 s. At 10 s, a restart that both targets
+/// normally tolerate would become an outage of the dependency.
 fn pace_for(dependent: &Row, dependency: &Row) -> Duration {
     let (interval, _) = dependent.pace();
     if dependent.is_outage() {

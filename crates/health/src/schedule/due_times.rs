@@ -1,9 +1,18 @@
 //! The due times of all targets.
 //!
-//! On the node clock, a target is due at `k·interval + phase`, where `phase = hash(name) mod interval`. The
-//! targets of one interval form a ring that is sorted by phase. A cursor points at the next due target, and
-//! advances in O(1). The ring is read in order, whereas a timer heap would cost a cache miss per level. A
-//! missed due time is skipped if the next is near. `pace.rs` applies the concurrency and rate limits.
+//! A target is due at `k·interval + phase`. Its *phase* is an offset that is derived from its name.
+//! With an interval of 10 s and a phase of 2 s, it is due at 2 s, 12 s, 22 s and so on, on every
+//! node. The times are microseconds on the *node clock*, which follows the wall clock and may jump
+//! with it.
+//!
+//! The targets of one interval form a [`Ring`], a circular list that is sorted by phase. Its
+//! *cursor* points at the next due target, and completes one *lap* per interval. The ring is read
+//! in order, whereas a timer heap would cost a cache miss per level. It is stored in *blocks*, so
+//! that an insertion moves only a few entries.
+//!
+//! A due time that is handled much too late, as after a stall, is skipped if the target's next one
+//! is near. `pace.rs` applies the concurrency and rate limits. A *slot* is a target's index on this
+//! node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,8 +36,10 @@ const BLOCK_MAX: usize = 512;
 
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
+    /// The ring of each interval, by the interval in microseconds.
     rings: BTreeMap<u64, Ring>,
-    /// The rings by their next due time, so that finding the first is cheap with many intervals.
+    /// The next due time and the interval of each ring that has entries. The first element names
+    /// the ring that is due first, which is cheaper than comparing many rings.
     order: BTreeSet<(NodeTime, u64)>,
     /// The number of targets in all rings.
     targets: usize,
@@ -111,13 +122,15 @@ impl Schedule {
         for (interval, entries) in by_interval(targets) {
             self.change_ring(interval, now, |ring| ring.add(now, entries));
         }
-        if self.rings.len() > self.order.len() {
+        let has_empty_rings = self.rings.len() > self.order.len();
+        if has_empty_rings {
             self.rings.retain(|_, ring| ring.len > 0);
         }
     }
 
-    /// Removes targets; O(log n) for each. An empty ring stays, so that a target which is added again keeps
-    /// a due time that was waiting for its group.
+    /// Removes targets; O(log n) for each. A ring that becomes empty stays until the next
+    /// [`Self::add`]. A redefined target is removed and added again, and a new ring would not know
+    /// of a due time that has just passed but has not been handled yet.
     pub(super) fn remove(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
         for (interval, entries) in by_interval(targets) {
             self.change_ring(interval, now, |ring| ring.remove(&entries));
@@ -157,8 +170,9 @@ impl Schedule {
             .collect();
     }
 
-    /// Takes the earliest check that is due at or before `now`, or skips checks that are too late. Call it
-    /// until it returns `None`. A delay of `grouping` is intended, so it does not make a check late.
+    /// Takes the earliest check that is due at or before `now`, or skips checks that are too late.
+    /// Call it until it returns `None`. The caller delays checks by up to `grouping` on purpose, to
+    /// start several together, so that delay does not make a check late.
     pub(super) fn next(&mut self, now: NodeTime, grouping: Duration) -> Option<Next> {
         let &(due, interval) = self.order.first().filter(|(due, _)| *due <= now)?;
         let tolerance = self.tolerated_delay(interval, grouping);
@@ -166,7 +180,7 @@ impl Schedule {
             .rings
             .get_mut(&interval)
             .expect("`order` holds only rings that are there");
-        let next = ring.next(now, tolerance);
+        let next = ring.take_due(now, tolerance);
 
         // Move the ring to the place of its next due time.
         let due_after = ring.due().expect("a ring in `order` has entries");
@@ -191,18 +205,18 @@ impl Schedule {
         self.order.first().map(|&(due, _)| due)
     }
 
-    /// Continues the schedule from `now` after a jump of the node clock. After a short jump forward, the
-    /// checks that were jumped over stay due, so that their targets do not go unchecked for almost two
-    /// intervals.
-    pub(super) fn anchor(&mut self, now: NodeTime) {
+    /// Continues the schedule from `now` after a jump of the node clock. After a forward jump of
+    /// less than half an interval, the checks that were jumped over stay due. Their targets would
+    /// otherwise go unchecked for almost two intervals.
+    pub(super) fn follow_clock_jump(&mut self, now: NodeTime) {
         for ring in self.rings.values_mut() {
             ring.jumped_to = now.0;
             let overdue_by = ring.due().and_then(|due| now.0.checked_sub(due.0));
-            if overdue_by.is_some_and(|delay| delay < ring.interval / 2) {
-                continue;
+            let is_short_jump = overdue_by.is_some_and(|delay| delay < ring.interval / 2);
+            if !is_short_jump {
+                ring.handled_until = now.0;
+                ring.reset_cursor();
             }
-            ring.handled_until = now.0;
-            ring.find_cursor();
         }
         self.rebuild_order();
     }
@@ -223,12 +237,13 @@ impl Ring {
 
     /// Inserts entries at their sorted places, and moves the cursor to the entry that is now due first.
     fn add(&mut self, now: NodeTime, mut entries: Vec<Entry>) {
-        // Mark the past as handled, so that the earlier due times of the new entries do not count as missed.
-        // Stop short of a due time that one of the old entries is still waiting for.
-        let just_now = now.0.saturating_sub(micros(TOO_LATE));
+        // `handled_until` may be almost an interval old. A new entry's due time since then would
+        // count as missed, so move `handled_until` close to the present. It must stay before the
+        // cursor's due time, or a check that is waiting to start would be lost.
+        let on_time_since = now.0.saturating_sub(micros(TOO_LATE));
         let past = match self.due() {
-            Some(pending) => just_now.min(pending.0.saturating_sub(1)),
-            None => just_now,
+            Some(pending) => on_time_since.min(pending.0.saturating_sub(1)),
+            None => on_time_since,
         };
         self.handled_until = self.handled_until.max(past);
 
@@ -240,7 +255,7 @@ impl Ring {
         for entry in entries {
             self.insert(entry);
         }
-        self.find_cursor();
+        self.reset_cursor();
     }
 
     /// Inserts an entry at its sorted place, and splits its block if that is full. There must be a block.
@@ -276,7 +291,7 @@ impl Ring {
                 }
             }
         }
-        self.find_cursor();
+        self.reset_cursor();
     }
 
     /// Returns the place of the first entry for which `is_before` is false. If there is none, returns the
@@ -293,7 +308,7 @@ impl Ring {
     }
 
     /// Moves the cursor to the first due time after `handled_until`.
-    fn find_cursor(&mut self) {
+    fn reset_cursor(&mut self) {
         self.lap_start = self.handled_until - self.handled_until % self.interval;
         let within = self.handled_until - self.lap_start;
         self.cursor = self.find(|entry| entry.phase <= within);
@@ -321,8 +336,9 @@ impl Ring {
         Some(NodeTime(self.lap_start + entries[self.cursor.index].phase))
     }
 
-    /// Takes the next due time at or before `now`, or skips all that are more than `tolerance` microseconds late.
-    fn next(&mut self, now: NodeTime, tolerance: u64) -> Option<Next> {
+    /// Takes the due time at the cursor, unless it is after `now`. If it is more than `tolerance`
+    /// microseconds late, skips all due times that are so late instead, and returns their number.
+    fn take_due(&mut self, now: NodeTime, tolerance: u64) -> Option<Next> {
         let due = self.due()?;
         if due > now {
             return None;
@@ -338,7 +354,8 @@ impl Ring {
         let slot = entries[self.cursor.index].slot;
         self.handled_until = due.0;
 
-        // Advance the cursor by one entry. `find_cursor` would skip other targets with the same due time.
+        // Advance the cursor by one entry. `reset_cursor` would move it past `handled_until`, and
+        // so skip other targets with the same due time.
         self.cursor.index += 1;
         if self.cursor.index == entries.len() {
             self.cursor.block += 1;
@@ -352,7 +369,7 @@ impl Ring {
     fn skip_to(&mut self, until: u64) -> u64 {
         let before = self.position();
         self.handled_until = until;
-        self.find_cursor();
+        self.reset_cursor();
         self.position().wrapping_sub(before)
     }
 }
@@ -464,9 +481,9 @@ mod tests {
     #[test]
     fn a_clock_jump_causes_no_extra_checks() {
         let mut schedule = three();
-        schedule.anchor(at(3_605_000));
+        schedule.follow_clock_jump(at(3_605_000));
         assert_eq!(drain(&mut schedule, at(3_605_050)), (vec![], 0));
-        schedule.anchor(at(5_000));
+        schedule.follow_clock_jump(at(5_000));
         assert_eq!(drain(&mut schedule, at(5_150)), (vec![1], 0));
     }
 

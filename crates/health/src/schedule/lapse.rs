@@ -1,4 +1,16 @@
 //! Finds the check that a target missed between its owner's failure and the takeover.
+//!
+//! Suppose that a target is checked at every full hour. Its owner dies at 11:59:58, and this node
+//! takes it over at 12:00:03. Unless this node makes up for the check of 12:00, the target goes
+//! unchecked for two hours. The time from 11:59:58 to 12:00:03 is the [`Lapse`].
+//!
+//! - A target's *due times* are one interval apart, and the same on every node. They are given as
+//!   [`NodeTime`], in microseconds on the node clock, which follows the wall clock. `cx.clock`
+//!   converts between that clock, the monotonic `Time` and the wall clock.
+//! - An *early check* runs ahead of its due time.
+//! - A *streak* consists of the consecutive results that have not changed a target's status yet. An
+//!   owner sends it to the *standbys*, the nodes that would take the target over, when it changes.
+//! - In a *handover*, a live owner keeps checking a target for a while after it has moved.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,24 +50,26 @@ pub(super) fn is_latest_streak(cx: &Context<'_>, row: &Row, age: Duration) -> bo
     micros(age) + until_next < micros(interval)
 }
 
-/// When the scheduled check before a target's latest one was due, on the wall clock. The latest may have been
-/// an early check.
+/// The due time before the one that a target's latest check belongs to, on the wall clock. For a
+/// target that is due at every full hour, this is 11:00 both after the scheduled check of 12:00 and
+/// after an early check at 11:40.
 pub(crate) fn previous_due(cx: &Context<'_>, slot: Slot) -> Wall {
     let row = cx.row(slot);
     let (interval, _timeout) = row.pace();
     let last_start = cx.active[slot.index()].last_start;
     let started = cx.clock.node(last_start);
 
-    // Find the due time that the latest check belongs to. A scheduled check starts a moment after it was due,
-    // and an early check belongs to the next due time.
+    // Find the due time that the latest check belongs to. A scheduled check starts a moment after
+    // its due time, so search from shortly before the start. For an early check, the same search
+    // finds the upcoming due time.
     let just_before_start = before(started, TICK.min(interval / 2));
     let latest_due = due_after(just_before_start, row, interval);
 
-    // The previous due time is one interval earlier. Convert it to the wall clock by its distance from the
-    // start of the latest check.
-    let distance_micros = (started.0 + micros(interval)).saturating_sub(latest_due.0);
+    // The previous due time is `latest_due - interval`. Only the start of the check can be
+    // converted to the wall clock, so go back from there by `started - (latest_due - interval)`.
+    let micros_before_start = (started.0 + micros(interval)).saturating_sub(latest_due.0);
     let Wall(started_millis) = cx.clock.wall(last_start);
-    Wall(started_millis.saturating_sub_unsigned(distance_micros / 1_000))
+    Wall(started_millis.saturating_sub_unsigned(micros_before_start / 1_000))
 }
 
 impl Lapse {
@@ -68,14 +82,14 @@ impl Lapse {
     ) -> Self {
         let members = cx.members();
         let now = cx.clock.node(cx.now);
-        let started = cx.clock.node(members.began());
+        let process_start = cx.clock.node(members.began());
         // This node does not know when it went down, and assumes that it was `PEER_TIMEOUT` before its start.
-        let before_restart = before(started, PEER_TIMEOUT);
+        let went_down = before(process_start, PEER_TIMEOUT);
 
         let Some(former) = former.filter(|name| **name != members.name) else {
             // No other node owned the targets, so they have not been checked since this node went down.
             return Self {
-                from: before_restart,
+                from: went_down,
                 until: now,
             };
         };
@@ -85,12 +99,13 @@ impl Lapse {
             // A live former owner keeps checking during the handover. Checks can have been missed only around
             // this node's own restart, while peers still regarded this node as the owner.
             return Self {
-                from: before_restart,
-                until: NodeTime(started.0 + micros(TICK)),
+                from: went_down,
+                until: NodeTime(process_start.0 + micros(TICK)),
             };
         }
 
-        // A dead or suspected owner may have stopped right after it sent its last packet.
+        // A dead or suspected owner may have stopped right after it sent its last packet, which was
+        // up to `TRANSIT` before that packet arrived. The lapse is limited to `SILENT_MAX`.
         let earliest = before(now, SILENT_MAX);
         let from = match members.last_packet_at(former) {
             Some(received) => before(cx.clock.node(received), TRANSIT).max(earliest),
@@ -99,10 +114,10 @@ impl Lapse {
         Self { from, until: now }
     }
 
-    /// If a newly acquired target has missed its last check during this lapse, and this node must make up for
-    /// it, returns when the check was due. `streak_age` is the age of the previous owner's last streak, if
-    /// this node has received one.
-    pub(super) fn missed(
+    /// Decides whether this node must make up for the last due check of a target that it has just
+    /// taken over. If so, returns when that check was due. `streak_age` is the age of the last
+    /// streak that this node has received from the previous owner.
+    pub(super) fn missed_due_time(
         self,
         cx: &Context<'_>,
         slot: Slot,
@@ -128,19 +143,24 @@ impl Lapse {
         let was_made_here = active
             .last_started()
             .is_some_and(|started| started + TRANSIT >= cx.clock.time(last_due));
-        if is_next_near || was_made_here || last_due > self.until {
+        let was_due_after_lapse = last_due > self.until;
+        if is_next_near || was_made_here || was_due_after_lapse {
             return None;
         }
 
-        if last_due > self.from {
+        let was_due_in_lapse = last_due > self.from;
+        if was_due_in_lapse {
             return Some(last_due);
         }
 
-        // The check was due before the lapse began, but is lost too if the owner failed before reporting its
-        // result. Repeat it only if waiting for the next check would delay a verdict for too long.
+        // The check was due before the lapse began, so the previous owner has started it. Its
+        // result is lost nevertheless if the owner failed before reporting it. The report can take
+        // one timeout for the check and another for the votes of the peers that confirm a failure.
         let reported_by = NodeTime(last_due.0 + micros(timeout * 2 + REPORT_TAKES));
         let was_reported = streak_age.is_some_and(|age| is_latest_streak(cx, row, age));
         let may_be_lost = reported_by > self.from && !was_reported;
+
+        // With a short interval, the next scheduled check replaces a lost result soon enough.
         (may_be_lost && interval > DELAY_MAX).then_some(last_due)
     }
 }

@@ -1,7 +1,11 @@
 //! Finds out whether a node keeps up with its checks, and how much capacity it lacks.
 //!
-//! A scheduled check is skipped if the target's previous check is still queued, or has only just left the
-//! queue. A probe for a peer's vote request also counts as skipped if it starts too late for the vote.
+//! The node counts its started and skipped checks in *windows* of [`OVERLOAD_WINDOW`]. For example,
+//! with 200 started and 100 skipped checks, it needs 50% more capacity.
+//!
+//! A scheduled check is skipped if the target's previous check is still queued, or has only just
+//! left the queue. A probe for a peer's vote request also counts as skipped if it starts too late
+//! for the vote.
 
 use base::Time;
 
@@ -11,7 +15,7 @@ use crate::timing::OVERLOAD_WINDOW;
 /// even a short burst can span two windows.
 const WINDOWS: u8 = 4;
 /// A capacity shortage below this percentage is not reported.
-const TOLERATED: u64 = 5;
+const TOLERATED_PERCENT: u64 = 5;
 
 /// Whether a node keeps up with its checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,15 +34,15 @@ pub(super) struct Overload {
     began: Option<(Time, u64)>,
     skipped: u64,
     /// The concurrency limit, if checks have waited for it in this window.
-    limit: Option<u32>,
+    limit_reached: Option<u32>,
     /// Whether the last window had a shortage.
-    was_short: bool,
+    had_shortage: bool,
     /// How many windows in a row have had the same result.
     windows_in_a_row: u8,
 }
 
 impl Overload {
-    pub(super) const fn skipped(&mut self) {
+    pub(super) const fn count_skipped(&mut self) {
         self.skipped += 1;
     }
 
@@ -46,33 +50,33 @@ impl Overload {
     /// total number of checks started so far. `limit` is the concurrency limit, if checks are waiting for it.
     pub(super) fn review(&mut self, now: Time, started: u64, limit: Option<u32>) -> Load {
         let (began, started_before) = *self.began.get_or_insert((now, started));
-        self.limit = self.limit.or(limit);
+        self.limit_reached = self.limit_reached.or(limit);
         if now.since(began) < OVERLOAD_WINDOW {
             return Load::Undecided;
         }
 
         // Take the counts of this window, and begin the next.
         self.began = Some((now, started));
-        let made = started - started_before;
+        let started_in_window = started - started_before;
         let skipped = std::mem::take(&mut self.skipped);
-        let limit = self.limit.take();
-        let missing_percent = (skipped * 100).div_ceil(made.max(1));
-        let is_short = missing_percent >= TOLERATED;
+        let limit_reached = self.limit_reached.take();
+        let missing_percent = (skipped * 100).div_ceil(started_in_window.max(1));
+        let has_shortage = missing_percent >= TOLERATED_PERCENT;
 
         // Report a result only once enough windows in a row agree.
-        if is_short != self.was_short {
-            self.was_short = is_short;
+        if has_shortage != self.had_shortage {
+            self.had_shortage = has_shortage;
             self.windows_in_a_row = 0;
         }
         self.windows_in_a_row = self.windows_in_a_row.saturating_add(1);
         if self.windows_in_a_row < WINDOWS {
             return Load::Undecided;
         }
-        if !is_short {
+        if !has_shortage {
             return Load::KeepsUp;
         }
 
-        let remedy = match limit {
+        let remedy = match limit_reached {
             Some(limit) => format!(
                 "it allows {limit} concurrent checks, so raise the file descriptor limit, shorten timeouts or add a node"
             ),
@@ -80,7 +84,7 @@ impl Overload {
         };
         Load::Overloaded(format!(
             "it needs {missing_percent}% more capacity: {skipped} of {} checks in {} s were skipped; {remedy}",
-            made + skipped,
+            started_in_window + skipped,
             now.since(began).as_secs()
         ))
     }
@@ -96,7 +100,7 @@ mod tests {
         let mut overload = Overload::default();
         assert_eq!(overload.review(Time::ZERO, 0, None), Load::Undecided);
         let each = (1..).zip(windows).map(|(n, skipped)| {
-            (0..*skipped).for_each(|_| overload.skipped());
+            (0..*skipped).for_each(|_| overload.count_skipped());
             overload.review(
                 Time::ZERO + OVERLOAD_WINDOW * n,
                 200 * u64::from(n),

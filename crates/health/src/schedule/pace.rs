@@ -1,9 +1,18 @@
 //! Limits how many checks are in flight, and how fast queued checks start.
 //!
-//! A check that is on time and within the concurrency limit starts at once. All others queue, the most
-//! overdue first. A token bucket releases them at 1.1 × the *steady rate*, which is the rate that the
-//! schedule needs. This avoids a burst after a stall, a lack of file descriptors or a clock jump. The factor
-//! is 1.35 while checks that a previous owner missed are queued.
+//! After a stall, a lack of file descriptors or a clock jump, thousands of checks may be late.
+//! Starting them all at once would flood the targets and this node. A check therefore starts at
+//! once only if it is on time and within the concurrency limit. All others wait in one of three
+//! queues: `due`, `missed` and `early`, in order of priority.
+//!
+//! - The *steady rate* is the number of checks per second that the schedule needs.
+//! - A *token bucket* releases the queued checks. It refills at 1.1 × the steady rate, or at 1.35 ×
+//!   while there is a backlog. Every check costs tokens, even one that was never queued, so the
+//!   queues get only the surplus. Tokens and rates are counted in millionths of a check.
+//! - The node is *crowded* from the moment that a due check finds the concurrency limit reached,
+//!   until the queue `due` is empty.
+//! - A busy node lets due checks wait for a few milliseconds, and starts them as a *group*.
+//! - A *slot* is a target's index on this node.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -83,17 +92,18 @@ impl Pace {
 
     /// Adds a target's checks to the rate that the schedule needs.
     pub(super) fn add(&mut self, interval: Duration) {
-        self.steady_rate += per_second(interval);
+        self.steady_rate += rate_of(interval);
         self.targets += 1;
     }
 
     pub(super) fn remove(&mut self, interval: Duration) {
-        self.steady_rate -= per_second(interval);
+        self.steady_rate -= rate_of(interval);
         self.targets -= 1;
     }
 
     /// Whether a due check that is `late` behind its scheduled time may start without queueing.
-    pub(super) fn has_capacity(&mut self, late: Duration) -> bool {
+    /// Marks the node as crowded if the concurrency limit is reached.
+    pub(super) fn may_start_at_once(&mut self, late: Duration) -> bool {
         self.is_crowded |= self.in_flight >= self.in_flight_max;
         (late <= ON_TIME || late <= ON_TIME + self.grouping()) && !self.is_crowded
     }
@@ -110,7 +120,7 @@ impl Pace {
     }
 
     /// Queues a check that a previous owner missed. It starts after due checks and before first checks.
-    pub(super) fn catch_up(&mut self, slot: Slot) {
+    pub(super) fn queue_missed(&mut self, slot: Slot) {
         self.missed.push_back(slot);
     }
 
@@ -128,7 +138,7 @@ impl Pace {
 
     /// How many probes for peers' vote requests may start now. They may not use the last quarter of the
     /// concurrency limit, which is reserved for this node's own checks.
-    pub(super) const fn spare(&self) -> u32 {
+    pub(super) const fn spare_for_peers(&self) -> u32 {
         (self.in_flight_max - self.in_flight_max / 4).saturating_sub(self.in_flight)
     }
 
@@ -139,29 +149,22 @@ impl Pace {
             .expect("every check ends once");
     }
 
-    /// Takes the next check from the queues, if the rate limit and the concurrency limit allow one to start.
+    /// Takes the next check from the queues, if the rate limit and the concurrency limit allow one
+    /// to start. The check costs no tokens until the caller reports it with [`Self::started`].
     pub(super) fn release(&mut self, now: Time) -> Option<Released> {
         self.refill(now);
         if self.tokens < CHECK_COST || self.in_flight >= self.in_flight_max {
             return None;
         }
 
-        // Due checks come first. At the concurrency limit, the checks outside the schedule get a small share
-        // of the starts, because they would otherwise starve.
-        let are_others_starving = self.is_crowded && self.due_in_a_row >= OFF_SCHEDULE_EVERY - 1;
-        let released = if (self.due.is_empty() || are_others_starving)
-            && let Some(slot) = self.missed.pop_front().or_else(|| self.early.pop_front())
-        {
-            self.due_in_a_row = 0;
-            Some(Released { slot, due: None })
+        // Due checks come first. On a crowded node their queue may never empty, so a new target
+        // would never get its early check. The other two queues therefore get a share of the
+        // starts.
+        let is_turn_of_others = self.is_crowded && self.due_in_a_row >= OFF_SCHEDULE_EVERY - 1;
+        let released = if self.due.is_empty() || is_turn_of_others {
+            self.pop_off_schedule().or_else(|| self.pop_due())
         } else {
-            self.due_in_a_row = self.due_in_a_row.saturating_add(1);
-            self.due
-                .pop()
-                .map(|Reverse((_overdue_since, due, slot))| Released {
-                    slot,
-                    due: Some(due),
-                })
+            self.pop_due()
         };
 
         // With the backlog gone, new checks may start without queueing again.
@@ -169,6 +172,23 @@ impl Pace {
             self.is_crowded = false;
         }
         released
+    }
+
+    /// Takes the next check from `missed`, or else from `early`.
+    fn pop_off_schedule(&mut self) -> Option<Released> {
+        let slot = self.missed.pop_front().or_else(|| self.early.pop_front())?;
+        self.due_in_a_row = 0;
+        Some(Released { slot, due: None })
+    }
+
+    /// Takes the most overdue check from `due`.
+    fn pop_due(&mut self) -> Option<Released> {
+        self.due_in_a_row = self.due_in_a_row.saturating_add(1);
+        let Reverse((_overdue_since, due, slot)) = self.due.pop()?;
+        Some(Released {
+            slot,
+            due: Some(due),
+        })
     }
 
     /// When the next queued check may start; `None` if there is none or only the concurrency limit
@@ -186,8 +206,8 @@ impl Pace {
 
     /// If the process has stalled, empties the queues `due` and `missed`, and returns their targets.
     pub(super) fn drain_after_stall(&mut self, now: Time) -> Vec<Slot> {
-        let could_have = self.deadline();
-        if could_have.is_none_or(|at| now.since(at) < STALL) {
+        let could_start_at = self.deadline();
+        if could_start_at.is_none_or(|at| now.since(at) < STALL) {
             return Vec::new();
         }
         self.is_crowded = false;
@@ -231,14 +251,17 @@ impl Pace {
     fn refill_rate(&self) -> u64 {
         let has_backlog = !self.missed.is_empty() || self.due.len() > LONG_QUEUE;
         let for_backlog = if has_backlog { self.steady_rate / 4 } else { 0 };
-        let minimum = if self.early.is_empty() {
+        // With few targets, a share of the steady rate is too little to empty a queue soon.
+        let for_small_node = if self.early.is_empty() {
             TOKENS_MIN
         } else {
+            // Top the steady rate up to `EARLY_RATE_MIN`.
             EARLY_RATE_MIN
                 .saturating_sub(self.steady_rate)
                 .max(TOKENS_MIN)
         };
-        self.steady_rate + self.steady_rate / 10 + for_backlog + minimum
+        let headroom = self.steady_rate / 10;
+        self.steady_rate + headroom + for_backlog + for_small_node
     }
 
     /// The bucket's capacity: the tokens for 50 ms of checks at the steady rate, plus `TOKENS_MIN`.
@@ -256,7 +279,8 @@ impl Pace {
     }
 }
 
-fn per_second(interval: Duration) -> u64 {
+/// The checks per second of one target with this interval, in millionths.
+fn rate_of(interval: Duration) -> u64 {
     1_000_000_000_000 / micros(interval).max(1)
 }
 
@@ -306,7 +330,7 @@ mod tests {
     fn checks_missed_by_a_previous_owner_start_at_a_raised_rate_before_first_checks() {
         let mut pace = pace_of(1_000, u32::MAX);
         (0..500).for_each(|i| pace.queue_early(Slot(i)));
-        (500..3_000).for_each(|i| pace.catch_up(Slot(i)));
+        (500..3_000).for_each(|i| pace.queue_missed(Slot(i)));
         pace.queue_due(Slot(3_000), Time(0), Time(0));
         let mut order = Vec::new();
         let mut by_second = [0; 4];
@@ -332,7 +356,7 @@ mod tests {
         let mut pace = pace_of(1_000, 1);
         pace.queue_early(Slot(0));
         pace.queue_due(Slot(1), Time(900_000), Time(900_000));
-        pace.catch_up(Slot(2));
+        pace.queue_missed(Slot(2));
         assert_eq!(pace.drain_after_stall(Time(1_000_000)), []);
         pace.started(Time(1_000_000));
         assert_eq!(
@@ -356,19 +380,20 @@ mod tests {
     #[test]
     fn a_punctual_check_starts_at_once_unless_the_concurrency_limit_holds_checks_back() {
         let mut pace = pace_of(10, 2);
-        assert!(pace.has_capacity(Duration::ZERO));
+        assert!(pace.may_start_at_once(Duration::ZERO));
         pace.started(Time(0));
         pace.started(Time(0));
-        assert!(!pace.has_capacity(Duration::ZERO));
+        assert!(!pace.may_start_at_once(Duration::ZERO));
         pace.queue_due(Slot(7), Time(0), Time(0));
         pace.ended();
         assert!(
-            !pace.has_capacity(Duration::ZERO),
+            !pace.may_start_at_once(Duration::ZERO),
             "no check overtakes a queued one"
         );
         assert!(pace.release(Time(1_000_000)).is_some());
         assert!(
-            pace.has_capacity(ON_TIME) && !pace.has_capacity(ON_TIME + Duration::from_micros(1))
+            pace.may_start_at_once(ON_TIME)
+                && !pace.may_start_at_once(ON_TIME + Duration::from_micros(1))
         );
     }
 
@@ -376,7 +401,7 @@ mod tests {
     fn at_the_concurrency_limit_a_new_target_is_checked_after_the_15_most_overdue_targets() {
         let mut pace = pace_of(1_000, 1);
         pace.started(Time(0));
-        assert!(!pace.has_capacity(Duration::ZERO));
+        assert!(!pace.may_start_at_once(Duration::ZERO));
         pace.ended();
         pace.queue_early(Slot(99));
         for i in 0..40 {

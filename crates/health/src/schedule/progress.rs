@@ -1,9 +1,19 @@
-//! Computes progress watermarks. Many pending verdicts or new targets can hold back an owner's regular
-//! (*settled*) watermark. A progress watermark then keeps other nodes from showing its targets as stale.
+//! Computes progress watermarks, which show that an owner's checks are running during a large
+//! outage.
 //!
-//! Among an owner's targets of one interval, take the one whose last result is oldest. The time of that
-//! result is the progress watermark. Finding it takes a scan, so this is done only while the settled
-//! watermark lags.
+//! A *watermark* is a time since which an owner has checked all its targets of one interval. Other
+//! nodes show a target as *stale* if no recent watermark covers it. A watermark can list up to
+//! [`EXCEPTIONS_MAX`] targets as *exceptions*, which it does not cover.
+//!
+//! The regular (*settled*) watermark also waits for each pending *verdict*, the decision whether a
+//! target changes its state. If hundreds of targets fail or are added at once, it *lags*, and all
+//! the owner's targets would become stale. The owner then also publishes a *progress* watermark,
+//! which ignores pending verdicts. Its time is that of the oldest last result among the targets
+//! that it covers. Finding that result takes a scan over several turns, so this is done only while
+//! the settled watermark lags.
+//!
+//! A [`Dated`] is a time on this node's clock that may precede the start of the process. A *slot*
+//! is a target's index on this node.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -12,13 +22,15 @@ use base::{Duration, Slot, Time, hash64};
 use model::State;
 
 use super::scan::Scan;
+use super::watermarks::is_watermarked;
 use crate::cluster::{Basis, Dated, EXCEPTIONS_MAX, OwnWatermark, Rounds};
 use crate::context::Context;
 use crate::targets::ActiveCheck;
 use crate::timing::RESTART;
 
-/// The time between two progress watermarks. Peers notify about an owner that is late for [`RESTART`], so one
-/// that has caught up must show it sooner, however long the interval is.
+/// The time between two progress watermarks. Peers raise an alert about an owner whose watermarks
+/// are late for [`RESTART`]. An owner that has caught up must therefore publish one sooner than
+/// that, however long the interval is.
 fn renewal(interval: Duration) -> Duration {
     (interval / 4).min(RESTART / 2)
 }
@@ -33,8 +45,9 @@ pub(super) struct Progress {
     pub(super) scan: Scan<Oldest>,
 }
 
-/// The targets whose last results are oldest. A watermark can exclude up to `EXCEPTIONS_MAX` targets, so the
-/// heap holds one target more. The result time of that extra target can become the watermark.
+/// The targets whose last results are oldest, with the times of those results. The newest of them
+/// is at the top of the heap. A watermark can exclude up to `EXCEPTIONS_MAX` targets, so the heap
+/// holds one target more, whose time can become the watermark.
 type Oldest = BinaryHeap<(Dated, Slot)>;
 
 impl Progress {
@@ -44,11 +57,11 @@ impl Progress {
             return;
         }
 
-        // Drop the timers that have expired.
+        // An interval is due for a new progress watermark once its entry in `renewals` has expired.
         let now = cx.now;
         self.renewals.retain(|_, at| *at > now);
 
-        // Scan for each lagging interval that has no timer running, and start its timer.
+        // Scan for each lagging interval that is due, and note when it will be due again.
         let mut due = BTreeMap::new();
         for (interval, _total) in cx.freshness.rounds.lagging(now) {
             if let Entry::Vacant(timer) = self.renewals.entry(interval) {
@@ -113,10 +126,10 @@ fn watermark(
 /// Adds a target to `oldest` if its last result is among the oldest that the scan has seen so far. The top of
 /// the heap is the newest of those, and is dropped when the heap overflows.
 fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &ActiveCheck) {
-    // The other evidence below can only make the result newer, so most targets are rejected by this node's
-    // own checks, without reading a row.
+    // Most targets can be rejected without the cost of reading their rows. `last_result` below is
+    // never older than `checked_here`, so it cannot enter a full heap if `checked_here` cannot.
     let is_full = oldest.len() > EXCEPTIONS_MAX;
-    let checked_here = own_evidence(active);
+    let checked_here = last_check_here(active);
     if is_full
         && let Some(&(newest_kept, _)) = oldest.peek()
         && checked_here.is_some_and(|at| at >= newest_kept)
@@ -127,7 +140,7 @@ fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &Activ
     // No watermark covers a target that is paused, or that no node can probe.
     let row = cx.row(slot);
     let owned = cx.owned(slot);
-    if row.is_paused() || owned.is_fallback {
+    if !is_watermarked(row, owned) {
         return;
     }
 
@@ -147,10 +160,12 @@ fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &Activ
     }
 }
 
-/// Returns when this node last checked a target. For a target that is up, the time is capped at the last
-/// passed check plus the time that a verdict takes. The cap makes a target stale if it keeps failing without
-/// reaching a verdict.
-fn own_evidence(active: &ActiveCheck) -> Option<Dated> {
+/// The time of this node's last check of a target, as far as a progress watermark may rely on it.
+///
+/// A target that is up but keeps failing should be down within `verdict_time` of its last pass.
+/// Later checks do not count. If the verdict is stuck, the target thus becomes stale instead of
+/// being shown as up indefinitely.
+fn last_check_here(active: &ActiveCheck) -> Option<Dated> {
     let checked = active.checked.get()?;
     if active.counters.state != State::Up {
         return Some(checked);

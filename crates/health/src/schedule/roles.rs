@@ -1,12 +1,25 @@
 //! This node's role for each target: owner, active standby, or handing over.
 //!
-//! A target's due times depend on its name, so a new owner continues the old owner's schedule. A
-//! node that loses a target keeps checking it for one interval plus a second, because the new owner
-//! may not know yet. The first standby of a suspected owner starts checking at once.
+//! A target must be checked even while it moves between nodes that learn of the move at different
+//! times. Its due times depend only on its definition, so every node that checks it follows the
+//! same schedule.
 //!
-//! A *standby* is a node that would take a target over. `Owned::three` lists a target's owner and its first
-//! two standbys, each as the index of its name. A node *yields* a target that it cannot check to the next
-//! node.
+//! - The *owner* checks a target and writes its status. A *standby* is a node that would take the
+//!   target over. `Owned::three` lists a target's owner and its first two standbys, each as the
+//!   index of its name.
+//! - An *active standby* checks the target without writing its status. The first standby becomes
+//!   active as soon as the owner is *suspected* of being dead.
+//! - A node that loses a target is *handing over*. It keeps checking for one interval plus a
+//!   second, because the new owner may not know yet.
+//! - A node *yields* a target that it cannot check, for example for lack of a network, so that the
+//!   next node becomes the owner. It *must retry* the target, as an active standby, if all nodes
+//!   have yielded it or if the owner is *draining*, which means giving up all its targets.
+//! - A [`Lapse`] is a period in which a target may have gone unchecked. A node that takes the
+//!   target over makes up for the last check if it was due in that period.
+//! - A *streak* consists of the consecutive results that have not changed a target's status yet.
+//! - A *round* is a pass over an owner's targets, after which it tells its peers that they are
+//!   fresh.
+//! - A *slot* is a target's index on this node. A `Defect` is a bug that only tests switch on.
 
 use std::sync::Arc;
 
@@ -14,6 +27,7 @@ use base::{Duration, Slot, Time};
 use ownership::Change;
 
 use super::checks::renew_ticket;
+use super::watermarks::name_index;
 use super::{Effect, Lapse, Scheduler};
 use crate::context::Context;
 use crate::defect::Defect;
@@ -23,10 +37,11 @@ use crate::verdicts::Verdicts;
 
 /// A pass over all targets that updates this node's roles, a slice at a time.
 #[derive(Debug)]
-pub(super) struct Review {
+pub(super) struct RoleReview {
     /// If set, the pass visits only the targets that this suspected member owns and for which this node is
     /// the first standby.
     suspect: Option<Arc<str>>,
+    /// The slot at which the pass continues.
     next: Slot,
 }
 
@@ -35,8 +50,8 @@ fn own_index(cx: &mut Context<'_>) -> u16 {
     cx.freshness.assignments.place(&cx.cluster.members().name)
 }
 
-/// Whether this node must check a target at once, because the `former` owner has yielded it. The target's
-/// last check then had no result.
+/// Whether this node must check a target at once, because the `former` owner has yielded it. That
+/// owner's last check had no result, so the target is in effect unchecked.
 fn is_urgent_after_yield(
     cx: &Context<'_>,
     verdicts: &Verdicts,
@@ -49,8 +64,8 @@ fn is_urgent_after_yield(
     let yields = verdicts.yields();
     let row = cx.row(slot);
 
-    // If other nodes have yielded the target, assume that a dead owner has yielded it too. On a lossy link,
-    // the owner may have been declared dead before its yield arrived.
+    // On a lossy link, the former owner may be declared dead before the news of its yield arrives.
+    // If any other node has yielded the target, assume that the dead owner has too.
     let is_former_dead = || cx.members().living(former).is_none();
     let has_former_given_up = yields.has_yielded(former, row.name())
         || (is_former_dead() && yields.is_yielded(row.name()));
@@ -58,15 +73,17 @@ fn is_urgent_after_yield(
         return false;
     }
 
-    // This node has already tried the target in vain.
+    // If this node has yielded the target too, another attempt is unlikely to get a result.
     if yields.has_yielded(&cx.members().name, row.name()) {
         return false;
     }
 
-    // The next due time is too late if the interval is long, or if many nodes must try the target in turn to
-    // find out that no node can check it.
+    // Waiting for the next due time takes too long if the interval is long. It also does once
+    // several nodes have yielded the target: perhaps no node can check it, and each would add an
+    // interval to the time until the user learns that.
     let (interval, _timeout) = row.pace();
-    interval > PEER_TIMEOUT || yields.nodes(row.name()).count() > 2
+    let yielding_nodes = || yields.nodes(row.name()).count();
+    interval > PEER_TIMEOUT || yielding_nodes() > 2
 }
 
 impl Scheduler {
@@ -107,8 +124,9 @@ impl Scheduler {
         Some(Lapse::of(cx, &self.suspects, former_owner))
     }
 
-    /// Updates this node's role for a target from the target's owners. If the node starts to check the
-    /// target, it makes up for a check that was missed during `lapse`.
+    /// Updates this node's role for a target from the target's owner and standbys. If the node
+    /// starts to check the target or becomes its owner, it makes up for a check that was missed
+    /// during `lapse`.
     pub(crate) fn update_role(
         &mut self,
         cx: &mut Context<'_>,
@@ -120,9 +138,10 @@ impl Scheduler {
         let [owner, first_standby, _] = cx.owned(slot).three;
         let should_own = owner == me;
 
-        // A node that does not own the target still checks it in two cases: it is the first standby of a
-        // suspected owner, or it has yielded the target and the present owner cannot be relied on either.
-        let is_owner = |name: &Arc<str>| cx.freshness.assignments.place(name) == owner;
+        // A node that does not own the target still checks it in two cases. Either it is the first
+        // standby of a suspected owner, or it has yielded the target but must retry it, because the
+        // present owner cannot check it either or is draining.
+        let is_owner = |name: &Arc<str>| name_index(cx, name) == owner;
         let stands_in_for_suspect = first_standby == me && self.suspects.iter().any(is_owner);
         let should_stand_by = stands_in_for_suspect || verdicts.must_retry(cx, slot);
 
@@ -169,17 +188,19 @@ impl Scheduler {
         }
 
         cx.active[slot.index()].role = role;
+
         // This node already checks the target, but may have begun only after the last due time. If no node
         // ran the check at that time and the interval is long, queue the check now.
-        let missed = lapse.and_then(|lapse| lapse.missed(cx, slot, streak_age));
+        let missed = lapse.and_then(|lapse| lapse.missed_due_time(cx, slot, streak_age));
         if missed.is_some() && cx.active[slot.index()].interval > PEER_TIMEOUT {
             self.catch_up(cx.active, slot);
         }
     }
 
-    /// Starts to check a target for which this node had no role: creates its counters, schedules it, and has
-    /// the agent prepare its probe. Also makes up for a check that was missed during `lapse`. `streak_age` is
-    /// the age of the last streak that the previous owner sent.
+    /// Starts to check a target for which this node had no role: creates its counters from any
+    /// streak that it has inherited, schedules it, and has the agent prepare its probe. Also makes
+    /// up for a check that was missed during `lapse`. `streak_age` is the age of the last streak
+    /// that the previous owner sent.
     fn start_checking(
         &mut self,
         cx: &mut Context<'_>,
@@ -190,19 +211,22 @@ impl Scheduler {
     ) {
         let row = cx.row(slot);
         let definition = row.scheduled();
-        // `stopped` has the start of this node's last check, if it has checked the target recently.
-        let last_start = self.stopped.remove(slot);
+        // This is `Some` if this node has stopped checking the target only recently.
+        let last_start = self.last_starts_of_stopped.remove(slot);
 
-        // A target was *unattended* if no other node can have checked it while this node was restarting.
-        let is_first_role_since_start =
-            last_start.is_none() && cx.now.since(cx.members().began()) < SILENT_MAX;
-        let was_unattended =
-            cx.is_alone || (is_first_role_since_start && !cx.cluster.was_covered(slot));
+        // A target was *unattended* if no other node can have checked it while this node was down:
+        // there are no peers, or none of its owner and standbys was running then.
+        let has_just_booted = cx.now.since(cx.members().began()) < SILENT_MAX;
+        let is_first_role_since_boot = has_just_booted && last_start.is_none();
+        let had_running_peer = || cx.cluster.was_covered(slot);
+        let was_unattended = cx.is_alone || (is_first_role_since_boot && !had_running_peer());
 
-        // The first check runs ahead of the schedule if the target's status is missing or may be outdated.
+        // The first check runs ahead of the schedule if the target's status is missing or may be
+        // outdated. The schedule queues that check when it adds a target whose `was_checked` is
+        // false.
         let has_status = row.transition() > 0;
-        let ignores_schedule = Defect::TakeoverWithoutPhase.is_in(cx.defect);
-        let needs_early_check = !has_status || was_unattended || ignores_schedule;
+        let is_off_schedule_by_injected_bug = Defect::TakeoverWithoutPhase.is_in(cx.defect);
+        let needs_early_check = !has_status || was_unattended || is_off_schedule_by_injected_bug;
 
         let (counters, onset) = self.inherit_streak(cx, row, was_unattended);
         let active = ActiveCheck {
@@ -221,27 +245,29 @@ impl Scheduler {
         }
         renew_ticket(&mut cx.active[slot.index()]);
 
-        if ignores_schedule {
+        if is_off_schedule_by_injected_bug {
             self.check_soon(cx.active, slot);
         }
         self.schedule(slot, &definition);
-        if let Some(due) = lapse.and_then(|lapse| lapse.missed(cx, slot, streak_age)) {
-            self.missed.push((due, slot));
+        if let Some(due) = lapse.and_then(|lapse| lapse.missed_due_time(cx, slot, streak_age)) {
+            self.missed_due_times.push((due, slot));
         }
         self.effects
             .push_back(Effect::Define(slot, definition, row.source));
     }
 
-    /// Ends this node's role for a target, if it has one, and takes the target off the schedule.
+    /// Ends this node's role for a target, if it has one. Takes the target off the schedule, drops
+    /// its counters, and tells the rest of the node.
     pub(crate) fn stop_checking(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let active = &cx.active[slot.index()];
         let mut last_start = active.last_start;
         match active.role {
             Role::None => return,
             Role::Owner => self.disown(cx, slot),
-            Role::ActiveStandby => self.keep_streak(cx, slot),
-            // A failure or a running check is dropped with the role. Forget that the check was made, so that
-            // it is repeated if the target returns.
+            Role::ActiveStandby => self.keep_standby_streak(cx, slot),
+            // The failures counted here, and the result of a running check, are lost with the role.
+            // `Time::ZERO` stands for "never checked", so that this node repeats the check if the
+            // target returns to it.
             Role::HandingOver if active.in_flight || active.has_failures() => {
                 last_start = Time::ZERO
             }
@@ -250,7 +276,7 @@ impl Scheduler {
 
         self.unschedule(slot, &cx.row(slot).scheduled());
         // Remember the last check, so that it is not made twice if the target returns soon.
-        self.stopped.insert(slot, last_start);
+        self.last_starts_of_stopped.insert(slot, last_start);
         cx.active.deactivate(slot);
         self.effects.push_back(Effect::Stopped(slot));
     }
@@ -281,9 +307,9 @@ impl Scheduler {
         Some(slot)
     }
 
-    /// Drops the entries of `stopped` that are older than [`SILENT_MAX`], because no takeover needs them.
+    /// Forgets the last checks that are older than [`SILENT_MAX`], because no takeover needs them.
     pub(crate) fn forget_stopped(&mut self, now: Time) {
-        let expired = std::iter::from_fn(|| self.stopped.take_due(now - SILENT_MAX));
+        let expired = std::iter::from_fn(|| self.last_starts_of_stopped.take_due(now - SILENT_MAX));
         expired.take(self.scan_max).for_each(drop);
     }
 
@@ -301,39 +327,40 @@ impl Scheduler {
         is_news
     }
 
-    /// Begins or restarts a [`Review`] of this node's roles for the targets of `suspect`, or for all targets.
+    /// Begins or restarts a [`RoleReview`] for the targets of `suspect`, or for all targets.
     pub(crate) fn begin_review(&mut self, suspect: Option<Arc<str>>) {
-        self.reviews.retain(|review| review.suspect != suspect);
+        self.role_reviews.retain(|review| review.suspect != suspect);
         let next = Slot(0);
-        self.reviews.push_back(Review { suspect, next });
+        self.role_reviews.push_back(RoleReview { suspect, next });
     }
 
     pub(crate) fn is_reviewing(&self) -> bool {
-        !self.reviews.is_empty()
+        !self.role_reviews.is_empty()
     }
 
-    /// Advances the oldest [`Review`] to the next target whose role must be updated, and returns that target
-    /// with the period in which it may have gone unchecked.
+    /// Advances the oldest [`RoleReview`] to the next target whose role must be updated, and
+    /// returns that target with the period in which it may have gone unchecked.
     ///
-    /// Returns `None` once all reviews are finished, but also if this turn may handle no more targets, or
-    /// while the owners are being recomputed. A later call then continues.
+    /// Returns `None` once all reviews are finished, but also if this turn may handle no more
+    /// targets, or while the owners are being recomputed. A later call then continues.
     pub(crate) fn next_review(&mut self, cx: &mut Context<'_>) -> Option<(Slot, Lapse)> {
+        // While targets are moving, their records may still list the previous owners.
         while !cx.cluster.ownership.has_moves()
-            && let Some(Review { suspect, next }) = self.reviews.front_mut()
+            && let Some(RoleReview { suspect, next }) = self.role_reviews.front_mut()
         {
             let me = own_index(cx);
-            let suspect_index = suspect
-                .as_ref()
-                .map(|name| cx.freshness.assignments.place(name));
+            let suspect_index = suspect.as_ref().map(|name| name_index(cx, name));
 
             while next.index() < cx.targets.rows().capacity() {
-                // An empty slot costs nothing. Every other uses up a part of the turn's slice.
+                // A turn may handle only a limited number of targets (its `slice`). Empty slots do
+                // not count. At the limit, `next` stays, so that a later call resumes at this slot.
                 let slot = *next;
                 if !cx.is_live(slot) {
                     next.0 += 1;
                     continue;
                 }
-                if !cx.cluster.slice.take() {
+                let is_within_limit = cx.cluster.slice.take();
+                if !is_within_limit {
                     return None;
                 }
                 next.0 += 1;
@@ -351,7 +378,7 @@ impl Scheduler {
             }
 
             // This review has visited every slot.
-            self.reviews.pop_front();
+            self.role_reviews.pop_front();
         }
         None
     }
@@ -365,9 +392,11 @@ mod tests {
     fn one_turn_drops_a_limited_number_of_expired_entries_for_stopped_targets() {
         let mut scheduler = Scheduler::new(1, 1);
         for n in 0..1_000 {
-            scheduler.stopped.insert(Slot(n), Time(n.into()));
+            scheduler
+                .last_starts_of_stopped
+                .insert(Slot(n), Time(n.into()));
         }
         scheduler.forget_stopped(Time::ZERO + SILENT_MAX * 2);
-        assert_eq!(scheduler.stopped.first(), Some(Time(32)));
+        assert_eq!(scheduler.last_starts_of_stopped.first(), Some(Time(32)));
     }
 }

@@ -1,4 +1,11 @@
 //! A pass over the targets that this node owns, which may take several ticks.
+//!
+//! Visiting a million targets at once would delay checks and packets, so each call visits only a
+//! part of them. The caller selects check intervals, and the pass collects one value for each, such
+//! as the list of that interval's targets with the oldest results.
+//!
+//! [`ActiveChecks`] holds the state of the targets that this node checks. A target's *position* is
+//! its place in there, which differs from its *slot*, its index among all targets.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +16,10 @@ use crate::targets::{ActiveCheck, ActiveChecks, Role};
 /// The state of one pass, which collects a `T` for each selected check interval.
 #[derive(Debug, Default)]
 pub(super) struct Scan<T> {
+    /// The value that has been collected so far for each selected interval. Empty between passes.
     found: BTreeMap<Duration, T>,
     /// The position in `ActiveChecks` at which the pass continues.
-    next: usize,
+    next_position: usize,
     /// Targets that were added or changed since the last `advance`. The pass may have skipped them.
     changed: Vec<Slot>,
 }
@@ -23,7 +31,7 @@ impl<T> Scan<T> {
 
     pub(super) fn begin(&mut self, intervals: BTreeMap<Duration, T>) {
         self.found = intervals;
-        self.next = 0;
+        self.next_position = 0;
     }
 
     /// Makes a running pass visit a target again.
@@ -33,10 +41,12 @@ impl<T> Scan<T> {
         }
     }
 
-    /// Continues the pass over the next `limit` positions of `checks`. Calls `visit` for each owned target
-    /// whose interval is selected, with the value that is being collected for that interval.
+    /// Continues the pass over the changed targets and the next `limit` positions of `checks`.
+    /// Calls `visit` for each owned target whose interval is selected, with the value that is being
+    /// collected for that interval.
     ///
-    /// Returns the collected values if the pass has ended with this call, and otherwise an empty map.
+    /// Returns the collected values if the pass has ended with this call, and otherwise an empty
+    /// map.
     pub(super) fn advance(
         &mut self,
         checks: &ActiveChecks,
@@ -51,7 +61,7 @@ impl<T> Scan<T> {
             .changed
             .drain(..)
             .map(|slot| (slot, &checks[slot.index()]));
-        for (slot, active) in changed.chain(checks.part(self.next, limit)) {
+        for (slot, active) in changed.chain(checks.part(self.next_position, limit)) {
             if active.role == Role::Owner
                 && let Some(found) = self.found.get_mut(&active.interval)
             {
@@ -59,8 +69,8 @@ impl<T> Scan<T> {
             }
         }
 
-        self.next = self.next.saturating_add(limit);
-        if self.next < checks.positions() {
+        self.next_position = self.next_position.saturating_add(limit);
+        if self.next_position < checks.positions() {
             return BTreeMap::new();
         }
         std::mem::take(&mut self.found)

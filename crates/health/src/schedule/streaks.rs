@@ -1,11 +1,26 @@
-//! Keeps streaks (counts of failures or successes short of a verdict) across takeovers and restarts.
+//! Keeps streaks across takeovers and restarts.
 //!
-//! An owner sends its streaks to its standbys and to the next owner. Each of these nodes saves to disk the
-//! streaks that would take long to count again, because after a restart it may be the only node that returns.
-//! An inherited streak leads to a verdict only after at least one new check.
+//! A *streak* consists of the consecutive results that have not changed a target's status yet.
+//! `fall` failures or `rise` successes lead to a *verdict*, the decision to change it. Suppose that
+//! an hourly target with `fall: 3` has failed twice when its owner dies. If the new owner counted
+//! from zero, the alert would be two hours late.
 //!
-//! A streak belongs to one status, which the number of its *transition* identifies. A streak is *at rest* if
-//! it is empty. Its *onset* says when the target began to fail.
+//! An owner therefore sends its streaks to its *standbys*, the nodes that would take a target over,
+//! and to the next owner. Each of these nodes saves to disk the streaks that would take long to
+//! count again, because after a restart it may be the only node that returns. An inherited streak
+//! leads to a verdict only after at least one new check.
+//!
+//! - A target that this node checks has its streak in its [`Counters`]. A [`Streak`] is the form
+//!   that is sent. A streak is *kept* while this node holds it in memory for a later takeover, and
+//!   *saved* while it is on disk.
+//! - A streak is *at rest* if it is empty. Its *onset* has the times of the last pass and the first
+//!   failure.
+//! - A streak belongs to one status, which the number of its *transition* identifies.
+//! - A changed streak is *dirty* until it is *flushed*, which means saved and sent.
+//! - A target has an *outage* if it is down, or if it fails but too few nodes could confirm that.
+//! - In a *handover*, a former owner keeps checking a target for a while. An *active standby*
+//!   checks a target that it does not own, for example because the owner may be dead.
+//! - A *slot* is a target's index on this node, and its *row* holds its definition and its status.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
@@ -48,17 +63,17 @@ impl KeptStreak {
     fn is_usable(&self, cx: &Context<'_>, row: &Row, was_unattended: bool) -> bool {
         let interval = interval_of(row);
         let is_about_current_status = self.streak.transition == row.transition();
-        let is_current =
-            is_about_current_status && is_recent_enough(interval, cx.now.since(self.since));
-        if !is_current {
+        let kept_for = cx.now.since(self.since);
+        if !is_about_current_status || !is_recent_enough(interval, kept_for) {
             return false;
         }
         if !self.is_restored {
             return true;
         }
 
-        // A streak from disk is usable only if no other node can have checked the target since the streak was
-        // saved. That holds if no check has been due, or if no peer took the target over.
+        // A streak from disk lacks the results of any checks that other nodes made while this node
+        // was down. It is usable if no check has been due since it was saved. If no peer took the
+        // target over, it need only have been recent when it was read.
         is_latest_streak(cx, row, self.age(cx.now))
             || (was_unattended && is_recent_enough(interval, self.age_then))
     }
@@ -76,7 +91,7 @@ pub(super) struct Streaks {
     /// Targets whose streaks are on this node's disk.
     saved: BTreeSet<Arc<str>>,
     /// Targets whose streaks are saved only at shutdown.
-    unsaved: BTreeSet<Slot>,
+    save_at_shutdown: BTreeSet<Slot>,
     /// Targets whose streaks have changed since the last flush.
     dirty: Vec<Slot>,
     pub(super) flush_at: Time,
@@ -167,8 +182,8 @@ pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
     let active = &cx.active[slot.index()];
     if active.role == Role::Owner && !active.counters.is_at_rest() {
         let streak = current_streak(cx, cx.row(slot));
-        let to_senders = false;
-        cx.cluster.send_streak(slot, &streak, to_senders);
+        let to_alert_senders = false;
+        cx.cluster.send_streak(slot, &streak, to_alert_senders);
     }
 }
 
@@ -187,7 +202,9 @@ fn is_costly_to_lose(interval: Duration, failures: u16) -> bool {
     interval * failures.into() > DELAY_MAX
 }
 
-/// Whether an owned target is up or new, but has begun to fail.
+/// Whether an owned target has failures that have not changed its status yet. An `unknown` target
+/// counts only until it has `fall` of them, whereas one that is up counts until it is declared
+/// down.
 fn is_failing(active: &ActiveCheck) -> bool {
     let counters = &active.counters;
     let is_pending = counters.state != State::Down && counters.failures < active.rule.fall;
@@ -232,8 +249,9 @@ impl Scheduler {
         self.streaks.saved.insert(Arc::clone(name))
     }
 
-    /// Handles a streak from another node, which is or was the target's owner. If this node owns the target,
-    /// the streak is merged into its counters. Otherwise it is kept in case this node takes the target over.
+    /// Handles a streak from another node, which is or was the target's owner. If this node owns
+    /// the target, the streak is merged into its counters. Otherwise it is kept in case this node
+    /// takes the target over, and its copy on disk is updated.
     pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
         let slot = cx.slot_of(&streak.target);
         if let Some(slot) = slot
@@ -243,7 +261,9 @@ impl Scheduler {
             return self.merge_streak(cx, slot, &streak);
         }
 
-        // If the sender is in the middle of a check, the streak is already one interval old.
+        // If the sender is in the middle of a check, the streak ends with the check before that
+        // one, and so is already one interval old. At a takeover, that age shows that a result is
+        // missing.
         let age = match slot {
             Some(slot) if streak.is_checking => interval_of(cx.row(slot)),
             _ => Duration::ZERO,
@@ -252,20 +272,23 @@ impl Scheduler {
         self.save_received_streak(cx, &streak);
     }
 
-    /// Merges a received streak into the counters of a target that this node already owns. The previous
-    /// owner may have run one more check.
+    /// Merges a received streak into the counters and the onset of a target that this node already
+    /// owns. The previous owner may have run one more check during the handover.
     fn merge_streak(&mut self, cx: &mut Context<'_>, slot: Slot, received: &Streak) {
         // A streak is valid only for the status during which it was counted.
         if received.transition != cx.row(slot).transition() {
             return;
         }
 
-        // The received streak replaces this node's in two cases. First, it has more failures, and no pass
-        // here may have ended them since.
+        // The received streak replaces this node's in two cases. In the first, it has more
+        // failures. That does not count if a check may have passed here after them, which would
+        // have ended them.
         let may_be_outdated = may_have_passed_later(cx, slot, received.onset);
         let active = &mut cx.active[slot.index()];
         let adds_failures = received.failures > active.counters.failures && !may_be_outdated;
-        // Second, it shows that the target has passed, and this node's failures are merely inherited.
+
+        // In the second, the sender has seen the target pass. That ends the failures that this node
+        // has inherited, but not those of its own checks (`has_failed`).
         let has_only_inherited_failures = active.has_failures() && !active.has_failed;
         let ends_failures = received.failures == 0 && has_only_inherited_failures;
 
@@ -292,9 +315,11 @@ impl Scheduler {
         };
         let row = cx.row(slot);
 
-        // `expire_streaks` deletes only the streaks in `kept` from disk, so do not save any other streak.
+        // A streak is missing from `kept` if it is empty or there was no room. Such a streak must
+        // not be saved, because `expire_streaks` looks only at `kept` and would never delete it.
         let is_kept = self.streaks.kept.contains_key(row.name());
-        let may_lead_to_outage = row.transition() == streak.transition && !row.is_outage();
+        let is_about_current_status = row.transition() == streak.transition;
+        let may_lead_to_outage = is_about_current_status && !row.is_outage();
         let is_worth_saving =
             is_kept && may_lead_to_outage && is_costly_to_lose(interval_of(row), streak.failures);
         if !is_worth_saving {
@@ -333,8 +358,12 @@ impl Scheduler {
         }
     }
 
-    /// Takes responsibility for the streak of a target that this node has just begun to own. Sends and saves
-    /// the streak as its own, or deletes any saved one if there is none.
+    /// Takes responsibility for the streak of a target that this node has just begun to own, and
+    /// whose counters are already set. Drops the kept streak. Sends and saves the counters as this
+    /// node's own streak, or deletes any saved streak if they are empty.
+    ///
+    /// If the target has already failed `fall` times and has a long interval, this also requests a
+    /// check ahead of the schedule.
     pub(super) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let row = cx.row(slot);
         let inherited_failures = match self.streaks.kept.remove(row.name()) {
@@ -347,13 +376,15 @@ impl Scheduler {
             return self.delete_streak(row.name());
         }
 
-        // A standby or the previous owner may have counted enough failures for `down` without writing that
-        // status. The verdict needs one more check, which must not wait for a long interval.
+        // A standby or the previous owner may have counted enough failures for `down` without
+        // writing that status. Inherited counters are capped below `fall`, so the kept streak must
+        // be consulted too. The verdict needs one more check, which must not wait for a long
+        // interval.
         let has_enough_failures =
             inherited_failures.max(active.counters.failures) >= active.rule.fall;
         let is_verdict_pending = has_enough_failures && !row.is_outage();
         if is_verdict_pending && active.interval > DELAY_MAX {
-            // Keep a distance of `RECHECK` from this node's last check.
+            // Check as soon as possible, but at least `RECHECK` after this node's last check.
             let earliest = active.last_started().map(|started| started + RECHECK);
             match earliest {
                 Some(at) if at > cx.now => self.effects.push_back(Effect::Retry(slot, at)),
@@ -364,7 +395,7 @@ impl Scheduler {
     }
 
     /// Keeps the failures that this node counted as an active standby, in case it checks the target again.
-    pub(super) fn keep_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
+    pub(super) fn keep_standby_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let row = cx.row(slot);
         let active = &cx.active[slot.index()];
         if active.has_failed && active.counters.failures > 0 {
@@ -376,8 +407,9 @@ impl Scheduler {
         }
     }
 
-    /// Keeps a streak for a later takeover, in place of the target's previous one. The streak was `age_then`
-    /// old at `since`. An empty streak only removes the previous one.
+    /// Keeps a streak for a later takeover, in place of the target's previous one. The streak was
+    /// `age_then` old at `since`. An empty streak only removes the previous one. Once [`KEPT_MAX`]
+    /// streaks are kept, those of further targets are dropped.
     fn remember_streak(&mut self, streak: Streak, since: Time, age_then: Duration) {
         let kept = &mut self.streaks.kept;
         if streak.is_at_rest() {
@@ -478,14 +510,15 @@ impl Scheduler {
     }
 
     pub(crate) fn is_flush_due(&self, now: Time) -> bool {
-        let has_unwritten = !self.streaks.flushing.is_empty() || !self.streaks.unsaved.is_empty();
+        let has_unwritten =
+            !self.streaks.flushing.is_empty() || !self.streaks.save_at_shutdown.is_empty();
         self.streaks.deadline().is_some_and(|due| due <= now) || (self.is_stopping && has_unwritten)
     }
 
     /// Begins to send the changed streaks to the standbys and the disk.
     pub(crate) fn flush_streaks(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         if self.is_stopping {
-            for slot in std::mem::take(&mut self.streaks.unsaved) {
+            for slot in std::mem::take(&mut self.streaks.save_at_shutdown) {
                 self.streak_changed(cx, slot);
             }
         }
@@ -502,7 +535,9 @@ impl Scheduler {
         }
     }
 
-    /// Resends one slice of streaks to one of the members for which [`Self::repeat_streaks`] was called.
+    /// Resends streaks to one of the members for which [`Self::repeat_streaks`] was called. Handles
+    /// as many failing targets as one turn allows, and sends only the streaks that would take long
+    /// to count again.
     pub(super) fn continue_repeats(&mut self, cx: &mut Context<'_>) {
         let Some((member, from)) = self.streaks.repeats.pop_first() else {
             return;
@@ -541,22 +576,26 @@ impl Scheduler {
         }
     }
 
-    /// Saves the changed streak of one target to disk, and sends it to the nodes that need it.
+    /// Flushes the streak of one target, if it is dirty and this node is responsible for it. An
+    /// owner updates the copy on disk. The streak then goes to the target's standbys and any new
+    /// owner, to the owners of its dependencies, and in some cases to the nodes that send alerts.
     fn flush_streak(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts, slot: Slot) {
         // The target may have been removed or handed over since it was queued for the flush.
         let active = &mut cx.active[slot.index()];
         let has_changed = std::mem::take(&mut active.is_streak_dirty);
         let is_owner = active.role == Role::Owner;
 
-        // After a handover, the former owner sends the streak from its last check. It does not send a streak
-        // that an inconclusive check has reset, so that the new owner keeps the earlier failures.
+        // During a handover, the former owner owes the new one the streak from its last check. An
+        // empty streak is sent only if a check has confirmed the status. It can also be empty
+        // because this node has lost its network and discarded its failures. Sending that would
+        // erase failures on the new owner that may be real.
         let is_informative = active.confirms_status || !active.counters.is_at_rest();
         let is_owed_to_new_owner = active.owes_streak && is_informative;
         let must_send = has_changed && (is_owner || is_owed_to_new_owner);
         if !must_send {
             return;
         }
-        // While a check is running, the streak with its result is still owed.
+        // If a check is still running, the new owner must also get the streak that follows it.
         if !active.in_flight {
             active.owes_streak = false;
         }
@@ -572,12 +611,14 @@ impl Scheduler {
             return;
         }
 
-        // The standbys always get the streak. The nodes that send alerts get it too if the standbys may fail
-        // together with the owner, or if a dependent's alert may wait for this target.
-        let is_zone_check = row.zone().is_some();
-        let is_restricted_to_zones = cx.zones_of(slot).is_some() && !is_zone_check;
-        let to_senders = is_restricted_to_zones || self.dependencies.contains(slot);
-        cx.cluster.send_streak(slot, &streak, to_senders);
+        // The nodes that send alerts need the streak in two cases. If the target is restricted to
+        // some zones, its standbys may fail together with its owner. And if a target that depends
+        // on it is failing, that target's alert may be waiting for the verdict on this one.
+        let is_one_zone_of_target = row.zone().is_some();
+        let is_restricted_to_zones = cx.zones_of(slot).is_some() && !is_one_zone_of_target;
+        let has_failing_dependent = self.dependencies.contains(slot);
+        let to_alert_senders = is_restricted_to_zones || has_failing_dependent;
+        cx.cluster.send_streak(slot, &streak, to_alert_senders);
     }
 
     /// Whether a streak is worth a disk commit, which writes about 25 kB.
@@ -601,14 +642,15 @@ impl Scheduler {
         let active = &cx.active[row.slot.index()];
         let is_empty = active.counters == Counters::new(active.counters.state);
         if is_empty {
-            self.streaks.unsaved.remove(&row.slot);
+            self.streaks.save_at_shutdown.remove(&row.slot);
             return self.delete_streak(row.name());
         }
 
         // A streak that is not worth a disk commit now is saved at shutdown.
         if !self.is_worth_saving(cx, active) {
-            self.streaks.unsaved.insert(row.slot);
-            // Delete any older streak from disk, because it could cause a false verdict after a crash.
+            self.streaks.save_at_shutdown.insert(row.slot);
+            // An older streak on disk may have been ended by a pass since. After a crash, its
+            // failures would count again and could cause a false verdict, so delete it.
             return self.delete_streak(row.name());
         }
 
@@ -617,7 +659,9 @@ impl Scheduler {
         self.write_streak(cx, row, &status, active.counters, onset);
     }
 
-    /// Requests a disk write of a target's streak, together with the `status` that the streak belongs to.
+    /// Requests a disk write of a target's streak, together with the `status` that the streak
+    /// belongs to. The record's key is `Key::Status`, because older releases kept the status itself
+    /// there.
     fn write_streak(
         &mut self,
         cx: &Context<'_>,

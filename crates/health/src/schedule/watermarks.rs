@@ -1,14 +1,27 @@
 //! Tracks which targets the owners' watermarks cover, and publishes this node's.
 //!
-//! A *watermark* is a time since which an owner has checked all its targets of one interval. It lets the
-//! other nodes know that a status is fresh without a message for each check.
+//! A status is written only when it changes, so other nodes need evidence that it is still fresh. A
+//! *watermark* gives that without a message for each check. It is a time since which an owner has
+//! checked all its targets of one interval. A target that no recent watermark covers is *stale*.
 //!
-//! Every node keeps an *assignment checksum* of each owner's targets, which identifies the targets that the
-//! owner's watermarks cover. The owner also adds each target to a *round* (`freshness/rounds.rs`). Once all
-//! targets of a round have been checked, the round's start becomes the watermark. A watermark can list a few
-//! targets as *exceptions*, which it does not cover.
+//! - An owner tracks its targets of one interval in *rounds* (`freshness/rounds.rs`). A round waits
+//!   until each target has had a check that left no *verdict* (a change of state) pending. The
+//!   round's start then becomes the *settled* watermark. While that lags, the owner also publishes
+//!   a *progress* watermark, which ignores pending verdicts (`progress.rs`).
+//! - A target is *hanging* if a late round still waits for it. A watermark can list a few targets
+//!   as *exceptions*, which it does not cover, so that they do not make all others stale. `Rounds`
+//!   calls these targets `behind`.
+//! - Every node keeps a *checksum* of each owner's targets, and accepts a watermark only if the
+//!   owner's checksum matches. The *epoch* counts the changes of all checksums on this node. A
+//!   watermark does not cover a target whose epoch is higher than its own.
+//! - Every node keeps an [`Owned`] record for each target, by *slot* (the target's index). It holds
+//!   the target's epoch, and in `three` the indexes of the names of its owner and first two
+//!   standbys. `is_fallback` means that no node can probe the target. Changes to the record are
+//!   requested with `Effect::Owners`, and are not visible in `cx` until the node applies that
+//!   effect.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use base::{Duration, Slot, hash64};
 use model::State;
@@ -22,47 +35,55 @@ use crate::targets::{ActiveCheck, Row};
 
 /// A search for hanging targets, whose unfinished checks or verdicts keep a watermark from advancing.
 #[derive(Debug, Default)]
-pub(super) struct Hanging {
+pub(super) struct HangingSearch {
     /// The number of the unfinished round. A target has this stamp once it is done with the round.
     round: Stamp,
-    /// Whether the round of checks is overdue. If so, the search collects every target that the watermark
-    /// waits for. If not, the search collects only the targets with a pending verdict.
-    is_overdue: bool,
+    wanted: Wanted,
     /// The targets found so far, at most one more than a watermark can list as exceptions.
     slots: Vec<Slot>,
 }
 
-impl Hanging {
+/// Which of the targets that a round waits for are collected by a [`HangingSearch`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Wanted {
+    /// Only the targets with a pending verdict.
+    #[default]
+    PendingVerdicts,
+    AllUnfinished,
+}
+
+impl HangingSearch {
     /// Creates a search for each interval whose watermark is late and has room for more exceptions.
     fn searches(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
         let rounds = &cx.freshness.rounds;
-        // When a watermark is about to become stale (`expiring`), exclude the targets with a pending verdict
-        // from it. This keeps one failing target from making all other targets stale.
-        let expiring = rounds.expiring(cx.now);
-        let overdue = rounds.overdue(cx.now);
-
-        // If an interval is in both lists, the wider search for an overdue round replaces the other.
         let mut searches = BTreeMap::new();
-        for (late_rounds, is_overdue) in [(expiring, false), (overdue, true)] {
+        let mut search_for = |wanted, late_rounds: Vec<(Duration, Stamp)>| {
             for (interval, round) in late_rounds {
                 let exceptions = rounds.behind(interval);
                 if exceptions.len() < EXCEPTIONS_MAX {
                     let search = Self {
                         round,
-                        is_overdue,
+                        wanted,
                         slots: Vec::new(),
                     };
                     searches.insert(interval, search);
                 }
             }
-        }
+        };
+
+        // A watermark that is about to expire must stop waiting for pending verdicts. Otherwise one
+        // failing target would make all others stale.
+        search_for(Wanted::PendingVerdicts, rounds.expiring(cx.now));
+        // An overdue round must stop waiting for any target. This wider search replaces the one
+        // above if an interval needs both.
+        search_for(Wanted::AllUnfinished, rounds.overdue(cx.now));
         searches
     }
 
     /// Whether the round waits for this target, and this search is meant to find it.
     fn includes(&self, cx: &Context<'_>, slot: Slot, active: &ActiveCheck) -> bool {
         active.stamp != self.round
-            && (self.is_overdue || !active.counters.is_at_rest())
+            && (self.wanted == Wanted::AllUnfinished || !active.counters.is_at_rest())
             && active.counters.state != State::Paused
             && !cx.freshness.rounds.behind(active.interval).contains(&slot)
             && is_watermarked(cx.row(slot), cx.owned(slot))
@@ -71,21 +92,27 @@ impl Hanging {
 
 /// Whether a target belongs in its owner's watermark. A target that no node can probe (`is_fallback`) is left
 /// out, because it would hold the watermark back, and because older releases assign it no owner.
-fn is_watermarked(row: &Row, owned: Owned) -> bool {
+pub(super) fn is_watermarked(row: &Row, owned: Owned) -> bool {
     !row.is_paused() && !owned.is_fallback
 }
 
-/// Returns a target's [`Owned`] record, with the time of the last check that its owner's watermarks prove.
-/// The record carries that time over a change of owner or definition, after which those watermarks no longer
-/// count.
+/// The number that stands for a node in [`Owned`] records. A new name is given one.
+pub(super) fn name_index(cx: &mut Context<'_>, name: &Arc<str>) -> u16 {
+    cx.freshness.assignments.place(name)
+}
+
+/// Returns a target's [`Owned`] record, in which `carried` is raised to the time of the last check
+/// that its owner's watermarks show. After a change of owner or definition, those watermarks no
+/// longer cover the target. `carried` keeps it from being shown as stale until a new one does.
 fn with_last_check_time(cx: &Context<'_>, slot: Slot) -> Owned {
     let mut owned = cx.owned(slot);
     let Some(row) = cx.targets.rows().get(slot) else {
         return owned;
     };
 
-    // A `Settled` watermark lags the last check by an interval, or by more while a verdict is pending. To
-    // estimate the time of the last check, add the time that a verdict takes.
+    // A settled watermark is older than the last check by up to an interval, or by more while a
+    // verdict is pending. To estimate the time of the last check, add the time that a verdict
+    // takes. A progress watermark waits for no verdict, and needs no such correction.
     let settled = latest_watermark(cx, owned, row, Basis::Settled);
     let by_settled = settled.map(|at| at.plus(row.definition().verdict_time()));
     let by_progress = latest_watermark(cx, owned, row, Basis::Progress);
@@ -97,8 +124,8 @@ fn with_last_check_time(cx: &Context<'_>, slot: Slot) -> Owned {
     owned
 }
 
-/// Returns the time of the owner's latest watermark with this `basis` that covers a target, even if no view
-/// shows that watermark yet.
+/// Returns the time of the owner's latest watermark of one kind (`basis`) that covers a target. It
+/// comes from the *view*, the snapshot that readers see, or has been received since.
 fn latest_watermark(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Dated> {
     let (interval, _timeout) = row.pace();
     let in_view = cx
@@ -122,8 +149,9 @@ fn latest_watermark(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> 
     in_view.max(received)
 }
 
-/// Updates a target's part of the checksum that identifies its owner's targets. If the checksum changes,
-/// returns the target's new `Owned::epoch`, which counts such changes.
+/// Puts a target into the checksum for its owner in `owned` and its interval, and takes it out of
+/// its previous checksum. If that changes anything, returns the new epoch, which the caller may
+/// store in the target's record.
 pub(crate) fn update_checksum(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
     let row = cx.targets.rows().get(slot)?;
     let [owner_index, ..] = owned.three;
@@ -131,8 +159,9 @@ pub(crate) fn update_checksum(cx: &mut Context<'_>, slot: Slot, owned: Owned) ->
     // There is one checksum for each owner and interval. A target outside all watermarks is in none.
     let checksum_key = is_watermarked(row, owned).then_some((owner_index, interval));
 
-    // The hash of a status that the owner did not write is part of the checksum, because the owner may not
-    // know that status. The hash is 0 for any other status.
+    // A status that another node wrote is *foreign*, and the owner may not know it. Its hash is
+    // part of the checksum, so the checksums match only once the owner has the same status. The
+    // hash is 0 for any other status.
     let assignments = &mut cx.freshness.assignments;
     let foreign_status_hash = match assignments.names().get(usize::from(owner_index)) {
         Some(owner) if !Defect::WatermarkHoldsAtOnce.is_in(cx.defect) => row.foreign_to(owner),
@@ -141,18 +170,28 @@ pub(crate) fn update_checksum(cx: &mut Context<'_>, slot: Slot, owned: Owned) ->
     assignments.count(cx.now, slot, row.name(), checksum_key, foreign_status_hash)
 }
 
+/// Takes a deleted target out of the checksum of its owner's targets.
+pub(super) fn remove_from_checksum(cx: &mut Context<'_>, row: &Row) {
+    let no_checksum = None;
+    let no_foreign_status = 0;
+    let assignments = &mut cx.freshness.assignments;
+    assignments.count(cx.now, row.slot, row.name(), no_checksum, no_foreign_status);
+}
+
 impl Scheduler {
-    /// Records a change of a target's owner or standbys in its [`Owned`] record, and moves the target to the
-    /// checksum of its new owner.
+    /// Records a change of a target's owner or standbys in its [`Owned`] record, and moves the
+    /// target to the checksum of its new owner. If this node owns the target and `is_fallback`
+    /// changes, the target also leaves or joins this node's round.
     pub(crate) fn assign(&mut self, cx: &mut Context<'_>, change: &Change) {
         let slot = change.slot;
 
         // The record holds the owner and the first two standbys as indexes of their names.
         let mut owners = [NOBODY; 3];
-        let drops_owners = change.is_fallback && Defect::EveryNodeYields.is_in(cx.defect);
-        if !drops_owners {
+        let is_ownerless_by_injected_bug =
+            change.is_fallback && Defect::EveryNodeYields.is_in(cx.defect);
+        if !is_ownerless_by_injected_bug {
             for (index, name) in owners.iter_mut().zip(&change.after) {
-                *index = cx.freshness.assignments.place(name);
+                *index = name_index(cx, name);
             }
         }
 
@@ -164,8 +203,9 @@ impl Scheduler {
             owned = with_last_check_time(cx, slot);
         }
 
-        // A target that no node can probe (`is_fallback`) is not part of its owner's round of checks. If that
-        // changes for an owned target, it must leave the round or join it.
+        // A round must not wait for a target that no node can probe. Only one of the two calls
+        // below changes the round: `leave_round` acts if the target belonged in it by the old
+        // record, which `cx` still has, and `join_round_as` if it does by the new one.
         let has_fallback_changed = owned.is_fallback != change.is_fallback;
         owned.three = owners;
         owned.is_fallback = change.is_fallback;
@@ -201,6 +241,9 @@ impl Scheduler {
         self.join_round_as(cx, slot, cx.owned(slot));
     }
 
+    /// Like [`Self::join_round`], but takes the target's record, which may be newer than the one in
+    /// `cx`. Does not add a target that belongs in no watermark. In either case, it updates the set
+    /// of failing targets, and makes a running scan for a progress watermark visit the target.
     fn join_round_as(&mut self, cx: &mut Context<'_>, slot: Slot, owned: Owned) {
         self.update_failing(cx.active, slot);
         self.progress.scan.revisit(slot);
@@ -212,6 +255,8 @@ impl Scheduler {
         }
     }
 
+    /// Stops this node's watermark from waiting for a target, and drops it from the set of failing
+    /// targets.
     pub(super) fn leave_round(&mut self, cx: &mut Context<'_>, row: &Row) {
         let slot = row.slot;
         let active = &cx.active[row.slot.index()];
@@ -225,6 +270,7 @@ impl Scheduler {
     /// Excludes an owned target from this node's watermark until the target has been checked again.
     pub(crate) fn await_new_check(&mut self, cx: &mut Context<'_>, slot: Slot) {
         if cx.owns(slot) {
+            // A target that joins a round is an exception until its next check.
             self.leave_round(cx, cx.row(slot));
             self.join_round(cx, slot);
         }
@@ -234,7 +280,7 @@ impl Scheduler {
     pub(crate) fn except_hanging(&mut self, cx: &mut Context<'_>) {
         cx.freshness.rounds.advance_idle(cx.now);
         if !self.hanging.is_running() {
-            self.hanging.begin(Hanging::searches(cx));
+            self.hanging.begin(HangingSearch::searches(cx));
             self.scan_hanging(cx);
         }
     }
@@ -242,7 +288,7 @@ impl Scheduler {
     /// Continues the search for the targets that hold a late watermark back. Once it is complete, makes them
     /// exceptions of that watermark, so that it can advance without them.
     pub(super) fn scan_hanging(&mut self, cx: &mut Context<'_>) {
-        let collect_if_hanging = |search: &mut Hanging, slot, active: &ActiveCheck| {
+        let collect_if_hanging = |search: &mut HangingSearch, slot, active: &ActiveCheck| {
             if search.slots.len() <= EXCEPTIONS_MAX && search.includes(cx, slot, active) {
                 search.slots.push(slot);
             }
@@ -254,9 +300,11 @@ impl Scheduler {
             return;
         }
 
-        // The scan can span several turns, so verify that each found target still holds its watermark back.
-        let current_searches = Hanging::searches(cx);
-        for (interval, Hanging { mut slots, .. }) in finished_searches {
+        // The scan can span several turns, in which a round may have ended or a target may have
+        // been checked. Test each found target again, against a search that is created from the
+        // present state of its round.
+        let current_searches = HangingSearch::searches(cx);
+        for (interval, HangingSearch { mut slots, .. }) in finished_searches {
             let Some(search) = current_searches.get(&interval) else {
                 continue;
             };
