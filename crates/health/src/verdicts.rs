@@ -151,7 +151,7 @@ pub(crate) struct Verdicts {
     /// The memory of each container's target, as its last check has returned it.
     containers: BTreeMap<Slot, Watch>,
     /// When a target passed as a witness, if it has had no regular result since.
-    witnessed: BTreeMap<Slot, Wall>,
+    extra_passes: BTreeMap<Slot, Wall>,
     confirmation_probes: ConfirmationProbes,
     yields: Yields,
     overalls: Overalls,
@@ -198,7 +198,7 @@ impl Verdicts {
     /// Forgets the inconclusive checks of a target that this node no longer checks.
     pub(crate) fn stop_checking(&mut self, slot: Slot) {
         self.unproven.remove(&slot);
-        self.witnessed.remove(&slot);
+        self.extra_passes.remove(&slot);
         self.yields.remove(slot);
     }
 

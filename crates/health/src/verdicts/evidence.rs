@@ -23,7 +23,7 @@ use crate::timing::{RECHECK, RETRANSMISSION, RETRY_AFTER, TEST_TIMEOUT};
 use crate::uplink::{self, Attempt, Contact, Path, PathId, Proof, Route, Symptom};
 
 const NO_ROUTE: &str = "only other nodes have a route to this network";
-const STALE: &str = "the last known address responds, but the name does not resolve";
+const STALE_ADDRESS: &str = "the last known address responds, but the name does not resolve";
 
 /// Why a check's result is treated as inconclusive, whatever a test of its path would show.
 struct Excuse {
@@ -40,7 +40,7 @@ fn has_expired(now: Time, attempt: &Attempt, probed: &Probed) -> bool {
 /// cannot be to blame: the check has not failed, or the failure is the target's own response.
 ///
 /// `path` is `None` if the check has no address on another machine.
-fn symptom(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Option<Symptom> {
+fn symptom_of(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Option<Symptom> {
     let CheckResult::Failed(reason) = result else {
         return None;
     };
@@ -95,7 +95,7 @@ fn is_prompt(probed: &Probed) -> bool {
 }
 
 /// What a probe with this symptom shows about the connection to a target that serves as a witness.
-fn connection_of(probed: &Probed, symptom: Option<Symptom>) -> Connection {
+fn witness_connection(probed: &Probed, symptom: Option<Symptom>) -> Connection {
     match symptom {
         Some(Symptom::Silence) => Connection::Failed("".into()),
         Some(Symptom::Refusal) => Connection::Refused,
@@ -230,15 +230,15 @@ impl Verdicts {
         active.path = path_of(route);
 
         // A failure that this node's network may have caused counts only if the path is proven to work.
-        let mut proof = if let Some(symptom) = symptom(&probed, result, active.path) {
-            self.prove(cx, &probed, route, symptom)
+        let mut proof = if let Some(symptom) = symptom_of(&probed, result, active.path) {
+            self.seek_proof(cx, &probed, route, symptom)
         } else {
             self.record_response(cx, &probed, route, result);
             Proof::Given
         };
 
         // Two things override the proof: the target's setting `ignore_uplink`, and an excuse.
-        let excuse = self.excuse(cx, &probed, result);
+        let excuse = self.find_excuse(cx, &probed, result);
         let is_unresolved = result == CheckResult::Inconclusive(InconclusiveReason::NameServer);
         let is_doubted = proof != Proof::Given || excuse.is_some() || is_unresolved;
         let is_doubted_failure = is_doubted && result != CheckResult::Passed;
@@ -267,12 +267,12 @@ impl Verdicts {
         // This result supersedes any earlier failure that is still waiting for a test.
         if proof != Proof::Pending {
             self.unproven.remove(&slot);
-            self.apply_proof(cx, slot, proof, result, probed.detail);
+            self.apply_result_by_proof(cx, slot, proof, result, probed.detail);
         }
     }
 
     /// Counts a result, counts it as inconclusive, or discards it, depending on the proof of its path.
-    fn apply_proof(
+    fn apply_result_by_proof(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
@@ -300,7 +300,12 @@ impl Verdicts {
 
     /// Returns why a pass or a failure says nothing about its target, whatever the other hosts on its path
     /// do. Returns `None` if there is no such reason.
-    fn excuse(&self, cx: &Context<'_>, probed: &Probed, result: CheckResult) -> Option<Excuse> {
+    fn find_excuse(
+        &self,
+        cx: &Context<'_>,
+        probed: &Probed,
+        result: CheckResult,
+    ) -> Option<Excuse> {
         let slot = probed.slot;
         let path = self.uplink.get(cx.active[slot.index()].path);
 
@@ -309,7 +314,7 @@ impl Verdicts {
             CheckResult::Passed if probed.transit.is_address_stale && cx.row(slot).is_outage() => {
                 return Some(Excuse {
                     reason: InconclusiveReason::NameServer,
-                    detail: STALE.into(),
+                    detail: STALE_ADDRESS.into(),
                 });
             }
             // Nor does a pass end an outage that only other nodes have seen.
@@ -377,7 +382,7 @@ impl Verdicts {
     /// Decides whether a failure counts, although this node's network may have caused it, and requests a test
     /// of the path if needed. On [`Proof::Pending`], the failure has been put into `unproven` to await the
     /// test.
-    fn prove(
+    fn seek_proof(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
@@ -409,7 +414,7 @@ impl Verdicts {
 
         // Isolated timeouts are common, so only the last two failures before a `down` trigger a test.
         let active = &cx.active[slot.index()];
-        let is_decisive = self.first_failure_decides(cx, slot) || goes_down_after(active, 1);
+        let is_decisive = self.needs_proof_at_once(cx, slot) || goes_down_after(active, 1);
         let needs_test = is_decisive || goes_down_after(active, 2);
         if needs_test {
             // An urgent test skips the usual pause between two tests. For a frequently checked target, that
@@ -435,7 +440,7 @@ impl Verdicts {
     /// Whether even the first failure of a target must wait for a test. If the previous check had no result,
     /// it must in two cases: the target is already down, or a node has yielded the target. In the second
     /// case, this node may have to yield the target promptly too.
-    fn first_failure_decides(&self, cx: &Context<'_>, slot: Slot) -> bool {
+    fn needs_proof_at_once(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let active = &cx.active[slot.index()];
         if active.confirms_status {
             return false;
@@ -448,7 +453,7 @@ impl Verdicts {
     ///
     /// A timeout needs no test, because the requesting peer has proven its own path. This node abstains only
     /// if it knows that its result means nothing.
-    pub(super) fn prove_vote(
+    pub(super) fn judge_extra_probe(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
@@ -457,7 +462,7 @@ impl Verdicts {
         // The probe is not repeated, so it has no interval.
         let interval = Duration::ZERO;
         let route = self.uplink.route(cx.now, probed, interval);
-        let symptom = symptom(probed, result, path_of(route));
+        let symptom = symptom_of(probed, result, path_of(route));
         self.record_extra_pass(cx, probed);
 
         // Only a conclusive result says something about the route.
@@ -495,7 +500,7 @@ impl Verdicts {
         if self.uplink.is_probing(slot) {
             // The uplink is testing this target as a witness, and waits for the result.
             let connection = match tested_route {
-                Some(_) => connection_of(probed, symptom),
+                Some(_) => witness_connection(probed, symptom),
                 None => Connection::Untestable,
             };
             let input = uplink::Input::Contacted(Contact::Target(slot), None, connection);
@@ -549,10 +554,10 @@ impl Verdicts {
     fn deciding_path(&self, cx: &Context<'_>, slot: Slot) -> Option<&Path> {
         let own = self.uplink.get(cx.active[slot.index()].path);
         let is_excused = self.yields.cause(slot).is_some_and(Cause::is_no_uplink);
-        self.lost_path(own).filter(|_| is_excused).or(own)
+        self.first_cut_path(own).filter(|_| is_excused).or(own)
     }
 
-    fn lost_path<'a>(&'a self, own: Option<&'a Path>) -> Option<&'a Path> {
+    fn first_cut_path<'a>(&'a self, own: Option<&'a Path>) -> Option<&'a Path> {
         let mut paths = own.into_iter().chain(self.uplink.outermost());
         paths.find(|path| path.is_cut())
     }
@@ -581,7 +586,7 @@ impl Verdicts {
     /// Handles the loss of a path. If a peer could take them over, the failing targets are checked at once,
     /// so that their checks prove inconclusive and this node yields them.
     fn path_lost(&mut self, cx: &Context<'_>) {
-        self.review_masked_gaps(cx);
+        self.review_gaps_of_empty_zones(cx);
         if cx.has_live_peer() {
             self.effects.push_back(Effect::CheckFailing);
         }
@@ -589,13 +594,13 @@ impl Verdicts {
 
     /// Handles the return of a path.
     fn path_returned(&mut self, cx: &mut Context<'_>) {
-        self.review_masked_gaps(cx);
+        self.review_gaps_of_empty_zones(cx);
         self.uplink_returned(cx);
     }
 
     /// Has the gaps of the targets whose zones have no live node reviewed, because their cause depends on
     /// whether this node is connected.
-    fn review_masked_gaps(&mut self, cx: &Context<'_>) {
+    fn review_gaps_of_empty_zones(&mut self, cx: &Context<'_>) {
         let masked = cx.targets.masked().keys();
         self.effects
             .extend(masked.map(|slot| Effect::GapChanged(*slot)));
@@ -664,7 +669,7 @@ impl Verdicts {
             } else {
                 Proof::Missing
             };
-            self.apply_proof(cx, slot, proof, probed.result, probed.detail);
+            self.apply_result_by_proof(cx, slot, proof, probed.result, probed.detail);
         }
     }
 
@@ -681,7 +686,7 @@ impl Verdicts {
                 let is_urgent = attempt.symptom == Symptom::Refusal;
                 tests_needed.insert((path_of(attempt.route), is_urgent));
             } else if let Some((_attempt, probed)) = self.unproven.remove(&slot) {
-                self.apply_proof(cx, slot, proof, probed.result, probed.detail);
+                self.apply_result_by_proof(cx, slot, proof, probed.result, probed.detail);
             }
         }
 

@@ -28,7 +28,7 @@ impl Verdicts {
             CheckResult::Inconclusive(_) => return,
             CheckResult::Passed => {
                 cx.active.onsets.remove(&slot);
-                self.witnessed.remove(&slot);
+                self.extra_passes.remove(&slot);
                 return;
             }
         };
@@ -43,7 +43,7 @@ impl Verdicts {
         }
 
         // A failure continues the onset of an open streak, and otherwise begins a new one.
-        let extra_pass_at = self.witnessed.remove(&slot);
+        let extra_pass_at = self.extra_passes.remove(&slot);
         let mut onset = match cx.active.onsets.get(&slot) {
             Some(onset) if counters.failures > 0 => *onset,
             _ => {
@@ -69,7 +69,8 @@ impl Verdicts {
     pub(super) fn record_extra_pass(&mut self, cx: &Context<'_>, probed: &Probed) {
         if cx.is_checked_here(probed.slot) && probed.result == CheckResult::Passed {
             let started = cx.now - probed.latency.unwrap_or(probed.timeout);
-            self.witnessed.insert(probed.slot, cx.clock.wall(started));
+            self.extra_passes
+                .insert(probed.slot, cx.clock.wall(started));
         }
     }
 

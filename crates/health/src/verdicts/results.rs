@@ -53,7 +53,7 @@ impl Verdicts {
                 // Two kinds of cause also replace the status, which would otherwise be outdated for long.
                 self.declare_gap_if_permanent(cx, slot, inconclusive);
                 if inconclusive.is_about_registry() {
-                    self.settle_without_registry(cx, slot, inconclusive, detail.clone());
+                    self.advance_watermark_without_registry(cx, slot, inconclusive, detail.clone());
                 }
                 self.count_inconclusive(cx, slot, inconclusive, detail);
             }
@@ -73,7 +73,7 @@ impl Verdicts {
         let before = active.counters;
         let passed = true;
         let new_state = active.counters.step(active.rule, passed);
-        self.update_coverage(cx, slot, CheckResult::Passed, new_state);
+        self.end_gap_or_yield(cx, slot, CheckResult::Passed, new_state);
 
         // A pass interrupts any run of failures with a new reason. The map is nearly always empty.
         if !self.new_reasons.is_empty() {
@@ -81,7 +81,7 @@ impl Verdicts {
         }
 
         let reason = Reason::None;
-        self.conclude(cx, slot, before, new_state, Why { reason, detail });
+        self.act_on_counted_result(cx, slot, before, new_state, Why { reason, detail });
     }
 
     /// Counts a failed check towards the `fall` rule, and acts if that makes the target down. If the target
@@ -93,7 +93,7 @@ impl Verdicts {
         let before = active.counters;
         let passed = false;
         let new_state = active.counters.step(active.rule, passed);
-        self.update_coverage(cx, slot, CheckResult::Failed(why.reason), new_state);
+        self.end_gap_or_yield(cx, slot, CheckResult::Failed(why.reason), new_state);
 
         if cx.row(slot).is_outage() {
             self.effects.push_back(Effect::StillFailing(slot));
@@ -104,13 +104,13 @@ impl Verdicts {
         if changes_reason {
             self.declare_new_reason(cx, slot, why.reason, why.detail);
         } else {
-            self.conclude(cx, slot, before, new_state, why);
+            self.act_on_counted_result(cx, slot, before, new_state, why);
         }
     }
 
     /// Ends the target's gap, or only this node's yield of it, if a pass or a failure that has just been
     /// counted allows that. `new_state` is the state that the result calls for, or `None` if the state stays.
-    fn update_coverage(
+    fn end_gap_or_yield(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
@@ -206,7 +206,7 @@ impl Verdicts {
     ///
     /// This node works, and a stopped watermark would make its other targets stale and have it reported as
     /// down. But a watermark vouches for the stored status, so an `up` is first replaced with `unknown`.
-    fn settle_without_registry(
+    fn advance_watermark_without_registry(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
@@ -236,7 +236,7 @@ impl Verdicts {
     /// Acts on a pass or a failure that has just been counted, as far as this node's role allows. `before`
     /// holds the counters before the result. `new_state` is the state that they now call for, or `None` if it
     /// stays.
-    fn conclude(
+    fn act_on_counted_result(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,

@@ -32,7 +32,7 @@ const OUTVOTED_MAX: u8 = 3;
 
 /// Identifies the definition that a vote is about. It omits the title, so that a rename disturbs no vote, and
 /// so that releases without titles compute the same sum.
-fn definition_sum(definition: &Definition) -> u64 {
+fn definition_checksum(definition: &Definition) -> u64 {
     let untitled = definition.clone().with_title(&definition.name);
     hash64(&definition::encode(&untitled))
 }
@@ -84,7 +84,7 @@ impl Panel {
             .collect();
 
         // Move unresponsive members to the end. The sort is stable, so both groups stay in ownership order.
-        voters.sort_by_key(|id| !may_answer(members, *id, previous));
+        voters.sort_by_key(|id| !is_likely_to_answer(members, *id, previous));
         voters.truncate(voters_wanted);
 
         Self {
@@ -125,7 +125,7 @@ impl Verdicts {
             return;
         }
         // Only an overdue round is replaced. A running one has requested its votes already.
-        let previous = self.vote_rounds.of(slot);
+        let previous = self.vote_rounds.get(slot);
         if previous.is_some_and(VoteRound::is_running) {
             return;
         }
@@ -178,12 +178,15 @@ impl Verdicts {
         definition: &Definition,
         voters: &[NodeId],
     ) {
-        let vote_round = self.vote_rounds.of(slot).expect("the caller has opened it");
+        let vote_round = self
+            .vote_rounds
+            .get(slot)
+            .expect("the caller has opened it");
         // A voter abstains if its own definition of the target has another checksum.
         let request = VoteRequest {
             vote_round: vote_round.id,
             target: Arc::clone(&definition.name),
-            sum: definition_sum(&cx.targets.common_definition(slot)),
+            sum: definition_checksum(&cx.targets.common_definition(slot)),
         };
 
         // A reopened round keeps its recent votes, so only the missing ones are requested.
@@ -202,7 +205,7 @@ impl Verdicts {
 
     /// When a round must be decided or its request repeated, or silent members must be pinged.
     pub(crate) fn votes_deadline(&self) -> Option<Time> {
-        if self.vote_rounds.is_empty() {
+        if !self.vote_rounds.has_running() {
             return None;
         }
         let next_round = self.vote_rounds.deadline();
@@ -225,7 +228,11 @@ impl Verdicts {
         let whole_cluster = None;
         let reported_members = 0;
         let mut silent = BTreeSet::new();
-        for zones in self.vote_rounds.electorates().chain([whole_cluster]) {
+        for zones in self
+            .vote_rounds
+            .electorates_awaiting_quorum()
+            .chain([whole_cluster])
+        {
             let quorum = cluster.members().quorum_in(zones);
             if !quorum.is_met(since, reported_members) {
                 silent.extend(quorum.silent(since));
@@ -256,7 +263,7 @@ impl Verdicts {
     fn decide_open_rounds(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         let cluster = &mut *cx.cluster;
-        let has_work = !self.vote_rounds.is_empty() || self.vote_rounds.has_new_votes();
+        let has_work = self.vote_rounds.has_running() || self.vote_rounds.has_new_votes();
         if !has_work {
             return;
         }
@@ -266,7 +273,7 @@ impl Verdicts {
         });
 
         // A request may have been lost, so each undecided round repeats it once before its deadline.
-        let reminded = self.vote_rounds.remind(now);
+        let reminded = self.vote_rounds.take_reminders(now);
         for vote_round in reminded {
             self.repeat_request(cx, &vote_round);
         }
@@ -277,7 +284,7 @@ impl Verdicts {
             if decision == Decision::Unconfirmed && interval > RETRY_AFTER {
                 self.repeat_request(cx, &vote_round);
             }
-            self.end_vote_round(cx, &vote_round, decision);
+            self.act_on_decision(cx, &vote_round, decision);
         }
     }
 
@@ -287,7 +294,7 @@ impl Verdicts {
         let request = VoteRequest {
             vote_round: vote_round.id,
             target: Arc::clone(&definition.name),
-            sum: definition_sum(&definition),
+            sum: definition_checksum(&definition),
         };
 
         for voter in vote_round.silent_voters() {
@@ -319,14 +326,19 @@ impl Verdicts {
 
         for slot in slots {
             if let Some(vote_round) = self.vote_rounds.close(slot) {
-                self.end_vote_round(cx, &vote_round, Decision::Alone);
+                self.act_on_decision(cx, &vote_round, Decision::Alone);
             }
         }
     }
 
     /// Acts on the decision of a vote round: logs it, and writes the status that it calls for together with
     /// the votes. A round that got no majority writes nothing if later events have made it meaningless.
-    fn end_vote_round(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, decision: Decision) {
+    fn act_on_decision(
+        &mut self,
+        cx: &mut Context<'_>,
+        vote_round: &VoteRound,
+        decision: Decision,
+    ) {
         let slot = vote_round.slot;
 
         // Another owner may have confirmed the outage during this round. Do not replace its `down`.
@@ -432,7 +444,7 @@ impl Verdicts {
         if self.is_down_on_one_vote(cx, slot) {
             return match decision {
                 // The peer has not seen a pass, so the `down` stands.
-                Decision::Unconfirmed if !vote_round.passes_elsewhere() => Decision::Alone,
+                Decision::Unconfirmed if !vote_round.has_any_pass() => Decision::Alone,
                 // The peer disagrees. Being outvoted keeps a status, but this target must not stay down.
                 Decision::Outvoted => Decision::Unconfirmed,
                 other => other,
@@ -548,15 +560,16 @@ impl Verdicts {
 /// Whether the passes in a round refute the owner's failure, although they are no majority.
 fn is_refuted_without_majority(vote_round: &VoteRound) -> bool {
     // A pass proves that the target works, whereas a timeout proves only that one network path is broken.
-    let is_refuted_timeout = vote_round.reason.is_timeout() && vote_round.has_more_passes();
+    let is_refuted_timeout =
+        vote_round.reason.is_timeout() && vote_round.has_more_passes_than_failures();
     // One pass means that a peer has received the job's heartbeat, which has not been replicated here yet.
-    let is_refuted_miss = vote_round.reason.is_missed() && vote_round.passes_elsewhere();
+    let is_refuted_miss = vote_round.reason.is_missed() && vote_round.has_any_pass();
     is_refuted_timeout || is_refuted_miss
 }
 
 /// Whether a member is likely to answer a vote request. The member must be alive and not suspected. If it
 /// did not answer in the `previous` round, it must also have sent a packet since that round began.
-fn may_answer(members: &Members, id: NodeId, previous: Option<&VoteRound>) -> bool {
+fn is_likely_to_answer(members: &Members, id: NodeId, previous: Option<&VoteRound>) -> bool {
     let member = members.membership.member(id);
     let is_alive = member.is_some_and(|member| member.state == membership::State::Alive);
     if !is_alive {
@@ -579,6 +592,6 @@ mod tests {
     fn a_release_without_titles_can_vote_on_a_renamed_target() {
         let target = Definition::new("shop", model::ProbeSpec::http_get("http://a"));
         let released = hash64(&definition::encode(&target));
-        assert_eq!(definition_sum(&target.with_title("Store")), released);
+        assert_eq!(definition_checksum(&target.with_title("Store")), released);
     }
 }

@@ -88,8 +88,8 @@ pub(crate) enum Stage {
 /// All open vote rounds.
 #[derive(Debug, Default)]
 pub(crate) struct VoteRounds {
-    open: BTreeMap<u64, VoteRound>,
-    of_slot: BTreeMap<Slot, u64>,
+    by_id: BTreeMap<u64, VoteRound>,
+    id_of_slot: BTreeMap<Slot, u64>,
     /// The next reminder or expiry of each round that is not overdue.
     timers: BTreeSet<(Time, u64)>,
     /// The time of the first failure of each round that is not overdue, with the round's id.
@@ -118,13 +118,13 @@ impl VoteRounds {
     /// and its recent votes. Returns `None` if the target already has a running round, or if too many are
     /// open.
     pub(crate) fn open(&mut self, mut vote_round: VoteRound) -> Option<u64> {
-        match self.of(vote_round.slot) {
+        match self.get(vote_round.slot) {
             Some(existing) if existing.is_running() => return None,
             Some(overdue) => {
                 vote_round.inherit_from(overdue);
                 self.close(vote_round.slot);
             }
-            None if self.open.len() >= VOTE_ROUNDS_MAX => return None,
+            None if self.by_id.len() >= VOTE_ROUNDS_MAX => return None,
             None => {
                 self.last_id += 1;
                 vote_round.id = self.last_id;
@@ -134,26 +134,26 @@ impl VoteRounds {
         // Enter the round in all indexes. It counts as changed, because inherited votes may decide it at
         // once.
         let id = vote_round.id;
-        self.of_slot.insert(vote_round.slot, id);
+        self.id_of_slot.insert(vote_round.slot, id);
         self.timers.insert((vote_round.next_timer(), id));
         self.streak_starts.insert((vote_round.failing_since, id));
         self.changed.insert(id);
-        self.open.insert(id, vote_round);
+        self.by_id.insert(id, vote_round);
         Some(id)
     }
 
     /// Closes a slot's round, because the target has recovered or moved to another owner.
     pub(crate) fn close(&mut self, slot: Slot) -> Option<VoteRound> {
-        let id = self.of_slot.remove(&slot)?;
-        let vote_round = self.open.remove(&id)?;
+        let id = self.id_of_slot.remove(&slot)?;
+        let vote_round = self.by_id.remove(&id)?;
         self.timers.remove(&(vote_round.next_timer(), id));
         self.streak_starts.remove(&(vote_round.failing_since, id));
-        self.stop_awaiting(&vote_round);
+        self.stop_awaiting_quorum(&vote_round);
         self.changed.remove(&id);
         Some(vote_round)
     }
 
-    fn stop_awaiting(&mut self, vote_round: &VoteRound) {
+    fn stop_awaiting_quorum(&mut self, vote_round: &VoteRound) {
         if let Some(rounds) = self.awaiting_quorum.get_mut(&vote_round.zones) {
             rounds.remove(&(vote_round.failing_since, vote_round.id));
             if rounds.is_empty() {
@@ -163,18 +163,18 @@ impl VoteRounds {
     }
 
     /// The electorates (sets of zones, or `None` for the whole cluster) in which a round awaits a quorum.
-    pub(crate) fn electorates(&self) -> impl Iterator<Item = Option<&Zones>> {
+    pub(crate) fn electorates_awaiting_quorum(&self) -> impl Iterator<Item = Option<&Zones>> {
         self.awaiting_quorum.keys().map(Option::as_ref)
     }
 
     /// The open round of a slot.
-    pub(crate) fn of(&self, slot: Slot) -> Option<&VoteRound> {
-        self.open.get(self.of_slot.get(&slot)?)
+    pub(crate) fn get(&self, slot: Slot) -> Option<&VoteRound> {
+        self.by_id.get(self.id_of_slot.get(&slot)?)
     }
 
     /// Whether no round is running; overdue ones do not count.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.timers.is_empty()
+    pub(crate) fn has_running(&self) -> bool {
+        !self.timers.is_empty()
     }
 
     /// Whether a round, overdue or not, has a vote that has not been evaluated.
@@ -188,7 +188,7 @@ impl VoteRounds {
         // Keep every vote for `amend.rs`, which adds late ones to the status that their round has decided.
         self.received.push((from, reply.clone()));
 
-        let Some(vote_round) = self.open.get_mut(&reply.vote_round) else {
+        let Some(vote_round) = self.by_id.get_mut(&reply.vote_round) else {
             return;
         };
         let Some(vote) = vote_round.voters.get_mut(&from) else {
@@ -219,13 +219,13 @@ impl VoteRounds {
         now: Time,
         is_quorate: impl Fn(Option<&Zones>, Time, usize) -> bool,
     ) -> Vec<(VoteRound, Decision)> {
-        if self.open.is_empty() {
+        if self.by_id.is_empty() {
             return Vec::new();
         }
 
         let mut decided = Vec::new();
         for id in self.take_candidates(now, &is_quorate) {
-            let Some(vote_round) = self.open.get_mut(&id) else {
+            let Some(vote_round) = self.by_id.get_mut(&id) else {
                 continue;
             };
             match vote_round.decision(now, &is_quorate) {
@@ -235,7 +235,7 @@ impl VoteRounds {
                     self.streak_starts.remove(&(vote_round.failing_since, id));
                     vote_round.stage = Stage::Overdue;
                     let vote_round = vote_round.clone();
-                    self.stop_awaiting(&vote_round);
+                    self.stop_awaiting_quorum(&vote_round);
                     decided.push((vote_round, Decision::Unconfirmed));
                 }
                 Some(decision) => {
@@ -282,17 +282,17 @@ impl VoteRounds {
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &VoteRound> {
-        self.open.values()
+        self.by_id.values()
     }
 
     /// Returns the rounds whose vote requests the caller must repeat now. A round is returned once, after a
     /// third of its time, and its timer then moves on to its deadline.
-    pub(crate) fn remind(&mut self, now: Time) -> Vec<VoteRound> {
+    pub(crate) fn take_reminders(&mut self, now: Time) -> Vec<VoteRound> {
         let mut reminded = Vec::new();
         let due = self.timers.iter().take_while(|(due, _)| *due <= now);
         for (at, id) in due.copied().collect::<Vec<_>>() {
             let vote_round = self
-                .open
+                .by_id
                 .get_mut(&id)
                 .expect("a round with a timer is open");
             if vote_round.stage == Stage::Requested {
@@ -387,12 +387,12 @@ impl VoteRound {
     }
 
     /// Whether any voter saw the target pass.
-    pub(crate) fn passes_elsewhere(&self) -> bool {
+    pub(crate) fn has_any_pass(&self) -> bool {
         self.passes() > 0
     }
 
     /// Whether more voters saw the target pass than fail.
-    pub(crate) fn has_more_passes(&self) -> bool {
+    pub(crate) fn has_more_passes_than_failures(&self) -> bool {
         self.passes() > self.failures()
     }
 
@@ -492,7 +492,7 @@ mod tests {
         cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
         assert_eq!(rule(&mut vote_rounds, 10, false), None, "no quorum");
         assert_eq!(rule(&mut vote_rounds, 10, true), Some(Decision::Down));
-        assert!(vote_rounds.is_empty());
+        assert!(!vote_rounds.has_running());
     }
 
     #[test]
@@ -517,7 +517,7 @@ mod tests {
             vote_round.until = Time(vote_round.opened.0 + span);
             vote_rounds.open(vote_round);
             let due = vote_rounds.deadline().unwrap();
-            assert_eq!(vote_rounds.remind(due).len(), 1, "{span} us");
+            assert_eq!(vote_rounds.take_reminders(due).len(), 1, "{span} us");
         }
     }
 
@@ -531,7 +531,7 @@ mod tests {
             None,
             "reported only once"
         );
-        assert!(vote_rounds.is_empty() && vote_rounds.deadline().is_none());
+        assert!(!vote_rounds.has_running() && vote_rounds.deadline().is_none());
         assert_eq!(vote_rounds.quorum_needed_since(), None);
         cast_vote(&mut vote_rounds, 2_000, 1, id, FAILED);
         assert_eq!(rule(&mut vote_rounds, 2_000, false), None, "no quorum");
@@ -542,7 +542,7 @@ mod tests {
         );
         cast_vote(&mut vote_rounds, 2_002, 2, id, FAILED);
         assert_eq!(rule(&mut vote_rounds, 2_002, true), Some(Decision::Down));
-        assert!(vote_rounds.of(Slot(1)).is_none());
+        assert!(vote_rounds.get(Slot(1)).is_none());
     }
 
     #[test]
@@ -561,7 +561,7 @@ mod tests {
         (reopened.failing_since, reopened.opened, reopened.until) =
             (Time(950), Time(1_500), Time(2_500));
         assert_eq!(vote_rounds.open(reopened), Some(id));
-        let earlier = |id: u64| vote_rounds.of(Slot(1)).unwrap().voters[&NodeId(id)].is_some();
+        let earlier = |id: u64| vote_rounds.get(Slot(1)).unwrap().voters[&NodeId(id)].is_some();
         assert_eq!([earlier(1), earlier(2), earlier(3)], [false, true, false]);
         cast_vote(&mut vote_rounds, 1_600, 4, id, FAILED);
         assert_eq!(rule(&mut vote_rounds, 1_600, true), Some(Decision::Down));

@@ -19,7 +19,7 @@ use base::{Duration, NodeId, Slot, Ticket, Time, hash64};
 use model::outcome::Probed;
 use model::{Check, CheckResult, InconclusiveReason, State};
 
-use super::definition_sum;
+use super::definition_checksum;
 use crate::cluster::{LogEvent, Section, VoteReply, VoteRequest};
 use crate::context::Context;
 use crate::targets::streak;
@@ -29,9 +29,9 @@ use crate::verdicts::{Effect, Verdicts};
 /// The maximum number of queued vote requests. Further requests are dropped.
 const REQUESTS_MAX: usize = 10_000;
 /// The rate limit for probes that peers request never falls below this many probes per second.
-const CONFIRMATION_PROBES: u64 = 50;
+const PROBE_RATE_MIN: u64 = 50;
 /// The queue of vote requests is served at least this many times per second.
-const TURNS: u64 = 50;
+const BATCHES_PER_SECOND: u64 = 50;
 
 /// A vote request's queue position: (hash of this node's id and the target's name, requester, target's name).
 type QueueKey = (u64, NodeId, Arc<str>);
@@ -54,35 +54,35 @@ pub(in crate::verdicts) struct ConfirmationProbes {
 impl ConfirmationProbes {
     /// When the rate limit allows the next queued request.
     pub(in crate::verdicts) fn deadline(&self) -> Option<Time> {
-        let soon = self.refilled_at + Duration::from_millis(1_000 / TURNS);
+        let soon = self.refilled_at + Duration::from_millis(1_000 / BATCHES_PER_SECOND);
         (!self.waiting.is_empty()).then_some(soon)
     }
 
-    fn request(&mut self, now: Time, me: NodeId, from: NodeId, request: VoteRequest) {
+    fn enqueue(&mut self, now: Time, me: NodeId, from: NodeId, request: VoteRequest) {
         // The hash includes this node's id, so each voter serves its queue in a different order.
         let mut bytes = me.0.to_le_bytes().to_vec();
         bytes.extend_from_slice(request.target.as_bytes());
-        let place = (hash64(&bytes), from, Arc::clone(&request.target));
+        let key = (hash64(&bytes), from, Arc::clone(&request.target));
 
-        if let Some((queued, _)) = self.waiting.get_mut(&place) {
+        if let Some((queued, _)) = self.waiting.get_mut(&key) {
             *queued = request;
         } else if self.waiting.len() < REQUESTS_MAX {
-            self.waiting.insert(place, (request, now));
+            self.waiting.insert(key, (request, now));
         }
     }
 
     /// Removes and returns the request after `last_taken`. The search wraps around, so no request starves.
-    fn take(&mut self) -> Option<(NodeId, VoteRequest, Time)> {
+    fn take_next(&mut self) -> Option<(NodeId, VoteRequest, Time)> {
         let next = self.last_taken.take().and_then(|last| {
             let mut rest = self
                 .waiting
                 .range((Bound::Excluded(last), Bound::Unbounded));
-            rest.next().map(|(place, _)| place.clone())
+            rest.next().map(|(key, _)| key.clone())
         });
-        let place = next.or_else(|| self.waiting.keys().next().cloned())?;
-        let (request, since) = self.waiting.remove(&place)?;
-        let (_, from, _) = place;
-        self.last_taken = Some(place);
+        let key = next.or_else(|| self.waiting.keys().next().cloned())?;
+        let (request, since) = self.waiting.remove(&key)?;
+        let (_, from, _) = key;
+        self.last_taken = Some(key);
         Some((from, request, since))
     }
 
@@ -123,7 +123,7 @@ impl Verdicts {
 
         if !is_running {
             let me = cx.members().me;
-            self.confirmation_probes.request(cx.now, me, from, request);
+            self.confirmation_probes.enqueue(cx.now, me, from, request);
         }
     }
 
@@ -139,20 +139,22 @@ impl Verdicts {
             return;
         }
 
-        // Refill the token bucket, at twice the node's own rate. Each of the `TURNS` calls per second may use
+        // Refill the token bucket, at twice the node's own rate. Each of the `BATCHES_PER_SECOND` calls per second may use
         // the spare capacity once, which limits both the rate and the size of a burst.
         let spare = u64::from(spare);
-        let rate = (own_rate * 2).min(spare * TURNS).max(CONFIRMATION_PROBES);
-        let burst = spare.max(CONFIRMATION_PROBES);
+        let rate = (own_rate * 2)
+            .min(spare * BATCHES_PER_SECOND)
+            .max(PROBE_RATE_MIN);
+        let burst = spare.max(PROBE_RATE_MIN);
         self.confirmation_probes.refill(cx.now, rate);
         self.confirmation_probes.tokens = self.confirmation_probes.tokens.min(burst);
 
         while self.confirmation_probes.tokens > 0
-            && let Some((from, request, arrived_at)) = self.confirmation_probes.take()
+            && let Some((from, request, arrived_at)) = self.confirmation_probes.take_next()
         {
             // Drop an old request if the other voters have meanwhile decided its round.
             let waited = cx.now.since(arrived_at);
-            if waited > VOTE_QUEUED && self.is_decided(cx, &request.target) {
+            if waited > VOTE_QUEUED && self.is_already_down(cx, &request.target) {
                 continue;
             }
             // A long wait is a sign that this node is overloaded.
@@ -166,7 +168,7 @@ impl Verdicts {
     }
 
     /// Whether the target is already down, so that no further vote is needed.
-    fn is_decided(&self, cx: &Context<'_>, target: &str) -> bool {
+    fn is_already_down(&self, cx: &Context<'_>, target: &str) -> bool {
         let entry = cx.known(target);
         entry.is_some_and(|entry| cx.row(entry.slot).state() == State::Down)
     }
@@ -176,24 +178,30 @@ impl Verdicts {
         let entry = cx.known(&request.target);
         let slot = entry.map(|entry| entry.slot).filter(|slot| {
             cx.may_probe(*slot)
-                && definition_sum(&cx.targets.common_definition(*slot)) == request.sum
+                && definition_checksum(&cx.targets.common_definition(*slot)) == request.sum
         });
         let Some(slot) = slot else {
             // Abstain if the target is unknown, paused, defined differently here or meant for other zones.
             let result = CheckResult::Inconclusive(InconclusiveReason::Unable);
             return self.send_vote(cx, from, request.vote_round, None, result);
         };
-        self.probe_for(cx, from, request.vote_round, slot);
+        self.start_extra_probe(cx, from, request.vote_round, slot);
     }
 
     /// Probes a target once to test this node's own path. The probe belongs to no vote round.
     pub(in crate::verdicts) fn probe_for_self(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        self.probe_for(cx, cx.members().me, 0, slot);
+        self.start_extra_probe(cx, cx.members().me, 0, slot);
     }
 
     /// Starts one probe of a target outside the schedule, for the `vote_round` of the node `from`.
     /// [`Self::take_confirmation`] handles its result.
-    fn probe_for(&mut self, cx: &mut Context<'_>, from: NodeId, vote_round: u64, slot: Slot) {
+    fn start_extra_probe(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        vote_round: u64,
+        slot: Slot,
+    ) {
         // The agent needs the target's definition first, unless it is already probing the target.
         let is_prepared = cx.is_checked_here(slot) || self.is_probed_for_others(slot);
         if !is_prepared {
@@ -242,7 +250,7 @@ impl Verdicts {
     }
 
     /// Sends the result of a probe as a vote to the node `from`, which has requested it, and logs the vote.
-    fn reply(
+    fn send_and_log_vote(
         &mut self,
         cx: &mut Context<'_>,
         from: NodeId,
@@ -264,7 +272,7 @@ impl Verdicts {
         }
     }
 
-    /// Handles the result of a probe that [`Self::probe_for`] has started, and sends it as a vote if a peer
+    /// Handles the result of a probe that [`Self::start_extra_probe`] has started, and sends it as a vote if a peer
     /// has requested it. Returns `false`, and does nothing, if `probed` is the result of any other probe.
     pub(crate) fn take_confirmation(&mut self, cx: &mut Context<'_>, probed: &Probed) -> bool {
         let slot = probed.slot;
@@ -274,9 +282,9 @@ impl Verdicts {
         };
 
         // This node is the requester itself if the probe only tests its uplink.
-        let vote = self.prove_vote(cx, probed, streak::evaluate(probed));
+        let vote = self.judge_extra_probe(cx, probed, streak::evaluate(probed));
         if requester != cx.members().me {
-            self.reply(cx, requester, vote_round, slot, vote);
+            self.send_and_log_vote(cx, requester, vote_round, slot, vote);
         }
 
         // Let the agent drop the target's definition, unless regular checks or other votes still need it.
@@ -305,11 +313,11 @@ mod tests {
             target,
             sum: 0,
         };
-        confirmation_probes.request(Time(now), NodeId(9), NodeId(from), request);
+        confirmation_probes.enqueue(Time(now), NodeId(9), NodeId(from), request);
     }
 
     fn taken(confirmation_probes: &mut ConfirmationProbes) -> Vec<(u64, u64)> {
-        let each = std::iter::from_fn(|| confirmation_probes.take());
+        let each = std::iter::from_fn(|| confirmation_probes.take_next());
         each.map(|(from, request, _)| (from.0, request.vote_round))
             .collect()
     }
@@ -326,7 +334,7 @@ mod tests {
             2,
             "another node's question is its own"
         );
-        let (_, _, since) = confirmation_probes.take().expect("one waits");
+        let (_, _, since) = confirmation_probes.take_next().expect("one waits");
         assert_eq!(since, Time(0));
         request(&mut confirmation_probes, 1, 1, "a", 10);
         let mut rest = taken(&mut confirmation_probes);
@@ -343,7 +351,7 @@ mod tests {
             for (vote_round, name) in names.iter().enumerate() {
                 request(&mut confirmation_probes, 0, 1, name, vote_round as u64);
             }
-            let (_, request, _) = confirmation_probes.take().expect("they wait");
+            let (_, request, _) = confirmation_probes.take_next().expect("they wait");
             *came.entry(request.vote_round).or_default() += 1;
         }
         assert!(came.values().all(|times| *times == 3), "{came:?}");
@@ -371,7 +379,7 @@ mod tests {
                     target,
                     sum,
                 };
-                confirmation_probes.request(Time(0), NodeId(me), NodeId(1), request);
+                confirmation_probes.enqueue(Time(0), NodeId(me), NodeId(1), request);
             }
             taken(&mut confirmation_probes)
         });
