@@ -1,14 +1,28 @@
 //! The component that turns the results of checks into statuses.
 //!
-//! `evidence.rs` and `recovery.rs` decide whether a result can be trusted, and `results.rs` counts it. A
-//! `down` needs votes (`votes.rs`, `voter.rs`) before `status.rs` writes it. If this node gets no result, the
-//! target goes to the next node (`yields.rs`). If no node gets one, it has a gap (`coverage.rs`). Start
-//! reading at [`Verdicts::count`], and drain [`Verdicts::poll`] after every call. This module does not know
+//! Suppose that a shop with `fall: 3` times out for the third time in a row:
+//!
+//! 1. `evidence.rs` makes sure that this node's own network is not to blame.
+//! 2. `results.rs` counts the failure, and finds that the shop should now be down.
+//! 3. `votes.rs` asks peers to probe the shop too, and they answer in `votes/voter.rs`.
+//! 4. If they agree, `status.rs` writes `down`.
+//!
+//! Later, `recovery.rs` decides whether a pass may end the outage. Start reading at
+//! [`Verdicts::count`], and drain [`Verdicts::poll`] after every call. This module does not know
 //! when checks start or who is notified.
 //!
-//! A target's *owner* is the node that checks it and writes its status. A *streak* is a run of results that
-//! has not changed the status yet: `fall` failures make a target down, and `rise` passes make it up again.
-//! An *outage* is the state `down`, or `unknown` because too few voters have confirmed a failure.
+//! - A *slot* is a target's index on this node. The *agent* runs the probes.
+//! - A target's *owner* is the node that checks it and writes its status.
+//! - A *streak* is a run of results that has not changed the status yet: `fall` failures make a
+//!   target down, and `rise` passes make it up again. A *verdict* is the decision that ends it.
+//! - An *outage* is the state `down`, or `unknown` because too few voters have confirmed a failure.
+//! - A check is *inconclusive* if it neither passes nor fails. A node that gets no other results
+//!   *yields* the target to the next node (`yields.rs`). If no node gets any, the target has a
+//!   *gap* (`coverage.rs`).
+//! - A *path* is the way that a check travels, such as public IPv4 or a proxy. The *uplink* tracks
+//!   which of this node's paths work.
+//! - A *watermark* is a time since which an owner has checked all its targets of one interval, with
+//!   no verdict pending. Owners send their watermarks to their peers.
 
 mod amend;
 mod cause;
@@ -144,13 +158,15 @@ pub(crate) struct Verdicts {
     /// When a missing quorum was last logged.
     quorum_logged_at: Option<Time>,
     vote_rounds: VoteRounds,
+    /// The earliest time at which the members that a vote round waits for are pinged again.
     ping_at: Time,
     amendments: Amendments,
     /// Targets that are down and now fail for a different reason, with the number of such checks in a row.
     new_reasons: BTreeMap<Slot, (Reason, u16)>,
     /// The memory of each container's target, as its last check has returned it.
     containers: BTreeMap<Slot, Watch>,
-    /// When a target passed as a witness, if it has had no regular result since.
+    /// When a probe outside the schedule last passed, for each target that has had no regular pass
+    /// or failure since. `onset.rs` uses it to date the target's next outage.
     extra_passes: BTreeMap<Slot, Wall>,
     confirmation_probes: ConfirmationProbes,
     yields: Yields,
@@ -173,7 +189,11 @@ impl Verdicts {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Repeats the checks and evaluations that had no result. Call it once a second.
+    /// Does the periodic work. Call it once a second.
+    ///
+    /// Tells the uplink who the peers are, decides the failures that have waited too long for a
+    /// test of their path, and reviews whether this node is cut off from its peers. Then repeats
+    /// the checks and evaluations that had no result.
     pub(crate) fn retry(&mut self, cx: &mut Context<'_>) {
         let peers = cx.members().peer_addresses();
         self.uplink.handle(cx.now, uplink::Input::Peers(peers));

@@ -1,7 +1,18 @@
 //! Finds the dependencies of a target that may be about to go down.
 //!
-//! A target lists its *dependencies* in `depends_on`, and is their *dependent*. The outage of a dependency
-//! suppresses the alerts of its dependents.
+//! A target lists its *dependencies* in `depends_on`, and is their *dependent*. The outage of a
+//! dependency suppresses the alerts of its dependents. Suppose that a shop depends on a router, and
+//! the router dies. The shop may be found down first. Its alert then waits briefly for the verdict
+//! on the router, so that the user gets one alert about the cause instead of two.
+//!
+//! - An *outage* is the state `down`, or a failure that too few nodes could confirm. Its [`Onset`]
+//!   has the times of the target's last pass and first failure.
+//! - A target's *owner* is the node that checks it. The shop and the router may have different
+//!   owners.
+//! - A target that is checked from each zone has no probe of its own. It has one *per-zone check*
+//!   for each zone, each with its own *slot* (index) and status.
+//! - A *gap* is a time in which a target cannot be checked. A *job* is a target that sends
+//!   heartbeats instead of being probed.
 
 use base::Slot;
 use model::alerting::after;
@@ -13,13 +24,14 @@ use crate::targets::{OpenRow, Row};
 use crate::timing::{CLOCK_TOLERANCE, DEPENDENCY_WAIT, RECHECK, REPORT_TAKES};
 
 impl Verdicts {
-    /// The probes that decide the dependencies of a target.
+    /// The slots of the checks that decide whether the dependencies of a target are down.
     pub(crate) fn dependency_checks(&self, cx: &Context<'_>, slot: Slot) -> Vec<Slot> {
         self.checks_of(&dependencies(cx, slot))
     }
 
-    /// Why this node cannot check the container that a target of this node depends on. A daemon that stops
-    /// takes its containers with it, so the failures of their ports belong to the alert about the daemon.
+    /// If a target depends on a container that this node cannot check, returns the cause of that
+    /// gap. A Docker daemon that stops takes its containers with it, so the failures of their ports
+    /// belong to the alert about the daemon.
     pub(super) fn gap_of_container(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         // Only a target that is restricted to one node qualifies.
         cx.row(slot).locations()?.node()?;
@@ -47,7 +59,9 @@ impl Verdicts {
     /// Whether the alert of a target that has just gone down must wait, because one of its dependencies may
     /// be about to go down too and would then suppress the alert.
     pub(crate) fn awaits_dependency(&self, cx: &Context<'_>, row: &OpenRow) -> bool {
-        // The alert waits for `DEPENDENCY_WAIT` at most. A start in the future would prolong that.
+        // The alert waits for `DEPENDENCY_WAIT` at most, counted from the start of the outage. A
+        // node with a wrong clock may have dated that start in the future. The alert then does not
+        // wait at all, because it would wait too long.
         let wall = cx.wall();
         let down_since = row.status.since;
         let has_begun = down_since <= after(wall, CLOCK_TOLERANCE);
@@ -56,11 +70,13 @@ impl Verdicts {
             return false;
         }
 
-        // The onset says when the target began to fail. Without it, no dependency's check can be compared.
+        // Without an onset, there is no telling whether a dependency has passed since the target
+        // began to fail.
         let Some(onset) = row.status.onset else {
             return false;
         };
 
+        // A dependency that already has an outage has its verdict, so there is nothing to wait for.
         let mut undecided = dependencies(cx, row.slot);
         undecided.retain(|dependency| !dependency.is_outage());
         self.checks_of(&undecided)
@@ -68,11 +84,14 @@ impl Verdicts {
             .any(|check| self.may_go_down(cx, check, row, onset))
     }
 
-    /// Whether the dependency that is checked in `slot` may yet go down and explain the outage of
-    /// `dependent`. `onset` says when the dependent last passed and first failed.
+    /// Whether a dependency may yet go down and explain the outage of `dependent`. `onset` says
+    /// when the dependent last passed and first failed.
+    ///
+    /// The dependency has no outage so far. `slot` is its own check, or one of its per-zone checks.
     fn may_go_down(&self, cx: &Context<'_>, slot: Slot, dependent: &OpenRow, onset: Onset) -> bool {
-        // The dependency as a whole has no outage, so this is the check of one of its zones. A new outage
-        // there may still bring the whole dependency down, whereas an old one has not done so.
+        // Only a per-zone check can have an outage here. If that began after the dependent's last
+        // pass, the other zones may be about to follow. An older outage has not brought the whole
+        // dependency down, and does not explain why the dependent fails now.
         let check = cx.row(slot);
         if check.is_outage() {
             return check.since() >= onset.passed_at;
@@ -91,21 +110,24 @@ impl Verdicts {
             return false;
         }
 
-        // Nothing is known yet. Do not wait for a flapping dependent, whose outage could be over by then.
+        // Nothing is known about the dependency yet. That is too little to delay the alert of a
+        // dependent that keeps going up and down (flapping), whose outage could be over before the
+        // wait ends.
         if dependent.status.flapping.is_some() {
             return false;
         }
 
-        // An owner reports only failures. Wait until it has had the time to learn of the dependent's failure,
-        // to check the dependency and to report the result.
+        // The dependency's owner reports only failures, so its silence is the only sign of a pass.
+        // That silence means something once the owner has had the time to learn of the dependent's
+        // failure, to check the dependency and to report the result.
         let time_to_learn =
             dependent.definition.timeout + dependent.definition.interval.min(RECHECK);
-        let (_interval, time_to_check) = check.pace();
-        cx.wall()
-            < after(
-                onset.failed_at,
-                time_to_learn + time_to_check + REPORT_TAKES,
-            )
+        let (_interval, check_timeout) = check.pace();
+        let report_due = after(
+            onset.failed_at,
+            time_to_learn + check_timeout + REPORT_TAKES,
+        );
+        cx.wall() < report_due
     }
 }
 

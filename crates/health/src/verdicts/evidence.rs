@@ -1,8 +1,29 @@
-//! Uses the [`Uplink`](crate::uplink::Uplink) to tell a target's failure from a loss of this node's network.
+//! Tells a target's failure from a loss of this node's own network.
 //!
-//! A check travels a *path*, such as public IPv4 or a proxy. A failure that this node's network could have
-//! caused counts only with a [`Proof`] that the path works. The proof comes from a *test*, which contacts
-//! other hosts on the same path, its *witnesses*. `docs/internals/evidence.md` has the rules.
+//! Suppose that a shop times out. Before this node marks it as down, it contacts its chat service.
+//! If that responds, the internet connection works and the failure counts. If that is silent too,
+//! the check is *inconclusive*: it neither passes nor fails. `docs/internals/evidence.md` has the
+//! rules, and [`Verdicts::count`] applies them.
+//!
+//! - A *path* is the way that a check travels, such as public IPv4 or a proxy. A [`Route`] is a
+//!   path and one host on it.
+//! - A *witness* is another host on the same path: a sink (a destination for notifications), a
+//!   peer, a server or another target. A *test* of a path contacts its witnesses.
+//! - The [`Uplink`](crate::uplink::Uplink) is the state machine that runs the tests and knows which
+//!   paths work. An `Input::Suspicion` asks it for a test.
+//! - A [`Symptom`] says how this node's network could have caused a failure: by `Silence` (no
+//!   response at all), a `Stall` (a response, then packet loss), a `Refusal` (by an offline router)
+//!   or in an `Unknown` way. A failure without a symptom, such as a 404, needs no proof.
+//! - A [`Proof`] says whether a failure with a symptom counts. It is `Given` (it counts), `Missing`
+//!   (the path seems lost), `Outdated` (the path works, but perhaps did not during the check) or
+//!   `Pending` (a test must decide). A pending failure waits in `self.unproven`.
+//! - A target goes down after `fall` failures in a row. The last of them is *decisive*.
+//! - An *extra probe* runs outside the schedule, for a peer's vote or to test a witness.
+//! - A node *yields* a target that it cannot check to the next node. If no node can check it, the
+//!   target has a *gap*. A *standby* checks a target without owning it.
+//!
+//! `cx.active` holds this node's state for each target that it checks. The *agent* runs the probes.
+//! A [`Defect`] is a deliberate bug that only tests turn on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -36,8 +57,9 @@ fn has_expired(now: Time, attempt: &Attempt, probed: &Probed) -> bool {
     now.since(attempt.started) >= probed.timeout + TEST_TIMEOUT
 }
 
-/// Classifies a failure by how this node's own network could have caused it. Returns `None` if the network
-/// cannot be to blame: the check has not failed, or the failure is the target's own response.
+/// Classifies a failure by how this node's own network could have caused it. Returns `None` if the
+/// network cannot be to blame: the check has not failed, has not left this machine, or has failed
+/// because of the target's own response.
 ///
 /// `path` is `None` if the check has no address on another machine.
 fn symptom_of(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Option<Symptom> {
@@ -46,10 +68,12 @@ fn symptom_of(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Opt
     };
     let transit = &probed.transit;
 
-    // The check went to the system's name servers, so its address does not show how far the query travelled.
+    // The check was a query to the system's name servers, which forward it. The address of such a
+    // server does not show where the query was lost.
     if transit.is_forwarded {
         return Some(Symptom::Unknown);
     }
+    // An address that is on no path is one of this machine's own.
     let has_stayed_on_machine = path.is_none() && (probed.local || probed.address.is_some());
     if has_stayed_on_machine {
         return None;
@@ -57,7 +81,8 @@ fn symptom_of(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Opt
     if failed_at_proxy(probed) {
         return Some(Symptom::Silence);
     }
-    // The resolver reports this only after its name servers have answered for another name.
+    // The name servers are reachable, because the resolver reports this reason only after they have
+    // answered for another name. Only packet loss could be to blame.
     if reason == Reason::NameServer {
         return Some(Symptom::Stall);
     }
@@ -66,6 +91,8 @@ fn symptom_of(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Opt
         return Some(Symptom::Unknown);
     };
 
+    // A quick TCP handshake shows that the target was reachable when the check began. Behind a
+    // proxy, the handshake is the proxy's and shows nothing about the target.
     let is_proxied = transit.proxy.is_some();
     let has_reached_target = !is_proxied && transit.handshake.is_some_and(|took| took <= PROMPT);
     match reason {
@@ -113,18 +140,27 @@ fn path_of(route: Option<Route>) -> Option<PathId> {
     route.map(|(path, _host)| path)
 }
 
+/// Whether a check with this timeout lasts long enough for a test that starts `RETRANSMISSION` into
+/// the check, and takes as long again.
+fn has_room_for_test(timeout: Duration) -> bool {
+    timeout >= RETRANSMISSION * 2
+}
+
 /// The earliest time at which a test may have started and still prove the path of a failed check.
+/// An older test does not show that the path worked when the check failed.
 fn proof_needed_since(cx: &Context<'_>, probed: &Probed) -> Time {
     let active = &cx.active[probed.slot.index()];
     let has_timed_out = is_timeout(probed.result);
-    // This is the condition under which `check_started` schedules a test during the check.
-    let may_have_been_tested = active.rule.fall == 1 && probed.timeout >= RETRANSMISSION * 2;
+    // For such a target, `check_started` schedules a test that runs during the check.
+    let may_have_been_tested = active.rule.fall == 1 && has_room_for_test(probed.timeout);
 
     if has_timed_out && may_have_been_tested {
-        // The uplink may have failed after the test that ran during this check, so require a new test.
+        // The network may have failed after that test and before the timeout, so require a new
+        // test.
         cx.now
     } else if !has_timed_out && active.has_failures() {
-        // A repeated failure other than a timeout reuses the previous check's test instead of waiting.
+        // The previous check has failed too, and may have started a test. Accept any test since
+        // that check, so that this failure need not wait for another.
         active.last_start - active.interval
     } else {
         // Usually, any test since the start of the check will do.
@@ -132,8 +168,8 @@ fn proof_needed_since(cx: &Context<'_>, probed: &Probed) -> Time {
     }
 }
 
-/// Whether a target's last check is its first in the current period of half a `RECHECK`. The responses of a
-/// frequently checked target count only once per period, so that silent hosts are retested in between.
+/// Whether a target's last check is its first in the current period. A period is half as long as
+/// `RECHECK`, the pause between two tries of a silent host.
 fn is_first_check_of_period(active: &ActiveCheck) -> bool {
     let period_of = |Time(micros)| micros / crate::timing::micros(RECHECK / 2);
     let previous_start = active.last_start - active.interval;
@@ -167,9 +203,12 @@ fn witness_label(cx: &Context<'_>, contact: &Contact, name: Option<&str>) -> Opt
 }
 
 impl Verdicts {
-    /// Schedules an uplink test during the check of a target that goes down at its first failure (`fall: 1`).
-    /// Such a target has no earlier failure to trigger a test. A test after the check's timeout would miss an
-    /// uplink outage that has ended by then.
+    /// Schedules a test of the path during the check of a target that goes down at its first
+    /// failure (`fall: 1`).
+    ///
+    /// Other targets have earlier failures that trigger a test. This one has none, and a test after
+    /// the check's timeout could come too late: if the network is back by then, the test passes and
+    /// a healthy target is marked as down.
     pub(crate) fn check_started(&mut self, cx: &Context<'_>, check: &Check) {
         let active = &cx.active[check.slot.index()];
         let is_decisive = active.rule.fall == 1 && active.counters.state != State::Down;
@@ -178,10 +217,10 @@ impl Verdicts {
             return;
         }
 
-        // The test starts once the check has taken as long as a lost packet would, if the timeout leaves
-        // room.
+        // Most checks finish at once and need no test. So the test starts only if the check is
+        // still running after `RETRANSMISSION`, which suggests that a packet was lost.
         let (_interval, timeout) = cx.row(check.slot).pace();
-        if timeout >= RETRANSMISSION * 2 {
+        if has_room_for_test(timeout) {
             let due = cx.now + RETRANSMISSION;
             self.decisive_checks
                 .push_back((due, check.slot, check.ticket));
@@ -195,7 +234,9 @@ impl Verdicts {
             .handle(now, uplink::Input::Suspicion(path, is_urgent));
     }
 
-    /// Tests the uplink after a sleep, because the network may not be back yet.
+    /// Handles the end of a sleep of this machine. The failures that were waiting for a test are
+    /// dropped, and their targets are checked again. All paths are tested, because the network may
+    /// not be back yet.
     pub(crate) fn woke(&mut self, now: Time) {
         for slot in std::mem::take(&mut self.unproven).into_keys() {
             self.yields.retry_at(now, slot);
@@ -218,42 +259,31 @@ impl Verdicts {
         }
     }
 
-    /// Counts the result of a regular check towards the target's status. A failure that this node's network
-    /// may have caused is held in `unproven` until its path has been tested, or counts as inconclusive.
+    /// Counts the result of a regular check towards the target's status, and reports it as
+    /// [`Effect::Judged`].
+    ///
+    /// A failure that this node's network may have caused needs a proof of its path. Depending on
+    /// that proof, the failure counts, counts as inconclusive, is discarded, or waits in `unproven`
+    /// for a test.
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
         let slot = probed.slot;
-        let mut result = streak::evaluate(&probed);
+        // A failure is inconclusive from the start if this process was stalled during the probe.
+        let result = streak::evaluate(&probed);
 
         // Find the route of the check: its path, and the host on that path.
         let active = &mut cx.active[slot.index()];
         let route = self.uplink.route(cx.now, &probed, active.interval);
         active.path = path_of(route);
 
-        // A failure that this node's network may have caused counts only if the path is proven to work.
-        let mut proof = if let Some(symptom) = symptom_of(&probed, result, active.path) {
-            self.seek_proof(cx, &probed, route, symptom)
-        } else {
-            self.record_response(cx, &probed, route, result);
-            Proof::Given
-        };
-
-        // Two things override the proof: the target's setting `ignore_uplink`, and an excuse.
-        let excuse = self.find_excuse(cx, &probed, result);
-        let is_unresolved = result == CheckResult::Inconclusive(InconclusiveReason::NameServer);
-        let is_doubted = proof != Proof::Given || excuse.is_some() || is_unresolved;
-        let is_doubted_failure = is_doubted && result != CheckResult::Passed;
-        if is_doubted_failure && cx.row(slot).definition().ignore_uplink {
-            // The failure counts whatever may have caused it.
-            proof = Proof::Given;
-            if is_unresolved {
-                result = CheckResult::Failed(Reason::NameServer);
+        let proof = match symptom_of(&probed, result, active.path) {
+            Some(symptom) => self.seek_proof(cx, &probed, route, symptom),
+            // This node's network cannot be to blame, so there is nothing to prove.
+            None => {
+                self.record_response(cx, &probed, route, result);
+                Proof::Given
             }
-        } else if let Some(excuse) = excuse {
-            // The result is inconclusive whatever a test would show, so it waits for none.
-            proof = Proof::Given;
-            result = CheckResult::Inconclusive(excuse.reason);
-            probed.detail = Some(excuse.detail);
-        }
+        };
+        let (result, proof) = self.apply_overrides(cx, &mut probed, result, proof);
 
         // Tell the agent at once how the check is judged, even if the proof is pending.
         let judged = match proof {
@@ -264,14 +294,53 @@ impl Verdicts {
         };
         self.effects.push_back(Effect::Judged(slot, judged));
 
-        // This result supersedes any earlier failure that is still waiting for a test.
+        // A pending failure is already in `unproven`, and is applied when its test has finished.
+        // Any other result is applied now, and supersedes an earlier failure that still waits
+        // there.
         if proof != Proof::Pending {
             self.unproven.remove(&slot);
             self.apply_result_by_proof(cx, slot, proof, result, probed.detail);
         }
     }
 
-    /// Counts a result, counts it as inconclusive, or discards it, depending on the proof of its path.
+    /// Applies the two rules that take precedence over the proof of a path: the target's setting
+    /// `ignore_uplink`, and an [`Excuse`]. Returns the result and the proof to go on with.
+    ///
+    /// If either rule applies, no test could change the result, so the proof becomes `Given`. An
+    /// excuse also replaces `probed.detail`.
+    fn apply_overrides(
+        &self,
+        cx: &Context<'_>,
+        probed: &mut Probed,
+        result: CheckResult,
+        proof: Proof,
+    ) -> (CheckResult, Proof) {
+        let excuse = self.find_excuse(cx, probed, result);
+        let has_no_name_server =
+            result == CheckResult::Inconclusive(InconclusiveReason::NameServer);
+
+        // With `ignore_uplink`, the user wants a failure to count even if this node may be to
+        // blame.
+        let is_doubted = proof != Proof::Given || excuse.is_some() || has_no_name_server;
+        let is_doubted_failure = is_doubted && result != CheckResult::Passed;
+        if is_doubted_failure && cx.row(probed.slot).definition().ignore_uplink {
+            let failure = if has_no_name_server {
+                CheckResult::Failed(Reason::NameServer)
+            } else {
+                result
+            };
+            return (failure, Proof::Given);
+        }
+
+        if let Some(excuse) = excuse {
+            probed.detail = Some(excuse.detail);
+            return (CheckResult::Inconclusive(excuse.reason), Proof::Given);
+        }
+        (result, proof)
+    }
+
+    /// Counts a result, counts it as inconclusive, or discards it, depending on the proof of its
+    /// path. A discarded check is repeated.
     fn apply_result_by_proof(
         &mut self,
         cx: &mut Context<'_>,
@@ -310,14 +379,16 @@ impl Verdicts {
         let path = self.uplink.get(cx.active[slot.index()].path);
 
         let detail = match result {
-            // A pass at the last known address does not end an outage while the name does not resolve.
+            // The name did not resolve, so the probe fell back to the last known address. Users
+            // still cannot reach the target by its name, so this pass must not end an outage.
             CheckResult::Passed if probed.transit.is_address_stale && cx.row(slot).is_outage() => {
                 return Some(Excuse {
                     reason: InconclusiveReason::NameServer,
                     detail: STALE_ADDRESS.into(),
                 });
             }
-            // Nor does a pass end an outage that only other nodes have seen.
+            // A target may fail only from other nodes, such as those on another continent. A pass
+            // here does not end such an outage. Any other pass needs no excuse.
             CheckResult::Passed => self.outage_elsewhere(cx, slot)?,
 
             // The only status that counts as a failure of the proxy is 407, Proxy Authentication Required.
@@ -328,7 +399,8 @@ impl Verdicts {
             // The proxy is unreachable, and the probe has described why.
             CheckResult::Failed(_) if failed_at_proxy(probed) => probed.detail.clone()?,
 
-            // A path is foreign if peers reach its targets, but none has ever responded to this node.
+            // Peers reach the targets on a foreign path, but none of those has ever responded to
+            // this node. The path probably belongs to another site.
             CheckResult::Failed(reason)
                 if reason.is_timeout() && path.is_some_and(Path::is_foreign) =>
             {
@@ -342,8 +414,12 @@ impl Verdicts {
         })
     }
 
-    /// Tells the uplink that a target has responded to a check, which shows that the target's path works.
-    /// A failure can be a response too, such as an error page. An inconclusive check is ignored.
+    /// Tells the uplink that a target has responded to a check, which shows that the target's path
+    /// works. A failure can be a response too, such as an error page. An inconclusive check is
+    /// ignored.
+    ///
+    /// Also notes whether the target was slow, and whether it has responded while the witnesses of
+    /// its path were silent.
     fn record_response(
         &mut self,
         cx: &mut Context<'_>,
@@ -364,11 +440,12 @@ impl Verdicts {
             active.was_slow = true;
         }
 
-        // Count the responses in a row that come while the other hosts on the path are silent. After enough
-        // of them, the uplink concludes that the target does not depend on those hosts, and stops excusing
-        // the target's failures with their silence.
-        let are_other_hosts_silent = self.uplink.seems_silent(active.path);
-        if !are_other_hosts_silent {
+        // A target that keeps responding while the witnesses are silent does not depend on them.
+        // After a few such responses in a row, the uplink stops excusing the target's failures with
+        // their silence. Count at most one response per period. Otherwise a frequently checked
+        // target would reach that number before the witnesses have been tried again.
+        let are_witnesses_silent = self.uplink.seems_silent(active.path);
+        if !are_witnesses_silent {
             active.responses_in_silence = 0;
         } else if is_first_check_of_period(active) {
             active.responses_in_silence = active.responses_in_silence.saturating_add(1);
@@ -379,9 +456,13 @@ impl Verdicts {
         }
     }
 
-    /// Decides whether a failure counts, although this node's network may have caused it, and requests a test
-    /// of the path if needed. On [`Proof::Pending`], the failure has been put into `unproven` to await the
-    /// test.
+    /// Decides whether a failure counts, although this node's network may have caused it. Reports
+    /// the failure to the uplink, and requests a test of the path if the target is close to going
+    /// down.
+    ///
+    /// Only a failure that must wait for that test is [`Proof::Pending`], and it has then been put
+    /// into `unproven`. An earlier failure of a streak does not wait, because it changes no status
+    /// yet.
     fn seek_proof(
         &mut self,
         cx: &mut Context<'_>,
@@ -390,7 +471,7 @@ impl Verdicts {
         symptom: Symptom,
     ) -> Proof {
         let slot = probed.slot;
-        let since = proof_needed_since(cx, probed);
+        let tested_since = proof_needed_since(cx, probed);
         let active = &mut cx.active[slot.index()];
         let attempt = Attempt {
             slot,
@@ -398,7 +479,7 @@ impl Verdicts {
             symptom,
             state: active.counters.state,
             started: active.last_start,
-            since,
+            since: tested_since,
         };
 
         // What the uplink already knows may settle the question.
@@ -412,13 +493,15 @@ impl Verdicts {
             return proof;
         }
 
-        // Isolated timeouts are common, so only the last two failures before a `down` trigger a test.
+        // Isolated timeouts are common, so only the last two failures before a `down` trigger a
+        // test. The counters do not include this failure yet, so it is the next one for them.
         let active = &cx.active[slot.index()];
         let is_decisive = self.needs_proof_at_once(cx, slot) || goes_down_after(active, 1);
-        let needs_test = is_decisive || goes_down_after(active, 2);
-        if needs_test {
-            // An urgent test skips the usual pause between two tests. For a frequently checked target, that
-            // pause would outlast a loss that spans `fall` checks.
+        if is_decisive || goes_down_after(active, 2) {
+            // An urgent test shortens the usual pause of a second between two tests. A frequently
+            // checked target could fail `fall` times within that pause, and the test would miss a
+            // loss that has ended by then. A decisive failure that came without a timeout is urgent
+            // too.
             let is_frequent = active.interval < RETRANSMISSION;
             let is_urgent = is_frequent || (is_decisive && !is_timeout(probed.result));
             let suspicion = uplink::Input::Suspicion(path_of(route), is_urgent);
@@ -437,9 +520,13 @@ impl Verdicts {
         Proof::Pending
     }
 
-    /// Whether even the first failure of a target must wait for a test. If the previous check had no result,
-    /// it must in two cases: the target is already down, or a node has yielded the target. In the second
-    /// case, this node may have to yield the target promptly too.
+    /// Whether a failure must wait for a test even if it does not complete a streak. That is so if
+    /// the previous check has not confirmed the target's status, for example because it was
+    /// inconclusive, and one of these holds:
+    ///
+    /// - The target is already down. A failure that counts would end its gap, although this node
+    ///   may still be offline.
+    /// - A node has yielded the target. This node may have to yield it promptly too.
     fn needs_proof_at_once(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let active = &cx.active[slot.index()];
         if active.confirms_status {
@@ -448,18 +535,20 @@ impl Verdicts {
         active.counters.state == State::Down || self.yields.is_yielded(cx.row(slot).name())
     }
 
-    /// Converts the result of an extra probe into a vote, and passes what the probe has shown about its path
-    /// to the uplink. An inconclusive vote is an abstention.
+    /// Records what an extra probe has shown, and returns the vote that this node would cast for
+    /// it. An inconclusive vote is an abstention. The uplink learns whether the target has
+    /// responded, and a pass is remembered to date the target's next outage.
     ///
-    /// A timeout needs no test, because the requesting peer has proven its own path. This node abstains only
-    /// if it knows that its result means nothing.
+    /// Unlike a regular check, a timeout waits for no test, because the peer that wants the vote
+    /// has proven its own path. This node abstains only if it knows that its result means nothing.
     pub(super) fn judge_extra_probe(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
         result: CheckResult,
     ) -> CheckResult {
-        // The probe is not repeated, so it has no interval.
+        // The uplink keeps a path in use until the next check is due. An extra probe has no next
+        // check.
         let interval = Duration::ZERO;
         let route = self.uplink.route(cx.now, probed, interval);
         let symptom = symptom_of(probed, result, path_of(route));
@@ -472,7 +561,8 @@ impl Verdicts {
         };
         self.report_extra_probe(cx.now, probed, tested_route, symptom);
 
-        let may_be_own_timeout = is_timeout(result) && symptom.is_some();
+        let may_be_own_network = symptom.is_some();
+        let may_be_own_timeout = is_timeout(result) && may_be_own_network;
         if failed_at_proxy(probed) {
             // The probe has not reached the target.
             CheckResult::Inconclusive(InconclusiveReason::Unable)
@@ -487,8 +577,8 @@ impl Verdicts {
         }
     }
 
-    /// Tells the uplink what a probe outside the schedule has shown about its route. `tested_route` is `None`
-    /// if the probe has shown nothing, and `symptom` is `None` if the target has responded.
+    /// Tells the uplink what an extra probe has shown about its route. `tested_route` is `None` if
+    /// the probe was inconclusive or has no route. `symptom` is `None` if the target has responded.
     fn report_extra_probe(
         &mut self,
         now: Time,
@@ -503,7 +593,8 @@ impl Verdicts {
                 Some(_) => witness_connection(probed, symptom),
                 None => Connection::Untestable,
             };
-            let input = uplink::Input::Contacted(Contact::Target(slot), None, connection);
+            let server_address = None;
+            let input = uplink::Input::Contacted(Contact::Target(slot), server_address, connection);
             self.uplink.handle(now, input);
         } else if let Some(route) = tested_route
             && symptom.is_none()
@@ -550,19 +641,22 @@ impl Verdicts {
         })
     }
 
-    /// The path of a target's last check, or the uplink if its loss has made that check inconclusive.
+    /// The path that explains the result of a target's last check. That is the check's own path,
+    /// unless the check was inconclusive because another path, the one to the outside, is lost.
     fn deciding_path(&self, cx: &Context<'_>, slot: Slot) -> Option<&Path> {
         let own = self.uplink.get(cx.active[slot.index()].path);
-        let is_excused = self.yields.cause(slot).is_some_and(Cause::is_no_uplink);
-        self.first_cut_path(own).filter(|_| is_excused).or(own)
+        let lacked_uplink = self.yields.cause(slot).is_some_and(Cause::is_no_uplink);
+        self.first_cut_path(own).filter(|_| lacked_uplink).or(own)
     }
 
+    /// The first path that does not seem to work, among `own` and this node's paths to the outside.
     fn first_cut_path<'a>(&'a self, own: Option<&'a Path>) -> Option<&'a Path> {
         let mut paths = own.into_iter().chain(self.uplink.outermost());
         paths.find(|path| path.is_cut())
     }
 
-    /// Drives the uplink's state machine: runs its timers, and then does what it requests.
+    /// Drives the uplink's state machine: requests the tests that are due for slow checks, runs the
+    /// uplink's timers, and then acts on each of its outputs.
     pub(crate) fn turn_uplink(&mut self, cx: &mut Context<'_>) {
         self.test_for_slow_checks(cx);
         if self.uplink.deadline().is_some_and(|due| due <= cx.now) {
@@ -574,10 +668,12 @@ impl Verdicts {
                 uplink::Output::Contact(contact, address) => {
                     self.contact_witness(cx, contact, address)
                 }
+                // A test has finished.
                 uplink::Output::Progress => self.reevaluate_unproven(cx),
                 uplink::Output::Cut(true) => self.path_lost(cx),
                 uplink::Output::Cut(false) => self.path_returned(cx),
                 uplink::Output::Paths(paths) => self.report_paths(cx.now, paths),
+                // The sinks that this node cannot reach, and leaves to other nodes to notify.
                 uplink::Output::Avoid(servers) => self.effects.push_back(Effect::Avoid(servers)),
             }
         }
@@ -598,15 +694,17 @@ impl Verdicts {
         self.uplink_returned(cx);
     }
 
-    /// Has the gaps of the targets whose zones have no live node reviewed, because their cause depends on
-    /// whether this node is connected.
+    /// Has the gaps of the targets whose zones have no live node reviewed. The cause of such a gap
+    /// depends on whether this node is connected, since it may only have lost contact with the
+    /// zones.
     fn review_gaps_of_empty_zones(&mut self, cx: &Context<'_>) {
-        let masked = cx.targets.masked().keys();
+        let in_empty_zones = cx.targets.masked().keys();
         self.effects
-            .extend(masked.map(|slot| Effect::GapChanged(*slot)));
+            .extend(in_empty_zones.map(|slot| Effect::GapChanged(*slot)));
     }
 
-    /// Tests a witness: dials a server, pings a peer or probes a target.
+    /// Tests a witness: dials a server, pings a peer or probes a target. `address` is where an
+    /// earlier attempt of the same test has found the server.
     fn contact_witness(&mut self, cx: &mut Context<'_>, contact: Contact, address: Option<IpAddr>) {
         match contact {
             Contact::Server(server, is_ipv6) => {
@@ -661,8 +759,9 @@ impl Verdicts {
             has_expired(cx.now, attempt, probed)
         });
         for (slot, (attempt, probed)) in Vec::from_iter(expired) {
-            // The test has not finished. Count the failure if a witness has responded to every attempt so
-            // far.
+            // The test has not finished. If a witness has responded to every attempt so far, the
+            // path works and is only slow, so the failure counts. `judges` returns the paths whose
+            // tests the failure was waiting for.
             let is_responding = self.uplink.judges(&attempt).any(Path::is_responding);
             let proof = if is_responding {
                 Proof::Given
@@ -683,6 +782,7 @@ impl Verdicts {
             let proof = self.uplink.evaluate(cx.now, &attempt, responses);
 
             if proof == Proof::Pending {
+                // As in `seek_proof`, the test for a refusal is urgent.
                 let is_urgent = attempt.symptom == Symptom::Refusal;
                 tests_needed.insert((path_of(attempt.route), is_urgent));
             } else if let Some((_attempt, probed)) = self.unproven.remove(&slot) {

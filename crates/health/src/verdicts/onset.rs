@@ -1,7 +1,21 @@
 //! Records when and where a target began to fail, for the status of its outage.
 //!
-//! This [`Onset`] has the times of the last pass and of the first failure, and the address that failed. The
-//! alerts compare onsets to tell whether two outages began together, and so may have one cause.
+//! This [`Onset`] has the times of the last pass and of the first failure, and the address that
+//! failed. The target broke at some point between the two times. The alerts compare onsets to tell
+//! whether two outages began together, and so may have one cause and share a notification. If a
+//! shop passed at 12:00:30, it did not break together with a database that was failing at 12:00:10.
+//!
+//! A *streak* is a run of failures that has not changed the status yet. During the streak, the
+//! onset is kept in `cx.active.onsets`. When the outage is written, it moves into the status.
+//!
+//! - A target's *owner* is the node that checks it. A node *yields* a target that it cannot check
+//!   to the next node, so an earlier check may have been another node's.
+//! - An *extra probe* runs outside the schedule, for a peer's vote or to test this node's network.
+//! - An *early check* runs ahead of the schedule, for example after a takeover. It replaces a
+//!   scheduled check that is due within `RECHECK`.
+//! - A *job* is a target that sends heartbeats instead of being probed.
+//!
+//! A [`Time`] is on this process's own clock, and a [`Wall`] is a date in milliseconds.
 
 use base::{Slot, Time, Wall};
 use model::alerting::after;
@@ -33,7 +47,8 @@ impl Verdicts {
             }
         };
 
-        // The status already has the onset of an ongoing outage, and a job has no onset.
+        // The status already has the onset of an ongoing outage, unless the target now fails in
+        // another way, such as a refusal after timeouts. A job has no onset.
         let row = cx.row(slot);
         let counters = cx.active[slot.index()].counters;
         let is_same_outage = counters.state == State::Down && !reason.is_other_kind(row.reason());
@@ -49,7 +64,7 @@ impl Verdicts {
             _ => {
                 let is_yielded = self.yields.is_yielded(row.name());
                 let mut onset = estimate_onset(cx, slot, previous_due(cx, slot), is_yielded);
-                // A probe outside the schedule may have passed later than the last regular check.
+                // An extra probe may have passed later than the last regular check.
                 if let Some(at) = extra_pass_at {
                     onset.passed_at = onset.passed_at.max(at);
                 }
@@ -63,9 +78,10 @@ impl Verdicts {
         cx.active.onsets.insert(slot, onset);
     }
 
-    /// Remembers that a probe outside the schedule has passed, for a target that this node checks. A
-    /// neighbour's timeout causes such a probe, so the pass is often the only proof that the two did not
-    /// fail together.
+    /// Remembers that an extra probe has passed, for a target that this node checks.
+    ///
+    /// When one target times out, this node probes others to test its network. If one of those
+    /// fails a moment later, that pass is often the only proof that the two did not fail together.
     pub(super) fn record_extra_pass(&mut self, cx: &Context<'_>, probed: &Probed) {
         if cx.is_checked_here(probed.slot) && probed.result == CheckResult::Passed {
             let started = cx.now - probed.latency.unwrap_or(probed.timeout);
@@ -99,7 +115,8 @@ impl Verdicts {
         }
     }
 
-    /// Combines the onsets of a target's per-zone checks.
+    /// Combines the onsets of the checks that a target has in each of its zones: the latest pass,
+    /// the earliest failure, and the address if it is the same in all.
     fn onset_in_zones(&self, cx: &Context<'_>, slot: Slot) -> Option<Onset> {
         let checks = self.overalls.zone_checks(slot).iter();
         let onsets = checks.filter_map(|check| cx.row(*check).status().onset);
@@ -122,18 +139,22 @@ fn estimate_onset(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: 
     let row = cx.row(slot);
     let active = &cx.active[slot.index()];
 
-    // A streak that was inherited from another node places the first failure that many intervals earlier.
+    // This check is not counted yet, so any failures in the counters are from before a takeover or
+    // a restart. Their times are unknown. Assume that they were one interval apart, and move both
+    // the first failure and the check before it back by that much.
     let interval_millis = i64::try_from(active.interval.as_millis()).expect("at most a day");
     let streak_millis = interval_millis * i64::from(active.counters.failures);
     let failed_at = Wall(cx.clock.wall(active.last_start).0 - streak_millis);
 
     let due_before_streak = Wall(previous_due.0 - streak_millis);
     let passed_at = match active.last_passed() {
-        Some(at) => last_pass_on_any_node(cx, at, previous_due),
+        Some(passed_here) => last_pass_on_any_node(cx, passed_here, previous_due),
         // The target is new or resumed, and has never passed. A pass would have marked it as up.
         None if row.state() == State::Unknown => row.since(),
-        // The check before the streak did not pass either, or its node would not have yielded the target.
+        // The target was yielded, so the check before the streak was no pass either. Go back by one
+        // more interval.
         None if is_yielded => Wall(due_before_streak.0 - interval_millis),
+        // Assume that the check before the streak has passed, on another node or before a restart.
         None => due_before_streak,
     };
 
@@ -145,14 +166,16 @@ fn estimate_onset(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: 
     }
 }
 
-/// The time of a target's last pass, given that it last passed on this node at `passed_here`. Another node
-/// may have made the check that was due at `previous_due`.
+/// The time of a target's last pass, given that it last passed on this node at `passed_here`. If
+/// another node may have made the check that was due at `previous_due`, that check is assumed to
+/// have passed.
 fn last_pass_on_any_node(cx: &Context<'_>, passed_here: Time, previous_due: Wall) -> Wall {
     let passed_at = cx.clock.wall(passed_here);
 
-    // Peers take the checks of a node that is cut off. A former owner makes the one that an early check
-    // replaces.
+    // While this node was cut off, its peers took over its checks.
     let was_cut_off = cx.continuity.was_behind_since(passed_here);
+    // The pass may have been an early check after a takeover. This node then skipped the scheduled
+    // check, but the former owner may still have made it.
     let was_due_soon_after = previous_due <= after(passed_at, RECHECK);
     if was_cut_off || was_due_soon_after {
         passed_at.max(previous_due)

@@ -1,9 +1,25 @@
 //! Applies the `fall` and `rise` rules to check results, and acts when they call for a new state.
 //!
-//! A target goes down after `fall` failures in a row, and recovers after `rise` passes. Until then, its
-//! [`Counters`] hold the *streak*, and they are *at rest* when there is none. A result also ends the target's
-//! *gap*, a time without results, and advances this node's *watermark*, which tells the peers since when all
-//! its targets have been checked.
+//! A target goes down after `fall` failures in a row, and recovers after `rise` passes. Until then,
+//! its [`Counters`] hold the *streak*, and they are *at rest* when there is none. A *verdict* is
+//! the decision to change the state. Before a `down` is written, peers confirm it in a *vote
+//! round*. If too few do, the target becomes `unknown` and is *unconfirmed*. An *outage* is either
+//! of the two.
+//!
+//! A result also shows that the target can be checked, which matters in three ways:
+//!
+//! - A node whose checks are *inconclusive* (neither pass nor fail) *yields* the target to the next
+//!   node. It keeps trying as a *standby*, which checks a target but never writes its status, and
+//!   takes the target back when it gets results again. `self.yields` tracks the inconclusive
+//!   checks.
+//! - If no node gets a result, the target has a *gap*, which raises an alert of its own.
+//! - A node sends its peers *watermarks*, which say "I have checked all my targets of this interval
+//!   since 12:00:05". Targets that are left out can hold a watermark back, and the peers then
+//!   consider all the targets that it covers stale.
+//!
+//! `cx.active` holds this node's state for each target that it checks, and `cx.row` returns a
+//! target's stored status. To *declare* a state is to write it to the store. A [`Defect`] is a
+//! deliberate bug that only tests turn on.
 
 use std::sync::Arc;
 
@@ -28,7 +44,9 @@ impl Verdicts {
         result: CheckResult,
         detail: Option<Arc<str>>,
     ) {
-        // While the container that the target depends on cannot be checked, a failure belongs to that gap.
+        // A Docker daemon that stops takes its containers with it. If the target depends on a
+        // container that cannot be checked, its failure is treated as part of that gap, so that the
+        // user gets one alert about the daemon instead of one for each port.
         if matches!(result, CheckResult::Failed(_))
             && let Some(cause) = self.gap_of_container(cx, slot)
         {
@@ -38,7 +56,8 @@ impl Verdicts {
         match result {
             CheckResult::Passed => self.count_pass(cx, slot, detail),
             CheckResult::Failed(reason) => self.count_failure(cx, slot, Why { reason, detail }),
-            // A container that is being replaced keeps its state. The daemon has responded, so there is no gap.
+            // A container that is being started or replaced keeps its state. The daemon has
+            // responded, so there is no gap.
             CheckResult::Inconclusive(InconclusiveReason::Starting) => {
                 if cx.active[slot.index()].counters.state == State::Up {
                     self.count_pass(cx, slot, detail);
@@ -46,11 +65,14 @@ impl Verdicts {
                     self.wait_for_container(cx, slot);
                 }
             }
+            // A job may have sent its heartbeat while no node was listening.
             CheckResult::Inconclusive(InconclusiveReason::Waiting) => {
                 self.wait_for_heartbeat(cx, slot)
             }
             CheckResult::Inconclusive(inconclusive) => {
-                // Two kinds of cause also replace the status, which would otherwise be outdated for long.
+                // An inconclusive check usually leaves the status alone. The exceptions are causes
+                // that can last for days, during which the status would be outdated: one that only
+                // a config change removes, and a domain registry that does not answer.
                 self.declare_gap_if_permanent(cx, slot, inconclusive);
                 if inconclusive.is_about_registry() {
                     self.advance_watermark_without_registry(cx, slot, inconclusive, detail.clone());
@@ -60,12 +82,15 @@ impl Verdicts {
         }
     }
 
-    /// Counts a passing check towards the `rise` rule, and acts if that makes the target up.
+    /// Counts a passing check towards the `rise` rule, and acts if that makes the target up. The
+    /// pass may also end the target's gap and advance the watermarks.
     fn count_pass(&mut self, cx: &mut Context<'_>, slot: Slot, detail: Option<Arc<str>>) {
         let active = &mut cx.active[slot.index()];
         active.has_passed = true;
         active.passed.raise(Dated::of(active.last_start));
-        // Remember a failure until the target is up, because it entitles this node to end the outage.
+
+        // Only a node that has seen a target fail may end its outage, because the target may be
+        // failing only from other nodes. So `has_failed` stays set until the target is up again.
         if active.counters.state == State::Up {
             active.has_failed = false;
         }
@@ -75,7 +100,9 @@ impl Verdicts {
         let new_state = active.counters.step(active.rule, passed);
         self.end_gap_or_yield(cx, slot, CheckResult::Passed, new_state);
 
-        // A pass interrupts any run of failures with a new reason. The map is nearly always empty.
+        // A target that is down gets a new reason, such as "refused" instead of "timeout", only
+        // after several such failures in a row. A pass restarts that count. The map is nearly
+        // always empty, and testing that is cheaper than a removal.
         if !self.new_reasons.is_empty() {
             self.new_reasons.remove(&slot);
         }
@@ -84,8 +111,11 @@ impl Verdicts {
         self.act_on_counted_result(cx, slot, before, new_state, Why { reason, detail });
     }
 
-    /// Counts a failed check towards the `fall` rule, and acts if that makes the target down. If the target
-    /// is down already, the failure may instead change the reason of its outage.
+    /// Counts a failed check towards the `fall` rule, and acts if that makes the target down. The
+    /// failure may also end the target's gap and advance the watermarks.
+    ///
+    /// If the target is down already, the failure may instead change the reason of its outage, for
+    /// example from "timeout" to "refused".
     fn count_failure(&mut self, cx: &mut Context<'_>, slot: Slot, why: Why) {
         let active = &mut cx.active[slot.index()];
         active.has_failed = true;
@@ -108,8 +138,10 @@ impl Verdicts {
         }
     }
 
-    /// Ends the target's gap, or only this node's yield of it, if a pass or a failure that has just been
-    /// counted allows that. `new_state` is the state that the result calls for, or `None` if the state stays.
+    /// Ends the target's gap, or only this node's yield of it, if a pass or a failure that has just
+    /// been counted allows that. Also records whether the result confirms the current status.
+    ///
+    /// `new_state` is the state that the result calls for, or `None` if the state stays.
     fn end_gap_or_yield(
         &mut self,
         cx: &mut Context<'_>,
@@ -122,8 +154,9 @@ impl Verdicts {
         let confirms_status = new_state.is_none() && active.counters.is_at_rest();
         active.confirms_status = confirms_status;
 
-        // This node may be checking a target that it has yielded, as a standby. If the target fails, take it
-        // back only at this node's second verdict, so that the owner can finish its own first.
+        // This node may have yielded the target, and now see it fail as a standby. Taking it back
+        // at once would interrupt the current owner, which is about to reach the same verdict. So
+        // the first verdict is only recorded, and the target is taken back at the second.
         let is_standby_verdict = new_state.is_some() && !cx.owns(slot);
         let is_repeated_verdict = is_standby_verdict && self.yields.record_standby_verdict(slot);
 
@@ -153,6 +186,8 @@ impl Verdicts {
 
     /// Handles the check of a push target that is waiting for its heartbeat.
     fn wait_for_heartbeat(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        // If the gap was due to this node's lost network, and that is back, heartbeats can arrive
+        // again.
         let lacked_uplink = self.yields.cause(slot).is_some_and(Cause::is_no_uplink);
         if lacked_uplink && !self.uplink.is_lost() {
             self.end_gap(cx, slot);
@@ -201,11 +236,12 @@ impl Verdicts {
         self.declare(cx, slot, State::Unknown, Reason::None, detail);
     }
 
-    /// Handles the check of a `domain` target to which the domain's registry has given no answer, by
-    /// including the check in this node's watermark anyway.
+    /// Handles the check of a `domain` target to which the domain's registry has given no answer,
+    /// by including the check in this node's watermark anyway.
     ///
-    /// This node works, and a stopped watermark would make its other targets stale and have it reported as
-    /// down. But a watermark vouches for the stored status, so an `up` is first replaced with `unknown`.
+    /// The fault is the registry's. If the watermark stopped, the peers would consider this node's
+    /// other targets stale, and report the node as down. But a watermark claims that the stored
+    /// status is fresh, so an `up` that nothing confirms is first replaced with `unknown`.
     fn advance_watermark_without_registry(
         &mut self,
         cx: &mut Context<'_>,
@@ -213,7 +249,8 @@ impl Verdicts {
         inconclusive: InconclusiveReason,
         detail: Option<Arc<str>>,
     ) {
-        // Requests queue up after every restart and takeover, so an `up` stays valid for one interval.
+        // Requests to a registry wait for their turn after every restart and takeover. That is no
+        // reason to doubt an `up`, unless the wait has lasted for a whole interval.
         let is_briefly_queued = inconclusive == InconclusiveReason::RegistryQueued
             && self.yields.inconclusive_for(cx.now, slot) < cx.active[slot.index()].interval;
         let has_outdated_up = !is_briefly_queued && self.newest_status(cx, slot).state == State::Up;
@@ -226,16 +263,17 @@ impl Verdicts {
             }
 
             self.drop_vote_round(slot);
-            // This is the status of a target that has no result yet. With a reason, it would cause an alert.
+            // `unknown` without a reason is the status of a target that has no result yet. With a
+            // reason, it would count as an outage and cause an alert.
             self.declare(cx, slot, State::Unknown, Reason::None, detail);
         }
 
         self.advance_watermark(cx, slot);
     }
 
-    /// Acts on a pass or a failure that has just been counted, as far as this node's role allows. `before`
-    /// holds the counters before the result. `new_state` is the state that they now call for, or `None` if it
-    /// stays.
+    /// Acts on a pass or a failure that has just been counted, as far as this node's role allows,
+    /// and then advances the watermarks. `before` holds the counters before the result. `new_state`
+    /// is the state that they now call for, or `None` if it stays.
     fn act_on_counted_result(
         &mut self,
         cx: &mut Context<'_>,
@@ -247,13 +285,15 @@ impl Verdicts {
         let active = &mut cx.active[slot.index()];
         match active.role {
             Role::None => {}
-            // A standby never writes a status, so undo the change of state in its counters. `held` keeps the
-            // deciding failure, so that the standby can reach the verdict quickly if it becomes the owner.
+            // Counting has already moved the counters to the new state. A standby never writes a
+            // status, so that must be undone. For a `down`, `held` keeps the old state with a full
+            // streak of failures, so that one more failure suffices if this node becomes the owner.
             Role::ActiveStandby => match new_state {
                 Some(State::Down) => active.counters = before.held(active.rule),
                 Some(_) => active.counters = before,
                 None => {}
             },
+            // A former owner finishes its verdicts while it hands the target over.
             Role::Owner | Role::HandingOver => match new_state {
                 Some(state) => self.change_state(cx, slot, before, state, why),
                 None => self.keep_state(cx, slot, before, why),
@@ -274,13 +314,14 @@ impl Verdicts {
         why: Why,
     ) {
         if state == State::Down && self.needs_votes(cx, slot) {
-            // The state must not change before the votes are in, so go back to the previous counters. `held`
-            // adds the deciding failure to them.
+            // Counting has already moved the counters to `down`, but the state must not change
+            // before the votes are in. `held` returns the old state with a full streak of failures.
             let active = &mut cx.active[slot.index()];
             active.counters = before.held(active.rule);
             self.effects.push_back(Effect::CountersChanged(slot));
             self.request_votes(cx, slot, why);
         } else {
+            // This state needs no votes, and supersedes any `down` that is still being voted on.
             self.drop_vote_round(slot);
             self.declare(cx, slot, state, why.reason, why.detail);
         }
@@ -297,8 +338,9 @@ impl Verdicts {
             return self.request_votes(cx, slot, why);
         }
 
-        // Without a streak of failures, there is nothing left to vote on. Any note in the status that the
-        // voters disagree with this node is obsolete too.
+        // Without a streak of failures, there is nothing left to vote on. The status may be marked
+        // as contested, because voters saw the target pass while it failed here. That mark is
+        // obsolete too.
         if !cx.active[slot.index()].has_failures() {
             self.drop_vote_round(slot);
             self.clear_contested(cx, slot);
@@ -312,23 +354,29 @@ impl Verdicts {
         }
     }
 
-    /// Includes a target's last check in this node's watermarks, which tell the peers that its status is
-    /// fresh.
+    /// Includes a target's last check in this node's watermarks. There are two kinds:
+    ///
+    /// - The *progress* watermark says only that the checks are running. Every call advances it.
+    /// - The *settled* watermark also says that the stored statuses are fresh. A call advances it
+    ///   only if no verdict is pending.
     pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        // A progress watermark needs only that the check had a result.
+        // The progress watermark is derived from the `checked` times of all targets.
         let active = &mut cx.active[slot.index()];
         active.checked.raise(Dated::of(active.last_start));
 
-        // A settled watermark also needs that no verdict is pending.
         if !self.can_vouch_for(cx, slot) {
             return;
         }
 
-        // It advances once all targets with this interval have come to rest in the current round of checks.
+        // The settled watermark advances in rounds of checks, which are unrelated to vote rounds. A
+        // round ends when every target with this interval has been reported as `rested`. The stamp
+        // remembers the round in which this target was last reported, so that it counts only once.
         let active = &mut cx.active[slot.index()];
         let began = active.last_start;
-        let rounds = &mut cx.freshness.rounds;
-        active.stamp = rounds.rested(cx.now, slot, active.interval, began, active.stamp);
+        let check_rounds = &mut cx.freshness.rounds;
+        active.stamp = check_rounds.rested(cx.now, slot, active.interval, began, active.stamp);
+
+        // Despite its name, `passed` also covers a failure that leaves no verdict pending.
         active.passed.raise(Dated::of(began));
     }
 

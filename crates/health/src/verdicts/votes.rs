@@ -1,7 +1,25 @@
 //! The owner's side of a vote round. An owner requests its peers' votes before it writes `down`.
 //!
-//! The voting rules are in `votes/rounds.rs`. If a majority sees the target pass, its status stays and is
-//! shown as contested, since the problem is probably on the owner's side.
+//! Suppose that a shop fails on its *owner*, the node that checks it, for the `fall`-th time in a
+//! row. The fault may be the owner's, so it asks a few peers, the *voters*, to probe the shop once.
+//! Their results are the *votes*. The round ends in one of four [`Decision`]s (`votes/rounds.rs`):
+//!
+//! - `Down`: a majority saw a failure, and there is a *quorum*. That means that more than half of
+//!   all members have sent a packet since the first failure, so the owner is not cut off.
+//! - `Outvoted`: a majority saw a pass. The shop keeps its state, and its status is marked as
+//!   *contested*. An owner that keeps losing *yields* the shop, which passes it to the next node.
+//! - `Unconfirmed`: the deadline passed first. The shop becomes `unknown`, which counts as an
+//!   outage. The round is no longer *running* but *overdue*, and stays open for late votes.
+//! - `Alone`: the only other node of a two-node cluster is gone, so the owner writes `down` on its
+//!   own vote. When the peer returns, another round reviews that `down`.
+//!
+//! If a target is restricted to some zones, only their nodes vote and count for the quorum. Those
+//! zones are the round's *electorate*, and `None` stands for the whole cluster.
+//!
+//! A *streak* is a run of failures that has not changed the status yet. A *gap* is a time in which
+//! no node can check a target. A *job* is a program that sends heartbeats, and fails by missing
+//! one. The *uplink* tracks which of this node's network paths work. A [`Defect`] is a deliberate
+//! bug that only tests turn on.
 
 pub(crate) mod rounds;
 pub(crate) mod voter;
@@ -21,7 +39,7 @@ use crate::defect::Defect;
 use crate::targets::Counters;
 use crate::timing::{HEARTBEAT_VOTE, RETRY_AFTER};
 use base::Rng;
-use rounds::{Decision, Stage, VoteRound, VoteRounds, vote_timeout};
+use rounds::{Decision, NO_REPORTED_MEMBERS, Stage, VoteRound, VoteRounds, vote_timeout};
 
 /// How often a missing quorum is logged.
 const LOG_EVERY: Duration = Duration::from_secs(60);
@@ -41,6 +59,7 @@ fn definition_checksum(definition: &Definition) -> u64 {
 fn streak_start(now: Time, definition: &Definition) -> Time {
     let intervals = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
     let lasted = crate::timing::micros(definition.interval * intervals);
+    // Only packets that arrive strictly after this time count, hence the extra microsecond.
     Time(now.0.saturating_sub(lasted + 1))
 }
 
@@ -55,9 +74,9 @@ struct Panel {
 }
 
 impl Panel {
-    /// Chooses the voters for a round: the first live peers in the order in which they would own the target.
-    /// If `electorate` is set, only the nodes of those zones may vote. `previous` is the overdue round that
-    /// the new one replaces.
+    /// Chooses the voters for a round: the first live peers in the order in which they would own
+    /// the target. `previous` is the overdue round that the new one replaces. The voters that have
+    /// ignored it are chosen last.
     fn choose(
         cluster: &Cluster,
         definition: &Definition,
@@ -68,8 +87,8 @@ impl Panel {
 
         // The target's setting `confirm` is the number of voters, as far as the cluster has other members.
         // Dead members count here, so losing voters does not lower the number of votes needed.
-        let quorum = members.quorum_in(electorate);
-        let voters_wanted = usize::from(definition.confirm).min(quorum.others());
+        let all_members = members.quorum_in(electorate);
+        let voters_wanted = usize::from(definition.confirm).min(all_members.others());
 
         let live_members: Vec<ownership::Member> = cluster
             .ownership
@@ -77,9 +96,10 @@ impl Panel {
             .filter(|member| member.is_eligible(electorate))
             .cloned()
             .collect();
+        let own_name = &members.name;
         let mut voters: Vec<NodeId> = ownership::order(&definition.name, &live_members)
             .into_iter()
-            .filter(|member| member.name != members.name)
+            .filter(|member| member.name != *own_name)
             .filter_map(|member| members.living(&member.name))
             .collect();
 
@@ -90,7 +110,7 @@ impl Panel {
         Self {
             voters,
             voters_wanted,
-            is_minority: live_members.len() * 2 <= quorum.members(),
+            is_minority: live_members.len() * 2 <= all_members.members(),
         }
     }
 }
@@ -102,6 +122,8 @@ impl Verdicts {
             && !Defect::VotesIgnored.is_in(cx.defect)
     }
 
+    /// Abandons any `down` that is in preparation for a target: closes its vote round, forgets the
+    /// rounds that were lost, and drops a failure that waits for a test of its path.
     pub(crate) fn drop_vote_round(&mut self, slot: Slot) {
         self.vote_rounds.close(slot);
         self.outvoted.remove(&slot);
@@ -119,12 +141,12 @@ impl Verdicts {
         self.is_down_on_one_vote(cx, slot) && cx.cluster.living_in(cx.zones_of(slot)) > 1
     }
 
-    /// Opens a vote round and requests votes from the next nodes in the target's ownership order.
+    /// Opens a vote round, and requests votes from the next nodes in the target's ownership order.
+    /// Does nothing if a round is already running for the target. An overdue round is replaced.
     pub(super) fn request_votes(&mut self, cx: &mut Context<'_>, slot: Slot, why: Why) {
         if Defect::RequestsVotesOnce.is_in(cx.defect) && self.is_unconfirmed(cx, slot) {
             return;
         }
-        // Only an overdue round is replaced. A running one has requested its votes already.
         let previous = self.vote_rounds.get(slot);
         if previous.is_some_and(VoteRound::is_running) {
             return;
@@ -138,8 +160,9 @@ impl Verdicts {
             .filter(|_| !Defect::OtherZonesVote.is_in(cx.defect));
         let panel = Panel::choose(cx.cluster, &definition, electorate, previous);
 
-        // A voter that is silent may have received a job's missed heartbeat. Wait until it has responded or
-        // has been found missing.
+        // A job may send its heartbeat to any node, so a voter that has not answered yet may be the
+        // one that has received it. Wait until that voter has either answered or been found dead.
+        // Otherwise the user would be alerted about a job that has run.
         let is_missed_heartbeat = why.reason.is_missed();
         let wait = if is_missed_heartbeat && !panel.voters.is_empty() {
             HEARTBEAT_VOTE
@@ -158,7 +181,7 @@ impl Verdicts {
             detail: why.detail,
             voters: panel.voters.iter().map(|id| (*id, None)).collect(),
             voters_wanted: panel.voters_wanted,
-            reported_members: 0,
+            reported_members: NO_REPORTED_MEMBERS,
             is_minority: panel.is_minority,
             stage: Stage::Requested,
         };
@@ -212,9 +235,9 @@ impl Verdicts {
         Some(next_round.map_or(self.ping_at, |due| due.min(self.ping_at)))
     }
 
-    /// Pings the members that a running round has yet to hear from. A `down` needs a quorum, which is a
-    /// packet from a majority of the members since the target's first failure, and a reply to a ping is such
-    /// a packet.
+    /// Pings the members whose silence keeps a running round from its quorum, at most once per
+    /// `PING_EVERY`. A quorum needs a packet from a majority of the members since the target's
+    /// first failure, and the reply to a ping is such a packet.
     pub(crate) fn ping_silent_members(&mut self, cluster: &mut Cluster, now: Time) {
         let Some(since) = self.vote_rounds.quorum_needed_since() else {
             return;
@@ -226,7 +249,6 @@ impl Verdicts {
 
         // Consider the whole cluster, and each set of zones in which a round awaits its quorum.
         let whole_cluster = None;
-        let reported_members = 0;
         let mut silent = BTreeSet::new();
         for zones in self
             .vote_rounds
@@ -234,7 +256,7 @@ impl Verdicts {
             .chain([whole_cluster])
         {
             let quorum = cluster.members().quorum_in(zones);
-            if !quorum.is_met(since, reported_members) {
+            if !quorum.is_met(since, NO_REPORTED_MEMBERS) {
                 silent.extend(quorum.silent(since));
             }
         }
@@ -259,7 +281,7 @@ impl Verdicts {
         self.add_late_votes(cx);
     }
 
-    /// Ends the vote rounds that can be decided, and repeats unanswered requests.
+    /// Acts on the vote rounds that can be decided now, and repeats unanswered requests.
     fn decide_open_rounds(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         let cluster = &mut *cx.cluster;
@@ -268,9 +290,12 @@ impl Verdicts {
             return;
         }
 
-        let decided = self.vote_rounds.decide(now, |zones, since, members| {
-            cluster.members().quorum_in(zones).is_met(since, members)
-        });
+        let decided = self
+            .vote_rounds
+            .decide(now, |zones, since, reported_members| {
+                let quorum = cluster.members().quorum_in(zones);
+                quorum.is_met(since, reported_members)
+            });
 
         // A request may have been lost, so each undecided round repeats it once before its deadline.
         let reminded = self.vote_rounds.take_reminders(now);
@@ -279,7 +304,8 @@ impl Verdicts {
         }
 
         for (vote_round, decision) in decided {
-            // A vote may have been lost, and the next check may be minutes away, so ask again now.
+            // An unconfirmed round asks for its missing votes again at the target's next failure.
+            // With a long interval, that may be minutes away, so ask now.
             let interval = cx.active[vote_round.slot.index()].interval;
             if decision == Decision::Unconfirmed && interval > RETRY_AFTER {
                 self.repeat_request(cx, &vote_round);
@@ -309,7 +335,8 @@ impl Verdicts {
     /// Decides `down` without a vote for each open round whose only possible voter is gone. The survivor of a
     /// two-node cluster has no majority, and would otherwise never write `down`.
     pub(crate) fn decide_alone(&mut self, cx: &mut Context<'_>) {
-        // The peer's silence during a stall of this node does not count.
+        // If this process was stalled, it could not hear the peer, so only the silence since the
+        // end of that stall counts.
         let stall_ended_at = cx.continuity.stalled();
         let has_lost_only_peer = |round: &&VoteRound| {
             let lost_peer = cx
@@ -331,8 +358,11 @@ impl Verdicts {
         }
     }
 
-    /// Acts on the decision of a vote round: logs it, and writes the status that it calls for together with
-    /// the votes. A round that got no majority writes nothing if later events have made it meaningless.
+    /// Acts on the decision of a vote round: logs it, and writes the status that it calls for
+    /// together with the votes. Votes that arrive later are added to that status.
+    ///
+    /// An unconfirmed round is only closed, and its decision ignored, in two cases: the target is
+    /// already down, or this node distrusts its own timeouts and yields the target.
     fn act_on_decision(
         &mut self,
         cx: &mut Context<'_>,
@@ -348,15 +378,17 @@ impl Verdicts {
 
         let decision = self.adjust_decision(cx, vote_round, decision);
 
-        // A timeout may be the fault of this node's own route, which the votes can reveal.
+        // A timeout may be the fault of this node's own network, which the votes can reveal.
         if vote_round.reason.is_timeout() {
             if decision == Decision::Outvoted {
                 self.record_outvoted_timeout(cx, slot);
             } else if decision == Decision::Unconfirmed
                 && self.was_outvoted_since(vote_round.opened)
             {
-                // Peers have meanwhile reached another target that timed out here. The route is probably
-                // broken, and its many vote requests have overloaded the voters. Let the next node try.
+                // Since this round was opened, peers have reached another target that timed out
+                // here. So this node's network is probably broken, and the votes are missing only
+                // because its many requests have overloaded the voters. `unknown` would be a false
+                // alert, so let the next node check the target instead.
                 self.vote_rounds.close(slot);
                 return self.yield_target(cx, slot, YieldReason::Outvoted);
             }
@@ -396,7 +428,8 @@ impl Verdicts {
     fn record_outvoted_timeout(&mut self, cx: &Context<'_>, slot: Slot) {
         self.outvoted_at = Some(cx.now);
 
-        // The uplink is told only of the first lost round in a row.
+        // The uplink counts how many targets contradict this node. So it is told only of a target's
+        // first lost round in a row.
         if self.times_outvoted(slot) == 0 {
             let path = cx.active[slot.index()].path;
             self.uplink
@@ -406,7 +439,7 @@ impl Verdicts {
 
     /// Handles a round that has reached its deadline without a majority, or in which the peer has
     /// contradicted a `down` that one node declared alone. Writes `unknown` with the reason
-    /// `unconfirmed`, unless the target has that status already.
+    /// `unconfirmed`, unless the target has that status already, and logs if a quorum was missing.
     fn declare_unconfirmed(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, votes: Votes) {
         let slot = vote_round.slot;
         self.log_missing_quorum(cx, vote_round);
@@ -423,12 +456,16 @@ impl Verdicts {
         // failed check requests votes again.
         let active = &mut cx.active[slot.index()];
         active.counters.failures = active.rule.fall;
+
+        // `unknown` is a verdict too, so this node may now tell its peers that the status is fresh.
         self.advance_watermark(cx, slot);
     }
 
-    /// Returns the decision to act on, which differs from the round's own `decision` in special cases. If
-    /// that turns an unconfirmed round into a lost one, the round is closed instead of waiting for late
-    /// votes.
+    /// Returns the decision to act on. It differs from the round's own `decision` in two cases:
+    ///
+    /// - The round reviews a `down` that one node of a two-node cluster has declared alone.
+    /// - The round is unconfirmed, but its few passes suffice to refute the failure. It then counts
+    ///   as outvoted, and is closed here instead of waiting for late votes.
     fn adjust_decision(
         &mut self,
         cx: &mut Context<'_>,
@@ -440,12 +477,12 @@ impl Verdicts {
             return Decision::Down;
         }
 
-        // One node of a two-node cluster has already declared the target down, and this round reviews that.
         if self.is_down_on_one_vote(cx, slot) {
             return match decision {
                 // The peer has not seen a pass, so the `down` stands.
                 Decision::Unconfirmed if !vote_round.has_any_pass() => Decision::Alone,
-                // The peer disagrees. Being outvoted keeps a status, but this target must not stay down.
+                // The peer has seen a pass. `Outvoted` would keep the current state, which is the
+                // disputed `down`. `Unconfirmed` replaces it with `unknown`.
                 Decision::Outvoted => Decision::Unconfirmed,
                 other => other,
             };
@@ -465,6 +502,8 @@ impl Verdicts {
         self.vote_rounds.close(slot);
         self.outvoted.remove(&slot);
 
+        // The row shows only what is on disk, whereas `newest` includes a write that is under way.
+        // If that write ends the `down`, this round begins a new outage.
         let newest = self.newest_status(cx, slot);
         let is_already_down = newest.state == State::Down && self.is_down_on_one_vote(cx, slot);
         if is_already_down {
@@ -507,7 +546,8 @@ impl Verdicts {
         self.effects.push_back(Effect::RareEvent(log_event));
     }
 
-    /// The votes to store with a status. This node's own failure comes first.
+    /// The votes to store with a status, and whether they contest it. This node's own failure comes
+    /// first. A vote without a result stands for a voter that has not responded.
     fn votes_of(&self, cx: &Context<'_>, vote_round: &VoteRound, decision: Decision) -> Votes {
         let failed = CheckResult::Failed(vote_round.reason);
         let mine = Vote::of(Arc::clone(&cx.members().name), Some(failed));
@@ -537,14 +577,16 @@ impl Verdicts {
         active.counters = Counters::new(active.counters.state);
         self.effects.push_back(Effect::CountersReset(slot));
 
-        // The voters can check the target, so earlier inconclusive checks are no gap.
-        if self.yields.remove(slot) {
+        // The voters can check the target, so this node's earlier inconclusive checks are no gap.
+        let had_inconclusive_checks = self.yields.remove(slot);
+        if had_inconclusive_checks {
             self.effects.push_back(Effect::GapChanged(slot));
         }
 
         let times = self.outvoted.entry(slot).or_default();
         *times = times.saturating_add(1);
-        // An unconfirmed outage has an open alert, which only a node that sees the target pass can end.
+        // An unconfirmed target is yielded at once. It has an open alert that only a pass can end,
+        // and the target passes on the voters but not here.
         let must_yield = *times >= OUTVOTED_MAX || self.is_unconfirmed(cx, slot);
 
         // Rewrite the status with the new votes. This is not a transition, so it causes no event.

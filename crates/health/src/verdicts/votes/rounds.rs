@@ -1,14 +1,23 @@
-//! The vote rounds that must precede a `down`.
+//! The table of vote rounds, and the rules that decide them.
 //!
-//! The owner opens a round when a failed check would mark a target as down. The possible decisions are:
+//! When a failed check would mark a target as down, its *owner* (the node that checks it) opens a
+//! round. It asks a few peers, the *voters*, to probe the target too. A voter *abstains* by sending
+//! an inconclusive result. The possible decisions are:
 //!
-//! - *Down* if a strict majority of the voters and the owner saw a failure, and more than half
-//!   of all members have sent a packet since the first failure.
+//! - *Down* if a strict majority of the voters and the owner saw a failure, and there is a
+//!   *quorum*: more than half of all members have sent a packet since the first failure. The quorum
+//!   shows that the owner is not on the small side of a partition.
 //! - *Outvoted* if a strict majority saw the target pass.
-//! - *Unconfirmed* at the deadline. The round then stays open for late votes.
+//! - *Unconfirmed* at the deadline. Until then the round is *running*. Afterwards it is *overdue*,
+//!   and stays open for late votes. The target's next failure replaces it with a new round.
 //!
-//! A missing vote does not lower the majority. In a two-node cluster, a node may decide alone
-//! (`cluster/quorum.rs`).
+//! With two voters, one failure vote thus suffices for *down*, and it takes two passes to outvote
+//! the owner. A missing vote does not lower the majority. In a two-node cluster, a node may decide
+//! alone (`cluster/quorum.rs`).
+//!
+//! A *streak* is the run of failures that has led to a round. A *slot* is a target's index on this
+//! node. A mass outage opens thousands of rounds, so [`VoteRounds`] keeps indexes to find those
+//! that need attention.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,6 +30,10 @@ use crate::timing::TICK;
 
 /// The maximum number of open rounds. At this limit, a target must wait for its next failure to open a round.
 const VOTE_ROUNDS_MAX: usize = 100_000;
+
+/// The member count that voters have reported, if none has or if their counts are to be ignored.
+/// The quorum then rests on this node's own count.
+pub(super) const NO_REPORTED_MEMBERS: usize = 0;
 
 /// The decision of a vote round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +78,8 @@ pub(crate) struct VoteRound {
     pub(crate) voters: BTreeMap<NodeId, Option<(CheckResult, Time)>>,
     /// The number of voters from which the majority is computed. It is not reduced if fewer are alive.
     pub(crate) voters_wanted: usize,
-    /// The highest member count that a voter has reported.
+    /// The highest member count that a voter has reported. An owner that has lost its disk may know
+    /// fewer members, and would otherwise mistake them for a quorum.
     pub(crate) reported_members: usize,
     /// Whether at least half of the members were dead when the voters were chosen. Such a round cannot decide
     /// `Down` even if those members return, because whatever revived them may also have fixed the target.
@@ -114,9 +128,9 @@ impl VoteRounds {
         }
     }
 
-    /// Opens a round and returns its id. If the target has an overdue round, the new one takes over its id
-    /// and its recent votes. Returns `None` if the target already has a running round, or if too many are
-    /// open.
+    /// Opens a round, assigns its id and returns that. If the target has an overdue round, the new
+    /// one replaces it, and takes over its id and its recent votes. Returns `None` if the target
+    /// already has a running round, or if too many are open.
     pub(crate) fn open(&mut self, mut vote_round: VoteRound) -> Option<u64> {
         match self.get(vote_round.slot) {
             Some(existing) if existing.is_running() => return None,
@@ -142,7 +156,7 @@ impl VoteRounds {
         Some(id)
     }
 
-    /// Closes a slot's round, because the target has recovered or moved to another owner.
+    /// Removes a slot's round from the table and all its indexes, and returns it.
     pub(crate) fn close(&mut self, slot: Slot) -> Option<VoteRound> {
         let id = self.id_of_slot.remove(&slot)?;
         let vote_round = self.by_id.remove(&id)?;
@@ -172,7 +186,7 @@ impl VoteRounds {
         self.by_id.get(self.id_of_slot.get(&slot)?)
     }
 
-    /// Whether no round is running; overdue ones do not count.
+    /// Whether any round is running, as opposed to overdue. Only running rounds have a timer.
     pub(crate) fn has_running(&self) -> bool {
         !self.timers.is_empty()
     }
@@ -185,7 +199,8 @@ impl VoteRounds {
     /// Records a vote in its round, and marks the round for evaluation. Only the first vote of each of the
     /// round's voters counts.
     pub(crate) fn record(&mut self, now: Time, from: NodeId, reply: VoteReply) {
-        // Keep every vote for `amend.rs`, which adds late ones to the status that their round has decided.
+        // Keep every vote, even if its round has ended. `amend.rs` adds such late votes to the
+        // stored status, so that users see what each voter has found.
         self.received.push((from, reply.clone()));
 
         let Some(vote_round) = self.by_id.get_mut(&reply.vote_round) else {
@@ -194,11 +209,13 @@ impl VoteRounds {
         let Some(vote) = vote_round.voters.get_mut(&from) else {
             return;
         };
-        vote.get_or_insert((reply.result, now));
+        if vote.is_none() {
+            *vote = Some((reply.result, now));
+        }
 
-        // Each vote carries the voter's count of the members, and the quorum uses the highest. A voter that
-        // abstains may have counted the whole cluster instead of the target's zones, so ignore its count
-        // then.
+        // Each vote carries the voter's count of the members, and the quorum uses the highest. A
+        // voter that abstains may not know the target, and then counts the whole cluster instead of
+        // the target's zones. Such a count could put the quorum out of reach, so it is ignored.
         let abstains = matches!(reply.result, CheckResult::Inconclusive(_));
         let may_have_miscounted = abstains && vote_round.zones.is_some();
         if !may_have_miscounted {
@@ -229,7 +246,8 @@ impl VoteRounds {
                 continue;
             };
             match vote_round.decision(now, &is_quorate) {
-                // The round stays open for late votes, but has no timer and awaits no quorum any more.
+                // The round becomes overdue. It stays in the table for late votes, but leaves the
+                // indexes of running rounds.
                 Some(Decision::Unconfirmed) => {
                     self.timers.remove(&(vote_round.next_timer(), id));
                     self.streak_starts.remove(&(vote_round.failing_since, id));
@@ -243,9 +261,10 @@ impl VoteRounds {
                     let vote_round = self.close(slot).expect("the round is open");
                     decided.push((vote_round, decision));
                 }
-                // The round has enough failure votes, so queue it until there is a quorum. An overdue round
-                // must wait for a new vote instead, because its voters may have been partitioned together
-                // with this node.
+                // Only the quorum is missing, so queue the round until there is one. An overdue
+                // round is not queued, and must wait for a new vote. Its voters may have been cut
+                // off together with this node, and their old votes must not mark a healthy target
+                // as down when the partition heals.
                 None if vote_round.is_running() && vote_round.has_enough_failures() => {
                     let rounds = self.awaiting_quorum.entry(vote_round.zones.clone());
                     rounds.or_default().insert((vote_round.failing_since, id));
@@ -256,8 +275,9 @@ impl VoteRounds {
         decided
     }
 
-    /// The ids of the rounds whose decision may have changed: those that are new or have a new vote, those
-    /// whose timer is due, and those that have gained their quorum.
+    /// Returns the ids of the rounds whose decision may have changed, and clears `changed`. They
+    /// are the rounds that are new or have a new vote, those whose timer is due, and those that
+    /// have gained their quorum. `is_quorate` is as in [`Self::decide`].
     fn take_candidates(
         &mut self,
         now: Time,
@@ -268,14 +288,14 @@ impl VoteRounds {
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
         candidates.extend(expired.map(|(_, id)| *id));
 
-        // A quorum needs packets sent after a round's first failure, and the rounds are sorted by that time.
-        // Once one round lacks a quorum, all later rounds do too, so stop there.
-        // The member counts that voters have reported are left to the decision itself.
-        let reported_members = 0;
+        // A quorum needs packets sent after a round's first failure, and the rounds are sorted by
+        // that time. Once one round lacks a quorum, all later rounds do too, so stop there. The
+        // member counts that voters have reported would break that order, so only
+        // `VoteRound::decision` applies them.
         for (zones, rounds) in &self.awaiting_quorum {
             let quorate = rounds
                 .iter()
-                .take_while(|(since, _)| is_quorate(zones.as_ref(), *since, reported_members));
+                .take_while(|(since, _)| is_quorate(zones.as_ref(), *since, NO_REPORTED_MEMBERS));
             candidates.extend(quorate.map(|(_, id)| *id));
         }
         candidates
@@ -339,8 +359,11 @@ impl VoteRound {
         }
     }
 
-    /// Continues an overdue round. Its votes are kept if they belong to the current streak, except for passes
-    /// that contradicted another kind of failure.
+    /// Takes over the id, the reported member count and the valid votes of the overdue round `old`.
+    ///
+    /// A vote is no longer valid if it arrived before the current streak began. Nor is a pass if
+    /// the target now fails in another way: a pass that contradicted a timeout says nothing about
+    /// the error page that the target has returned since.
     fn inherit_from(&mut self, old: &Self) {
         // Keep the id, so that votes still in transit match.
         self.id = old.id;
@@ -383,7 +406,8 @@ impl VoteRound {
 
     /// Whether so many votes are a strict majority of the wanted voters and the owner.
     const fn is_majority(&self, votes: usize) -> bool {
-        votes * 2 > self.voters_wanted + 1
+        let voters_and_owner = self.voters_wanted + 1;
+        votes * 2 > voters_and_owner
     }
 
     /// Whether any voter saw the target pass.
@@ -401,7 +425,8 @@ impl VoteRound {
         self.is_majority(self.failures() + 1)
     }
 
-    /// The decision that the votes allow now; `None` if the round must keep waiting.
+    /// The decision that the votes allow now; `None` if the round must keep waiting. An overdue
+    /// round is not reported as unconfirmed again. `is_quorate` is as in [`VoteRounds::decide`].
     fn decision(
         &self,
         now: Time,

@@ -1,7 +1,16 @@
-//! The voter's side of a vote round: probes made at another owner's request.
+//! The voter's side of a vote round: probes made at another node's request.
 //!
-//! These *confirmation probes* are limited to twice the node's own check rate, which suffices even if every
-//! target fails. Near its concurrency limit, a node makes only 50 a second. Three rules avoid wasted probes:
+//! Before a target's *owner* (the node that checks it) writes `down`, it opens a *vote round* and
+//! asks a few peers to probe the target too. Each of them sends its result back as a *vote*, or
+//! *abstains* by sending an inconclusive result. `votes.rs` counts the votes.
+//!
+//! These *confirmation probes* are *extra probes*: they run outside the schedule and do not count
+//! as checks. A node also makes extra probes for itself, to test its network or a target that it
+//! could not check. The *agent* runs all probes, and a *ticket* matches each result to its probe.
+//!
+//! In a mass outage, the requests could swamp a voter. They are therefore queued, and served at up
+//! to twice the node's own check rate, which suffices even if every target fails. Near its
+//! concurrency limit, a node serves only 50 a second. Three rules avoid wasted probes:
 //!
 //! - A repeated request keeps its position and is answered for its newest round.
 //! - Old requests for targets that are already down are dropped.
@@ -9,7 +18,6 @@
 //!   gets to it.
 //!
 //! Drive it with [`Verdicts::vote_requested`] and [`Verdicts::make_confirmation_probes`].
-//! `votes.rs` counts the votes.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -36,6 +44,24 @@ const BATCHES_PER_SECOND: u64 = 50;
 /// A vote request's queue position: (hash of this node's id and the target's name, requester, target's name).
 type QueueKey = (u64, NodeId, Arc<str>);
 
+/// Who waits for the result of an extra probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Requester {
+    node: NodeId,
+    /// The id of that node's vote round.
+    vote_round: u64,
+}
+
+impl Requester {
+    /// This node itself. No vote is sent for its own probes, so the round is never read.
+    const fn this_node(me: NodeId) -> Self {
+        Self {
+            node: me,
+            vote_round: 0,
+        }
+    }
+}
+
 /// The queued and running probes that peers have requested from this node, to get its votes.
 #[derive(Debug, Default)]
 pub(in crate::verdicts) struct ConfirmationProbes {
@@ -43,8 +69,8 @@ pub(in crate::verdicts) struct ConfirmationProbes {
     waiting: BTreeMap<QueueKey, (VoteRequest, Time)>,
     /// The key of the request that was served last. The next request is the one after this key.
     last_taken: Option<QueueKey>,
-    /// Running probes, with the requester and its vote round.
-    running: BTreeMap<(Slot, Ticket), (NodeId, u64)>,
+    /// The running extra probes, including those that this node makes for itself.
+    running: BTreeMap<(Slot, Ticket), Requester>,
     last_ticket: u32,
     /// Tokens left in the rate limiter, which was last refilled at `refilled_at`.
     tokens: u64,
@@ -58,6 +84,8 @@ impl ConfirmationProbes {
         (!self.waiting.is_empty()).then_some(soon)
     }
 
+    /// Queues a request of the node `from`, unless the queue is full. A request that repeats a
+    /// queued one replaces it, but keeps its arrival time.
     fn enqueue(&mut self, now: Time, me: NodeId, from: NodeId, request: VoteRequest) {
         // The hash includes this node's id, so each voter serves its queue in a different order.
         let mut bytes = me.0.to_le_bytes().to_vec();
@@ -71,7 +99,9 @@ impl ConfirmationProbes {
         }
     }
 
-    /// Removes and returns the request after `last_taken`. The search wraps around, so no request starves.
+    /// Removes the request after `last_taken`, and returns it with its sender and its arrival time.
+    /// The search wraps around at the end of the queue. If it always started at the front, new
+    /// requests could keep those at the back waiting for ever.
     fn take_next(&mut self) -> Option<(NodeId, VoteRequest, Time)> {
         let next = self.last_taken.take().and_then(|last| {
             let mut rest = self
@@ -97,7 +127,7 @@ impl ConfirmationProbes {
         }
     }
 
-    fn running_for(&self, slot: Slot) -> impl Iterator<Item = (&(Slot, Ticket), &(NodeId, u64))> {
+    fn running_for(&self, slot: Slot) -> impl Iterator<Item = (&(Slot, Ticket), &Requester)> {
         self.running
             .range((slot, Ticket(0))..=(slot, Ticket(u32::MAX)))
     }
@@ -116,9 +146,13 @@ impl Verdicts {
         from: NodeId,
         request: VoteRequest,
     ) {
+        let requester = Requester {
+            node: from,
+            vote_round: request.vote_round,
+        };
         let is_running = cx.slot_of(&request.target).is_some_and(|slot| {
             let mut probes = self.confirmation_probes.running_for(slot);
-            probes.any(|(_, requester)| *requester == (from, request.vote_round))
+            probes.any(|(_, other)| *other == requester)
         });
 
         if !is_running {
@@ -139,15 +173,18 @@ impl Verdicts {
             return;
         }
 
-        // Refill the token bucket, at twice the node's own rate. Each of the `BATCHES_PER_SECOND` calls per second may use
-        // the spare capacity once, which limits both the rate and the size of a burst.
+        // Each request that is served costs a token. Tokens accrue at twice this node's own rate,
+        // unless the node is busy: the queue is served in batches, and no batch should need more
+        // than the spare capacity. `PROBE_RATE_MIN` ensures that even a saturated node still votes.
         let spare = u64::from(spare);
-        let rate = (own_rate * 2)
-            .min(spare * BATCHES_PER_SECOND)
-            .max(PROBE_RATE_MIN);
-        let burst = spare.max(PROBE_RATE_MIN);
+        let wanted_rate = own_rate * 2;
+        let affordable_rate = spare * BATCHES_PER_SECOND;
+        let rate = wanted_rate.min(affordable_rate).max(PROBE_RATE_MIN);
         self.confirmation_probes.refill(cx.now, rate);
-        self.confirmation_probes.tokens = self.confirmation_probes.tokens.min(burst);
+
+        // Tokens pile up while no requests arrive, so limit the size of this batch too.
+        let batch_max = spare.max(PROBE_RATE_MIN);
+        self.confirmation_probes.tokens = self.confirmation_probes.tokens.min(batch_max);
 
         while self.confirmation_probes.tokens > 0
             && let Some((from, request, arrived_at)) = self.confirmation_probes.take_next()
@@ -175,33 +212,34 @@ impl Verdicts {
 
     /// Starts the probe that a peer has requested, or abstains.
     fn serve_vote_request(&mut self, cx: &mut Context<'_>, from: NodeId, request: &VoteRequest) {
-        let entry = cx.known(&request.target);
-        let slot = entry.map(|entry| entry.slot).filter(|slot| {
+        let requester = Requester {
+            node: from,
+            vote_round: request.vote_round,
+        };
+
+        // The target must be known here, not paused, and allowed in this node's zone. Both nodes
+        // must also define it alike, or the vote would be about another probe.
+        let probeable_slot = cx.slot_of(&request.target).filter(|slot| {
             cx.may_probe(*slot)
                 && definition_checksum(&cx.targets.common_definition(*slot)) == request.sum
         });
-        let Some(slot) = slot else {
-            // Abstain if the target is unknown, paused, defined differently here or meant for other zones.
-            let result = CheckResult::Inconclusive(InconclusiveReason::Unable);
-            return self.send_vote(cx, from, request.vote_round, None, result);
-        };
-        self.start_extra_probe(cx, from, request.vote_round, slot);
+        if let Some(slot) = probeable_slot {
+            self.start_extra_probe(cx, requester, slot);
+        } else {
+            let abstention = CheckResult::Inconclusive(InconclusiveReason::Unable);
+            let probed_slot = None;
+            self.send_vote(cx, requester, probed_slot, abstention);
+        }
     }
 
     /// Probes a target once to test this node's own path. The probe belongs to no vote round.
     pub(in crate::verdicts) fn probe_for_self(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        self.start_extra_probe(cx, cx.members().me, 0, slot);
+        self.start_extra_probe(cx, Requester::this_node(cx.members().me), slot);
     }
 
-    /// Starts one probe of a target outside the schedule, for the `vote_round` of the node `from`.
-    /// [`Self::take_confirmation`] handles its result.
-    fn start_extra_probe(
-        &mut self,
-        cx: &mut Context<'_>,
-        from: NodeId,
-        vote_round: u64,
-        slot: Slot,
-    ) {
+    /// Starts one probe of a target outside the schedule. [`Self::take_confirmation`] handles its
+    /// result.
+    fn start_extra_probe(&mut self, cx: &mut Context<'_>, requester: Requester, slot: Slot) {
         // The agent needs the target's definition first, unless it is already probing the target.
         let is_prepared = cx.is_checked_here(slot) || self.is_probed_for_others(slot);
         if !is_prepared {
@@ -215,76 +253,79 @@ impl Verdicts {
         let probes = &mut self.confirmation_probes;
         probes.last_ticket = probes.last_ticket.wrapping_add(1);
         let ticket = Ticket(Ticket::VOTE | probes.last_ticket);
-        probes.running.insert((slot, ticket), (from, vote_round));
+        probes.running.insert((slot, ticket), requester);
 
         let due = cx.now;
         self.effects
             .push_back(Effect::Probe(Check { slot, ticket, due }));
     }
 
+    /// Whether an extra probe of the target is running, for a peer or for this node itself.
     pub(crate) fn is_probed_for_others(&self, slot: Slot) -> bool {
         self.confirmation_probes.running_for(slot).next().is_some()
     }
 
-    /// Sends a vote to the node `to`. `slot` is `None` if this node abstains without having probed the
+    /// Sends a vote. `probed_slot` is `None` if this node abstains without having probed the
     /// target.
     ///
-    /// The vote includes how many members this node counts in the target's zones, so that a requester that
-    /// has lost its disk does not mistake a few peers for the whole cluster.
+    /// The vote includes how many members this node counts in the target's zones, or in the whole
+    /// cluster if it has not probed. A requester that has lost its disk would otherwise mistake the
+    /// few peers that it knows for a majority.
     fn send_vote(
         &mut self,
         cx: &mut Context<'_>,
-        to: NodeId,
-        vote_round: u64,
-        slot: Option<Slot>,
+        to: Requester,
+        probed_slot: Option<Slot>,
         result: CheckResult,
     ) {
-        let zones = slot.and_then(|slot| cx.zones_of(slot));
+        let zones = probed_slot.and_then(|slot| cx.zones_of(slot));
         let members = cx.members().quorum_in(zones).members();
         let reply = Section::VoteReply(VoteReply {
-            vote_round,
+            vote_round: to.vote_round,
             result,
             members: u16::try_from(members).expect("the member count fits"),
         });
-        cx.cluster.send_section(to, &reply);
+        cx.cluster.send_section(to.node, &reply);
     }
 
-    /// Sends the result of a probe as a vote to the node `from`, which has requested it, and logs the vote.
+    /// Sends the result of a probe as a vote, and logs it unless the target has been deleted
+    /// meanwhile.
     fn send_and_log_vote(
         &mut self,
         cx: &mut Context<'_>,
-        from: NodeId,
-        vote_round: u64,
+        requester: Requester,
         slot: Slot,
         result: CheckResult,
     ) {
-        self.send_vote(cx, from, vote_round, Some(slot), result);
+        self.send_vote(cx, requester, Some(slot), result);
 
-        let to = cx.members().name_of(from);
+        let to = cx.members().name_of(requester.node);
         if let Some(row) = cx.targets.rows().get(slot) {
             let target = row.shared_name();
             self.effects.push_back(Effect::Event(LogEvent::VoteSent {
                 target,
-                vote_round,
+                vote_round: requester.vote_round,
                 to,
                 result,
             }));
         }
     }
 
-    /// Handles the result of a probe that [`Self::start_extra_probe`] has started, and sends it as a vote if a peer
-    /// has requested it. Returns `false`, and does nothing, if `probed` is the result of any other probe.
+    /// Handles the result of an extra probe: records what it shows about this node's network, and
+    /// sends it as a vote if a peer has requested it. Returns `false`, and does nothing, if
+    /// `probed` is the result of any other probe.
     pub(crate) fn take_confirmation(&mut self, cx: &mut Context<'_>, probed: &Probed) -> bool {
         let slot = probed.slot;
         let key = (slot, probed.ticket);
-        let Some((requester, vote_round)) = self.confirmation_probes.running.remove(&key) else {
+        let Some(requester) = self.confirmation_probes.running.remove(&key) else {
             return false;
         };
 
-        // This node is the requester itself if the probe only tests its uplink.
-        let vote = self.judge_extra_probe(cx, probed, streak::evaluate(probed));
-        if requester != cx.members().me {
-            self.send_and_log_vote(cx, requester, vote_round, slot, vote);
+        let result = streak::evaluate(probed);
+        let vote = self.judge_extra_probe(cx, probed, result);
+        let is_for_peer = requester.node != cx.members().me;
+        if is_for_peer {
+            self.send_and_log_vote(cx, requester, slot, vote);
         }
 
         // Let the agent drop the target's definition, unless regular checks or other votes still need it.
