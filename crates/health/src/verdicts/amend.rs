@@ -32,7 +32,7 @@ pub(super) struct Amendments {
     contested: BTreeSet<Slot>,
     /// The vote rounds that were decided before all votes had arrived. Maps a round's id to its target and
     /// the sort key (`recency_of`) of the target's status after the decision.
-    incomplete: BTreeMap<u64, (Slot, Recency)>,
+    incomplete_rounds: BTreeMap<u64, (Slot, Recency)>,
     /// Late votes that wait until their target's status is on disk, and can be read from the store.
     parked: BTreeMap<Slot, BTreeMap<NodeId, VoteReply>>,
     /// Parked votes whose status has reached the disk, and which are due for another attempt.
@@ -130,7 +130,7 @@ impl Verdicts {
             return;
         }
         let status = recency_of(&self.newest_status(cx, round.slot));
-        let incomplete = &mut self.amendments.incomplete;
+        let incomplete = &mut self.amendments.incomplete_rounds;
         incomplete.insert(round.id, (round.slot, status));
         if incomplete.len() > INCOMPLETE_MAX {
             incomplete.pop_first();
@@ -154,7 +154,8 @@ impl Verdicts {
             CheckResult::Failed(_) => true,
             CheckResult::Inconclusive(_) => return,
         };
-        let Some(&(slot, decided_status)) = self.amendments.incomplete.get(&reply.vote_round)
+        let Some(&(slot, decided_status)) =
+            self.amendments.incomplete_rounds.get(&reply.vote_round)
         else {
             return;
         };

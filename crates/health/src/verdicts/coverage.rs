@@ -90,7 +90,7 @@ impl Verdicts {
     }
 
     /// Whether the target is stale and its owner's watermarks have been overdue for at least `RESTART`.
-    fn lacks_results(&self, cx: &Context<'_>, slot: Slot) -> bool {
+    fn is_stale_at_overdue_owner(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let mut late = self.long_overdue.iter();
         let is_stale = || {
             let view = cx.view();
@@ -153,7 +153,7 @@ impl Verdicts {
 
     /// The cause of a target's gap, or `None` if some node can check the target.
     pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
-        let mut cause = self.missing_results(cx, slot)?;
+        let mut cause = self.recorded_gap_cause(cx, slot)?;
 
         // The cause may describe the loss of one path, from before the whole uplink proved to be lost.
         // Replace it with the current description.
@@ -182,7 +182,7 @@ impl Verdicts {
     }
 
     /// Why a target has no results, or `None` if it has some or needs none.
-    fn missing_results(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
+    fn recorded_gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let row = cx.row(slot);
         if row.is_paused() || Defect::LostZoneIsSilent.is_in(cx.defect) {
             return None;
@@ -200,7 +200,7 @@ impl Verdicts {
 
         let zone_checks = self.overalls.zone_checks(slot);
         if !zone_checks.is_empty() {
-            return self.gap_in_all_zones(cx, row, zone_checks);
+            return self.gap_cause_in_all_zones(cx, row, zone_checks);
         }
 
         // `cause_here` is set if this node's own last check of the target was inconclusive.
@@ -210,16 +210,21 @@ impl Verdicts {
         } else if cx.owns(slot) {
             cause_here
         } else {
-            self.missing_results_of_peer(cx, slot)
+            self.gap_cause_of_peer_target(cx, slot)
         };
 
         // Include the time in which earlier owners have tried the target without a result.
-        self.yields.extend_by_relay(cx.now, slot, cause)
+        self.yields.cause_with_relay(cx.now, slot, cause)
     }
 
     /// The cause of the gap of a target that is checked from several zones. Returns `None` unless the check
     /// in every zone has a gap.
-    fn gap_in_all_zones(&self, cx: &Context<'_>, row: &Row, zone_checks: &[Slot]) -> Option<Cause> {
+    fn gap_cause_in_all_zones(
+        &self,
+        cx: &Context<'_>,
+        row: &Row,
+        zone_checks: &[Slot],
+    ) -> Option<Cause> {
         let is_up = row.state() == State::Up;
         let sees_outage = |check: Slot| cx.row(check).is_outage() && !cx.is_masked(check);
 
@@ -237,8 +242,8 @@ impl Verdicts {
     }
 
     /// Why the results of a target that a peer owns do not reach this node, or `None` if they do.
-    fn missing_results_of_peer(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
-        let are_results_missing = self.is_cut_off || self.lacks_results(cx, slot);
+    fn gap_cause_of_peer_target(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
+        let are_results_missing = self.is_cut_off || self.is_stale_at_overdue_owner(cx, slot);
         if !are_results_missing {
             return None;
         }

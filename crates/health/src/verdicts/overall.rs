@@ -22,7 +22,9 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::{Counters, Row};
 use crate::timing::{GATHER, RESTART, SPREAD};
-use rules::{Data, ZoneState, decide, describe, outage_lasts, state_by_fresh_zones};
+use rules::{
+    Data, ZoneState, decided_state, describe_zones, lost_zones_keep_outage, state_by_fresh_zones,
+};
 use warnings::partial_reported_at;
 
 /// How long an overall status may be replicated ahead of the per-zone status that has caused it.
@@ -33,11 +35,11 @@ const EARLY_RECOVERY_MILLIS: i64 = 10_000;
 /// The state of all targets that are checked separately from each zone (`each`).
 #[derive(Debug, Default)]
 pub(crate) struct Overalls {
-    all: BTreeMap<Slot, Overall>,
+    by_target: BTreeMap<Slot, Overall>,
     /// The targets that are due for evaluation.
-    touched: BTreeSet<Slot>,
+    due: BTreeSet<Slot>,
     /// The targets that have a running timer, and are evaluated once a second.
-    waiting: BTreeSet<Slot>,
+    due_next_second: BTreeSet<Slot>,
 
     // Losing the time of one of these timers only delays a change of status.
     /// Since when each per-zone check has had no fresh data.
@@ -45,101 +47,109 @@ pub(crate) struct Overalls {
     /// Since when each target has been down in some zones, but in too few to be down overall.
     partial_since: BTreeMap<Slot, Time>,
     /// Since when the overall `down` of each target has been delayed.
-    falling_since: BTreeMap<Slot, Time>,
+    down_delayed_since: BTreeMap<Slot, Time>,
 }
 
 /// The per-zone checks of one target, and the rules that combine them.
 #[derive(Debug)]
 struct Overall {
-    checks: Box<[Slot]>,
-    rules: Rules,
+    zone_checks: Box<[Slot]>,
+    settings: Settings,
 }
 
 /// The settings of a target that determine its overall status.
 #[derive(Clone, Copy, Debug)]
-struct Rules {
+struct Settings {
     down_if: DownIf,
     rise: u16,
     /// The maximum number of checks that a zone needs to reach a verdict.
-    checks: u16,
+    checks_per_verdict: u16,
 }
 
-impl Rules {
+impl Settings {
     /// The longest time that a zone with a live node needs for a verdict. The overall status waits this long.
     fn verdict_time(self, row: &Row) -> Duration {
         let (interval, timeout) = row.pace();
-        RESTART.max(interval * (u32::from(self.checks) + 1) + timeout)
+        RESTART.max(interval * (u32::from(self.checks_per_verdict) + 1) + timeout)
     }
 }
 
 impl Overalls {
     pub(crate) fn contains(&self, slot: Slot) -> bool {
-        self.all.contains_key(&slot)
+        self.by_target.contains_key(&slot)
     }
 
     pub(crate) fn zone_checks(&self, slot: Slot) -> &[Slot] {
-        self.all.get(&slot).map_or(&[], |overall| &overall.checks)
+        self.by_target
+            .get(&slot)
+            .map_or(&[], |overall| &overall.zone_checks)
     }
 
     /// Replaces what is known about a target with its new definition and per-zone checks, and schedules an
     /// evaluation. `overall` is `None` if the target is not, or no longer, checked from each zone.
     pub(super) fn define(&mut self, slot: Slot, overall: Option<(Arc<Definition>, Box<[Slot]>)>) {
         self.forget_timers(slot);
-        self.all.remove(&slot);
+        self.by_target.remove(&slot);
 
-        if let Some((definition, checks)) = overall
+        if let Some((definition, zone_checks)) = overall
             && let Some(Locations::Each(_, down_if)) = definition.from
         {
             // A zone needs up to `of` checks to go down, and `rise` checks to recover.
             let rule = definition.rule;
-            let rules = Rules {
+            let settings = Settings {
                 down_if,
                 rise: rule.rise,
-                checks: rule.of.max(rule.rise),
+                checks_per_verdict: rule.of.max(rule.rise),
             };
-            self.all.insert(slot, Overall { checks, rules });
-            self.touched.insert(slot);
+            self.by_target.insert(
+                slot,
+                Overall {
+                    zone_checks,
+                    settings,
+                },
+            );
+            self.due.insert(slot);
         }
     }
 
     fn forget_timers(&mut self, slot: Slot) {
-        if let Some(overall) = self.all.get(&slot) {
-            for check in &overall.checks {
+        if let Some(overall) = self.by_target.get(&slot) {
+            for check in &overall.zone_checks {
                 self.stale_since.remove(check);
             }
         }
         self.partial_since.remove(&slot);
-        self.falling_since.remove(&slot);
+        self.down_delayed_since.remove(&slot);
     }
 
     pub(super) fn touch(&mut self, slot: Slot) {
         if self.contains(slot) {
-            self.touched.insert(slot);
+            self.due.insert(slot);
         }
     }
 
     /// Marks the targets with a running timer for evaluation. Call it once a second.
     pub(super) fn retry(&mut self) {
-        self.touched.append(&mut self.waiting);
+        self.due.append(&mut self.due_next_second);
     }
 
     pub(crate) fn is_due(&self) -> bool {
-        !self.touched.is_empty()
+        !self.due.is_empty()
     }
 }
 
 /// Starts a slot's timer in `all` if `condition` holds, and otherwise clears it. Returns how long the
 /// condition has held.
 fn update_timer(
-    all: &mut BTreeMap<Slot, Time>,
+    timers: &mut BTreeMap<Slot, Time>,
     slot: Slot,
     now: Time,
     condition: bool,
 ) -> Duration {
     if condition {
-        return now.since(*all.entry(slot).or_insert(now));
+        return now.since(*timers.entry(slot).or_insert(now));
     }
-    all.remove(&slot);
+    timers.remove(&slot);
     Duration::ZERO
 }
 
@@ -162,7 +172,7 @@ impl Verdicts {
         slot: Slot,
         warnings: &Warnings,
     ) -> Option<Duration> {
-        let down_for = self.down_for(cx, slot)?;
+        let down_for = self.zone_outage_age(cx, slot)?;
 
         let row = cx.row(slot);
         let is_reported = row.is_outage() || partial_reported_at(warnings, row).is_some();
@@ -176,7 +186,7 @@ impl Verdicts {
 
     /// The time since a target last went down in a zone or changed its overall state, whichever is later.
     /// `None` if no zone sees it down.
-    fn down_for(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
+    fn zone_outage_age(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let last_down = self
             .overalls
             .zone_checks(slot)
@@ -208,14 +218,14 @@ impl Verdicts {
         slot: Slot,
         warnings: &Warnings,
     ) -> Option<(Duration, Duration)> {
-        let rules = self.overalls.all.get(&slot)?.rules;
+        let settings = self.overalls.by_target.get(&slot)?.settings;
         if cx.owns(slot) || Defect::PartialIsSilent.is_in(cx.defect) {
             return None;
         }
 
         // The owner itself may wait for the verdicts of the other zones, so allow for that and for a margin.
         let waited = self.unreported_for(cx, slot, warnings)?;
-        let limit = rules.verdict_time(cx.row(slot)) + RESTART / 2;
+        let limit = settings.verdict_time(cx.row(slot)) + RESTART / 2;
         Some((waited, limit))
     }
 
@@ -226,7 +236,7 @@ impl Verdicts {
 
     /// Schedules an evaluation of the overall status to which the changed row in `slot` belongs, if any.
     pub(crate) fn touch_overall_of(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        if self.overalls.all.is_empty() {
+        if self.overalls.by_target.is_empty() {
             return;
         }
         let (name, _zone) = split_zone(cx.row(slot).name());
@@ -237,7 +247,7 @@ impl Verdicts {
 
     /// Evaluates one of the targets whose zones have changed.
     pub(crate) fn evaluate_next(&mut self, cx: &mut Context<'_>, warnings: &Warnings) {
-        if let Some(slot) = self.overalls.touched.pop_first() {
+        if let Some(slot) = self.overalls.due.pop_first() {
             self.evaluate_overall(cx, slot, warnings);
         }
     }
@@ -255,7 +265,7 @@ impl Verdicts {
     /// Combines a target's per-zone checks into its overall status and warnings, if this node owns the
     /// target. Returns whether it has written either.
     fn evaluate_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) -> bool {
-        let Some(overall) = self.overalls.all.get(&slot) else {
+        let Some(overall) = self.overalls.by_target.get(&slot) else {
             self.overalls.forget_timers(slot);
             return false;
         };
@@ -270,28 +280,28 @@ impl Verdicts {
         }
 
         // Find out what each zone reports, and how far that can be trusted.
-        let rules = overall.rules;
+        let settings = overall.settings;
         let version_before = cx.cluster.store.version();
         let checks: Vec<Row> = overall
-            .checks
+            .zone_checks
             .iter()
             .map(|check| cx.row(*check).clone())
             .collect();
         let unreported_for = self.unreported_for(cx, slot, warnings).unwrap_or_default();
         let zones: Vec<ZoneState<'_>> = checks
             .iter()
-            .map(|check| self.zone_state(cx, check, rules, unreported_for))
+            .map(|check| self.zone_state(cx, check, settings, unreported_for))
             .collect();
 
         // Usually every zone is up and the status says so already, which leaves no status to write.
-        let is_up_everywhere = zones.iter().all(|zone| zone.is_fresh(State::Up));
+        let is_up_everywhere = zones.iter().all(|zone| zone.sees_now(State::Up));
         let result = if is_up_everywhere && self.shows_plain_up(cx, slot) {
-            self.overalls.falling_since.remove(&slot);
+            self.overalls.down_delayed_since.remove(&slot);
             CheckResult::Passed
         } else {
-            self.update_status(cx, slot, rules, &zones, warnings)
+            self.update_overall_status(cx, slot, settings, &zones, warnings)
         };
-        self.update_overall_warnings(cx, slot, rules, &zones, warnings);
+        self.update_overall_warnings(cx, slot, settings, &zones, warnings);
         self.effects.push_back(Effect::Overall(slot, result));
         self.count_evaluation_as_check(cx, slot);
 
@@ -327,7 +337,7 @@ impl Verdicts {
         &mut self,
         cx: &Context<'_>,
         check: &'a Row,
-        rules: Rules,
+        settings: Settings,
         unreported_for: Duration,
     ) -> ZoneState<'a> {
         let now = cx.now;
@@ -351,7 +361,7 @@ impl Verdicts {
         // Wait for data that is not fresh, but only for as long as a verdict or a restart of the zone's nodes
         // takes. The report of an outage is never held back for longer than a verdict takes.
         let stale_for = update_timer(&mut self.overalls.stale_since, check.slot, now, !is_fresh);
-        let verdict_time = rules.verdict_time(check);
+        let verdict_time = settings.verdict_time(check);
         let wait_max = if has_live_node { verdict_time } else { RESTART };
         let data = if is_fresh || Defect::StaleZonesCount.is_in(cx.defect) {
             Data::Fresh
@@ -372,41 +382,41 @@ impl Verdicts {
 
     /// Writes a new overall status if the zones call for one. Returns how this evaluation counts in the
     /// uptime history: as a pass, a failure, or inconclusive if the zones allow no decision.
-    fn update_status(
+    fn update_overall_status(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
-        rules: Rules,
+        settings: Settings,
         zones: &[ZoneState<'_>],
         warnings: &Warnings,
     ) -> CheckResult {
         let status = self.newest_status(cx, slot);
-        let wanted = self.wanted_status(cx, slot, rules, zones, &status, warnings);
+        let wanted = self.wanted_status(cx, slot, settings, zones, &status, warnings);
         let is_going_down = matches!(wanted, Some((State::Down, _))) && !status.is_outage();
         let delayed_for = update_timer(
-            &mut self.overalls.falling_since,
+            &mut self.overalls.down_delayed_since,
             slot,
             cx.now,
             is_going_down,
         );
 
         let Some((state, reason)) = wanted else {
-            self.stay_undecided(cx, slot, zones);
+            self.handle_undecided(cx, slot, zones);
             return CheckResult::Inconclusive(InconclusiveReason::Waiting);
         };
 
         // Delay an overall `down` while some zone sees the target as up. Zones fail within moments of each
         // other, and one notification should name all the failing zones.
-        let is_up_somewhere = zones.iter().any(|zone| zone.reports(State::Up));
+        let is_up_somewhere = zones.iter().any(|zone| zone.saw_recently(State::Up));
         let (_interval, timeout) = cx.row(slot).pace();
         let delay_max = GATHER.min(timeout + SPREAD);
         let awaits_other_zones = is_going_down && is_up_somewhere && delayed_for < delay_max;
         if awaits_other_zones && !Defect::FirstZoneDecides.is_in(cx.defect) {
-            self.overalls.waiting.insert(slot);
+            self.overalls.due_next_second.insert(slot);
             return CheckResult::Failed(reason);
         }
 
-        let detail = describe(zones);
+        let detail = describe_zones(zones);
         self.write_overall_status(cx, slot, status, state, Why { reason, detail });
 
         match state {
@@ -417,10 +427,10 @@ impl Verdicts {
 
     /// Handles a target whose zones allow no decision. Its status stays, unless no zone can check it until
     /// the config changes.
-    fn stay_undecided(&mut self, cx: &mut Context<'_>, slot: Slot, zones: &[ZoneState<'_>]) {
+    fn handle_undecided(&mut self, cx: &mut Context<'_>, slot: Slot, zones: &[ZoneState<'_>]) {
         // The wait for a zone's data may expire, so evaluate the target again in a second.
         if zones.iter().any(|zone| zone.data == Data::Awaited) {
-            self.overalls.waiting.insert(slot);
+            self.overalls.due_next_second.insert(slot);
         }
         if let Some(cause) = self.permanent_cause_in_all_zones(cx, slot) {
             self.declare_permanent_gap(cx, slot, cause);
@@ -476,7 +486,7 @@ impl Verdicts {
         &self,
         cx: &Context<'_>,
         slot: Slot,
-        rules: Rules,
+        settings: Settings,
         zones: &[ZoneState<'_>],
         status: &Status,
         warnings: &Warnings,
@@ -484,9 +494,9 @@ impl Verdicts {
         let down_if = if Defect::DownIfIgnored.is_in(cx.defect) {
             DownIf::Any
         } else {
-            rules.down_if
+            settings.down_if
         };
-        let Some(decided) = decide(down_if, zones) else {
+        let Some(decided) = decided_state(down_if, zones) else {
             return status_while_undecided(down_if, zones, status);
         };
         let has_lost_zone = zones.iter().any(|zone| zone.data == Data::Missing);
@@ -500,7 +510,7 @@ impl Verdicts {
             }
 
             // Prefer the reason of a zone in which the failure is not mere silence.
-            let failing_zones = zones.iter().filter(|zone| zone.is_fresh(State::Down));
+            let failing_zones = zones.iter().filter(|zone| zone.sees_now(State::Down));
             let reasons = failing_zones.map(|zone| zone.reason);
             if let Some(reason) = reasons.min_by_key(|reason| reason.is_silent()) {
                 return Some((State::Down, reason));
@@ -509,11 +519,13 @@ impl Verdicts {
 
         // The zones with data say that the target is up. But if the failing zones have only stopped sending
         // data, that is not a recovery, so keep the status.
-        if status.is_outage() && has_lost_zone && outage_lasts(down_if, zones) {
+        if status.is_outage() && has_lost_zone && lost_zones_keep_outage(down_if, zones) {
             return None;
         }
         // Keep it too if the failure behind a `down` may still be on its way to this node.
-        if status.state == State::Down && self.may_await_cause(cx, slot, status.since, zones) {
+        if status.state == State::Down
+            && self.may_zone_failure_be_in_transit(cx, slot, status.since, zones)
+        {
             return None;
         }
         Some((State::Up, Reason::None))
@@ -534,7 +546,7 @@ impl Verdicts {
 
     /// Whether the per-zone status that caused an overall `down` or a warning at time `at` may not have
     /// reached this node yet. The overall status can be replicated first, while all zones appear up.
-    fn may_await_cause(
+    fn may_zone_failure_be_in_transit(
         &self,
         cx: &Context<'_>,
         slot: Slot,
@@ -565,7 +577,7 @@ fn status_while_undecided(
     zones: &[ZoneState<'_>],
     status: &Status,
 ) -> Option<(State, Reason)> {
-    let is_up_somewhere = zones.iter().any(|zone| zone.reports(State::Up));
+    let is_up_somewhere = zones.iter().any(|zone| zone.saw_recently(State::Up));
     let is_unconfirmed_somewhere = zones.iter().any(ZoneState::is_unconfirmed);
 
     if is_up_somewhere {

@@ -56,7 +56,7 @@ struct Relay {
     /// The time at which tracking ends. Each further yield of the target postpones this time.
     until: Time,
     /// Whether the target had been without a result for long enough to have a gap, as of the latest yield.
-    is_long: bool,
+    is_gap: bool,
 }
 
 /// The yields of all nodes, and this node's inconclusive checks.
@@ -75,7 +75,7 @@ pub(crate) struct Yields {
     /// The extra checks that run ahead of the schedule, sorted by due time.
     retries: BTreeSet<(Time, Slot)>,
     /// The yielded target probed last. Yielded targets are probed in turn until a broken route works again.
-    last_tried: Arc<str>,
+    last_probed: Arc<str>,
 }
 
 impl Yields {
@@ -97,7 +97,7 @@ impl Yields {
 
     /// If successive owners have yielded the target, extends `cause.delay` (the time without a result) to
     /// cover all of them. If `cause` is `None` but that time amounts to a gap, uses the first yield's cause.
-    pub(super) fn extend_by_relay(
+    pub(super) fn cause_with_relay(
         &self,
         now: Time,
         slot: Slot,
@@ -106,7 +106,7 @@ impl Yields {
         let Some(relay) = self.relays.get(&slot) else {
             return cause;
         };
-        let mut cause = cause.or_else(|| relay.is_long.then(|| relay.cause.clone()))?;
+        let mut cause = cause.or_else(|| relay.is_gap.then(|| relay.cause.clone()))?;
         cause.delay = cause.delay.max(relay.cause.delay + now.since(relay.began));
         Some(cause)
     }
@@ -183,13 +183,13 @@ impl Yields {
         self.retries.insert((at, slot));
     }
 
-    /// Advances `last_tried` to the next target that this node has yielded, and wraps around after the last.
-    fn advance_last_tried(&mut self) {
+    /// Advances `last_probed` to the next target that this node has yielded, and wraps around after the last.
+    fn advance_last_probed(&mut self) {
         let later = self
             .own
-            .range::<str, _>((Excluded(&*self.last_tried), Unbounded));
+            .range::<str, _>((Excluded(&*self.last_probed), Unbounded));
         let next = later.chain(&self.own).next();
-        self.last_tried = next.map(|(name, _)| Arc::clone(name)).unwrap_or_default();
+        self.last_probed = next.map(|(name, _)| Arc::clone(name)).unwrap_or_default();
     }
 }
 
@@ -200,7 +200,7 @@ pub(super) fn is_in_contact(cx: &Context<'_>) -> bool {
 
 /// The target's own second in the next period. Fixed times spread the targets, and merge the retries that
 /// several checks of one target request.
-fn registry_retry(now: Time, slot: Slot) -> Time {
+fn next_registry_retry(now: Time, slot: Slot) -> Time {
     let period = now.since(Time(0)).as_secs() / REGISTRY_RETRY.as_secs() + 1;
     let second = period * REGISTRY_RETRY.as_secs() + u64::from(slot.0) % REGISTRY_RETRY.as_secs();
     Time(0) + Duration::from_secs(second)
@@ -208,7 +208,7 @@ fn registry_retry(now: Time, slot: Slot) -> Time {
 
 /// Encodes the cause of a yield for the store. Older releases write an empty value and never read it.
 /// `cause.delay` is the time since results stopped, so it is omitted if this node has never had a result.
-fn encode(cause: &Cause, had_results: bool) -> Vec<u8> {
+fn encode_cause(cause: &Cause, had_results: bool) -> Vec<u8> {
     let mut w = Writer::new();
     w.bytes(cause.reason.description().as_bytes());
     w.bytes(cause.detail.as_deref().unwrap_or_default().as_bytes());
@@ -218,8 +218,8 @@ fn encode(cause: &Cause, had_results: bool) -> Vec<u8> {
     w.finish()
 }
 
-/// Decodes the cause of a yield, and its delay if [`encode`] has included one.
-fn decode(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
+/// Decodes the cause of a yield, and its delay if [`encode_cause`] has included one.
+fn decode_cause(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
     let mut r = Reader::new(bytes);
     let reason = model::alerting::AlertReason::of_stored_gap(r.text().ok()?);
     let detail = r.text().ok().filter(|text| !text.is_empty());
@@ -262,8 +262,8 @@ impl Verdicts {
         };
 
         if is_new_yield {
-            if let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode) {
-                self.extend_relay(cx, slot, cause, delay);
+            if let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode_cause) {
+                self.add_yield_to_relay(cx, slot, cause, delay);
             }
         } else if !has_yielded {
             // The node probably has a result again, so the target is no longer being passed on.
@@ -281,7 +281,7 @@ impl Verdicts {
     /// Adds a new yield with this `cause` to the target's [`Relay`], which measures how long successive
     /// owners have had no result. `delay` is how long the yielding node has been without one. It is `None` if
     /// that node has never had a result, and such a yield can continue a relay but not begin one.
-    fn extend_relay(
+    fn add_yield_to_relay(
         &mut self,
         cx: &Context<'_>,
         slot: Slot,
@@ -295,7 +295,7 @@ impl Verdicts {
                 began: now,
                 cause: Cause { delay, ..cause },
                 until: now,
-                is_long: false,
+                is_gap: false,
             });
         }
         let Some(relay) = relays.get_mut(&slot) else {
@@ -309,7 +309,7 @@ impl Verdicts {
         // The relay amounts to a gap once it has lasted clearly longer than a verdict would take.
         let verdict_time = definition.interval * u32::from(definition.rule.fall - 1);
         let without_result = relay.cause.delay + now.since(relay.began);
-        relay.is_long = without_result > verdict_time + RELAY_MAX;
+        relay.is_gap = without_result > verdict_time + RELAY_MAX;
         self.effects.push_back(Effect::GapChanged(slot));
     }
 
@@ -375,7 +375,8 @@ impl Verdicts {
         // If a domain's registry has not answered, ask again sooner than a long interval would.
         let has_long_interval = active.interval.as_secs() > REGISTRY_RETRY.as_secs();
         if inconclusive.is_about_registry() && has_long_interval {
-            self.yields.retry_at(registry_retry(cx.now, slot), slot);
+            self.yields
+                .retry_at(next_registry_retry(cx.now, slot), slot);
         }
 
         // A yield is useless while no peer would learn of it.
@@ -493,8 +494,8 @@ impl Verdicts {
 
     /// Probes one of the targets that this node has yielded. Successive calls take them in turn.
     fn probe_next_yielded_target(&mut self, cx: &mut Context<'_>) {
-        self.yields.advance_last_tried();
-        if let Some(slot) = cx.slot_of(&self.yields.last_tried)
+        self.yields.advance_last_probed();
+        if let Some(slot) = cx.slot_of(&self.yields.last_probed)
             && cx.may_probe(slot)
         {
             self.probe_for_self(cx, slot);
@@ -505,7 +506,7 @@ impl Verdicts {
     pub(super) fn cause_of_yields(&self, cx: &Context<'_>, slot: Slot) -> Cause {
         let name = cx.row(slot).name();
         let mut nodes = cx.cluster.ownership.owners(slot);
-        let read = |node: &str| decode(cx.cluster.store.get(&unable_key(node, name))?);
+        let read = |node: &str| decode_cause(cx.cluster.store.get(&unable_key(node, name))?);
         let stored = nodes.find_map(|node| read(&node.name));
         stored.map_or_else(
             || Cause::of(InconclusiveReason::Unable, None),
@@ -555,7 +556,7 @@ impl Verdicts {
         // The value is empty if no inconclusive check has caused the yield, as when this node was outvoted.
         let had_results = cx.active[slot.index()].passed.get().is_some();
         let value = match self.yields.cause(slot) {
-            Some(cause) => encode(cause, had_results),
+            Some(cause) => encode_cause(cause, had_results),
             None => Vec::new(),
         };
         cx.cluster.write(cx.now, key, Some(value));

@@ -25,17 +25,17 @@ pub(crate) struct ZoneState<'a> {
 }
 
 impl ZoneState<'_> {
-    pub(crate) fn is_fresh(&self, state: State) -> bool {
+    pub(crate) fn sees_now(&self, state: State) -> bool {
         self.data == Data::Fresh && self.state == state
     }
 
     /// Whether the target fails in this zone, but too few of the zone's nodes could confirm that.
     pub(crate) fn is_unconfirmed(&self) -> bool {
-        self.is_fresh(State::Unknown) && self.reason == Reason::Unconfirmed
+        self.sees_now(State::Unknown) && self.reason == Reason::Unconfirmed
     }
 
     /// Whether the zone last saw this state, and its data is fresh or awaited.
-    pub(crate) fn reports(&self, state: State) -> bool {
+    pub(crate) fn saw_recently(&self, state: State) -> bool {
         self.data != Data::Missing && self.state == state
     }
 
@@ -60,8 +60,8 @@ impl ZoneState<'_> {
 
 /// The overall state according to the zones with fresh data; `None` if there are none.
 pub(crate) fn state_by_fresh_zones(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
-    let count = |state| zones.iter().filter(|zone| zone.is_fresh(state)).count();
-    apply(down_if, count(State::Up), count(State::Down))
+    let count = |state| zones.iter().filter(|zone| zone.sees_now(state)).count();
+    state_by_counts(down_if, count(State::Up), count(State::Down))
 }
 
 /// Returns the overall state on the assumption that every [`Data::Awaited`] zone keeps its last state. A zone
@@ -74,30 +74,30 @@ fn state_by_last_reports(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<Sta
         .clone()
         .filter(|zone| zone.state == State::Down)
         .count();
-    apply(down_if, counted.count() - down, down)
+    state_by_counts(down_if, counted.count() - down, down)
 }
 
 /// The overall state; `None` if it depends on a zone whose data is still awaited. After a restart or a
 /// partition, data arrives zone by zone, and the first zone to report must not decide alone.
-pub(crate) fn decide(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
+pub(crate) fn decided_state(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     state_by_fresh_zones(down_if, zones)
         .filter(|state| Some(*state) == state_by_last_reports(down_if, zones))
 }
 
 /// Whether an outage lasts although a zone has lost its data. The outage lasts if a zone without data last
 /// saw the target down, and `down_if` gives `Down` when such zones count as down.
-pub(crate) fn outage_lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
-    let up = zones.iter().filter(|zone| zone.is_fresh(State::Up)).count();
+pub(crate) fn lost_zones_keep_outage(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
+    let up = zones.iter().filter(|zone| zone.sees_now(State::Up)).count();
     let down = zones
         .iter()
         .filter(|zone| zone.state == State::Down)
         .count();
     let has_lost = |zone: &ZoneState<'_>| zone.state == State::Down && zone.data == Data::Missing;
-    zones.iter().any(has_lost) && apply(down_if, up, down) == Some(State::Down)
+    zones.iter().any(has_lost) && state_by_counts(down_if, up, down) == Some(State::Down)
 }
 
 /// The overall state if `up` zones see the target as up and `down` zones as down; `None` if both are zero.
-fn apply(down_if: DownIf, up: usize, down: usize) -> Option<State> {
+fn state_by_counts(down_if: DownIf, up: usize, down: usize) -> Option<State> {
     let is_down = match down_if {
         DownIf::Any => down > 0,
         DownIf::Majority => down > up,
@@ -107,7 +107,7 @@ fn apply(down_if: DownIf, up: usize, down: usize) -> Option<State> {
 }
 
 /// Describes the zones, as in `down from ap (timeout in connect), up from eu, us`; `None` if none has failed.
-pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
+pub(crate) fn describe_zones(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
     // A zone that last saw the target down counts as failed, even if the zone has no data now. This keeps the
     // loss of a zone from looking like a recovery of the target.
     let has_failed = |zone: &ZoneState<'_>| zone.state == State::Down || zone.is_unconfirmed();
@@ -116,13 +116,15 @@ pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
     }
 
     let down = list(zones, |zone| {
-        zone.reports(State::Down).then(|| zone.with_reason())
+        zone.saw_recently(State::Down).then(|| zone.with_reason())
     });
     let unconfirmed = list(zones, |zone| zone.is_unconfirmed().then(|| zone.name()));
-    let up = list(zones, |zone| zone.reports(State::Up).then(|| zone.name()));
+    let up = list(zones, |zone| {
+        zone.saw_recently(State::Up).then(|| zone.name())
+    });
     let no_data = list(zones, |zone| {
         let is_in_other_list =
-            zone.reports(State::Down) || zone.is_unconfirmed() || zone.reports(State::Up);
+            zone.saw_recently(State::Down) || zone.is_unconfirmed() || zone.saw_recently(State::Up);
         (!is_in_other_list).then(|| zone.name())
     });
 
@@ -185,7 +187,7 @@ mod tests {
             ("ddU", [down, down, None]),
             ("UUU", [None, None, None]),
         ] {
-            let states = DownIf::ALL.map(|rule| decide(rule, &zones(letters)));
+            let states = DownIf::ALL.map(|rule| decided_state(rule, &zones(letters)));
             assert_eq!(states, any_majority_all, "{letters}");
         }
     }
@@ -196,12 +198,12 @@ mod tests {
         let id = "0bf92f3577b34da6a3ce929d0e0e4736";
         zones[0].trace_id = Detail::trace_id(&format!("10.0.0.9:80; trace id {id}"));
         let expected = format!("down from ap (refused; trace id {id}), up from eu");
-        assert_eq!(describe(&zones).as_deref(), Some(&*expected));
+        assert_eq!(describe_zones(&zones).as_deref(), Some(&*expected));
     }
 
     #[test]
     fn the_description_names_each_zone() {
-        let text = |letters| describe(&zones(letters)).unwrap_or_default();
+        let text = |letters| describe_zones(&zones(letters)).unwrap_or_default();
         assert_eq!(&*text("duu"), "down from ap (refused), up from eu, us");
         assert_eq!(
             &*text("ud-"),

@@ -9,8 +9,8 @@ use base::{Duration, Slot, Wall};
 use model::State;
 use model::alerting::{Condition, Kind, Warning};
 
-use super::rules::{Data, ZoneState, decide, state_by_fresh_zones};
-use super::{Rules, update_timer};
+use super::rules::{Data, ZoneState, decided_state, state_by_fresh_zones};
+use super::{Settings, update_timer};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::Row;
@@ -24,11 +24,11 @@ impl Verdicts {
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
-        rules: Rules,
+        settings: Settings,
         zones: &[ZoneState<'_>],
         warnings: &Warnings,
     ) {
-        let partial = self.update_partial_warning(cx, slot, rules, zones, warnings);
+        let partial = self.update_partial_warning(cx, slot, settings, zones, warnings);
         // Usually no target has any warning, so there is nothing to copy or to end.
         if partial.is_none() && warnings.is_empty() {
             return;
@@ -57,28 +57,29 @@ impl Verdicts {
         &mut self,
         cx: &Context<'_>,
         slot: Slot,
-        rules: Rules,
+        settings: Settings,
         zones: &[ZoneState<'_>],
         warnings: &Warnings,
     ) -> Option<Warning> {
         // The zones with fresh data may already justify an overall `down`, while the verdict waits for
         // another zone. That is no partial outage, because it may turn out to be a full one.
-        let may_go_down = state_by_fresh_zones(rules.down_if, zones) == Some(State::Down)
-            && !self.awaits_only_watermarks(cx, slot, rules, zones);
+        let may_go_down = state_by_fresh_zones(settings.down_if, zones) == Some(State::Down)
+            && !self.awaits_only_watermarks(cx, slot, settings, zones);
         let is_up = cx.active[slot.index()].counters.state == State::Up;
         let is_failing_somewhere = zones
             .iter()
-            .any(|zone| zone.is_fresh(State::Down) || zone.is_unconfirmed());
+            .any(|zone| zone.sees_now(State::Down) || zone.is_unconfirmed());
         let is_partial = is_up && is_failing_somewhere && !may_go_down;
         let partial_for = update_timer(&mut self.overalls.partial_since, slot, cx.now, is_partial);
 
         // A stored warning ends only while the target is up, since ending it during a full outage would look
         // like a recovery.
         let stored = stored_warnings(warnings, cx.row(slot));
-        let has_ended = |warning| is_up && !self.may_still_fail(cx, slot, warning, zones);
+        let has_ended =
+            |warning| is_up && !self.may_partial_outage_continue(cx, slot, warning, zones);
         let warning = match warning_of_kind(stored, Kind::Condition(Condition::Partial)) {
             Some(warning) if !has_ended(warning) => Some(warning.clone()),
-            _ if is_partial && self.is_lasting_partial(cx, slot, rules, partial_for) => {
+            _ if is_partial && self.is_lasting_partial(cx, slot, settings, partial_for) => {
                 Some(Warning::Partial(cx.wall()))
             }
             _ => None,
@@ -88,13 +89,13 @@ impl Verdicts {
         let is_about_to_begin = is_partial && warning.is_none();
         let is_about_to_end = warning.is_some() && !is_failing_somewhere;
         if is_about_to_begin || is_about_to_end {
-            self.overalls.waiting.insert(slot);
+            self.overalls.due_next_second.insert(slot);
         }
         warning
     }
 
     /// Whether the partial outage that `warning` reports may continue in some zone.
-    fn may_still_fail(
+    fn may_partial_outage_continue(
         &self,
         cx: &Context<'_>,
         slot: Slot,
@@ -108,7 +109,7 @@ impl Verdicts {
             State::Unknown | State::Paused => zone.data != Data::Missing,
         };
         zones.iter().any(may_fail)
-            || self.may_await_cause(cx, slot, warning.incident().began, zones)
+            || self.may_zone_failure_be_in_transit(cx, slot, warning.incident().began, zones)
     }
 
     /// The earliest warning of one `kind` among a target's per-zone checks, if any has one. Of two that began
@@ -136,14 +137,15 @@ impl Verdicts {
         &self,
         cx: &Context<'_>,
         slot: Slot,
-        rules: Rules,
+        settings: Settings,
         zones: &[ZoneState<'_>],
     ) -> bool {
-        let has_just_started = cx.continuity.running_for(cx.now) < rules.verdict_time(cx.row(slot));
+        let has_just_started =
+            cx.continuity.running_for(cx.now) < settings.verdict_time(cx.row(slot));
         let awaits_healthy_zone = zones
             .iter()
             .any(|zone| zone.state == State::Up && zone.data == Data::Awaited);
-        let is_undecided = || decide(rules.down_if, zones).is_none();
+        let is_undecided = || decided_state(settings.down_if, zones).is_none();
         let can_all_zones_check = || {
             let mut checks = self.overalls.zone_checks(slot).iter();
             checks.all(|check| self.gap_cause(cx, *check).is_none())
@@ -175,14 +177,14 @@ impl Verdicts {
         &self,
         cx: &Context<'_>,
         slot: Slot,
-        rules: Rules,
+        settings: Settings,
         observed_for: Duration,
     ) -> bool {
         let (interval, timeout) = cx.row(slot).pace();
 
         // At the start of a full outage, the other zones need time to fail too. `observed_for` restarts when
         // the owner changes, so also use `down_for`, which comes from stored statuses.
-        let partial_for = observed_for.max(self.down_for(cx, slot).unwrap_or_default());
+        let partial_for = observed_for.max(self.zone_outage_age(cx, slot).unwrap_or_default());
         let could_have_failed = partial_for >= interval + timeout + SPREAD;
 
         // At the end of a full outage, the remaining zones need time to recover too. A target's first status
@@ -190,8 +192,8 @@ impl Verdicts {
         let status = self.newest_status(cx, slot);
         let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
         let is_first_status = status.transition <= 1;
-        let could_have_recovered =
-            is_first_status || up_for.max(observed_for) >= rises_in(rules, interval, timeout);
+        let could_have_recovered = is_first_status
+            || up_for.max(observed_for) >= recovery_time(settings, interval, timeout);
 
         could_have_failed && could_have_recovered && !Defect::PartialIsSilent.is_in(cx.defect)
     }
@@ -218,6 +220,6 @@ pub(super) fn partial_reported_at(warnings: &Warnings, row: &Row) -> Option<Wall
 }
 
 /// How long a zone needs to report a target as up again.
-fn rises_in(rules: Rules, interval: Duration, timeout: Duration) -> Duration {
-    interval * u32::from(rules.rise) + timeout + SPREAD
+fn recovery_time(settings: Settings, interval: Duration, timeout: Duration) -> Duration {
+    interval * u32::from(settings.rise) + timeout + SPREAD
 }
