@@ -1,7 +1,19 @@
-//! Amends a stored status: adds late votes, sets `resumed`, and clears the flag for an outvoted owner.
+//! Changes the votes or remarks of a stored status, while the target's state stays as it is.
 //!
-//! An amendment rewrites the status with the same transition number, so it causes no event and
-//! loses against any concurrent transition.
+//! An *amendment* rewrites the status with the same transition number, so it causes no event and
+//! loses against any concurrent transition. There are three occasions:
+//!
+//! - Before a target's *owner*, the node that checks it, writes `down`, it asks other nodes to
+//!   check too, in a *vote round*. The round is decided as soon as it has a majority. A *late vote*
+//!   arrives afterwards, and is added so that users see each voter's result.
+//! - If the voters see the target pass, the owner is *outvoted*, and the status is marked as
+//!   *contested*. The mark is removed when the owner's check passes too.
+//! - When a maintenance window, a silence or a dependency's outage has ended, the owner stores that
+//!   time in the status as `resumed`, once it has acted on the end.
+//!
+//! [`Verdicts::excuse_job`] sets `resumed` too, but may need a transition. A *job* is a program
+//! that sends heartbeats to a `push` target. An *outage* is the state `down`, or `unknown` because
+//! too few voters have confirmed a failure (an *unconfirmed* outage).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +21,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time, Wall};
 use model::{CheckResult, Reason, State};
 
-use super::status::{Recency, may_write_status, recency_of};
+use super::status::{Recency, after_transition, may_write_status, recency_of};
 use super::votes::rounds::VoteRound;
 use super::{Effect, Verdicts};
 use crate::cluster::{Vote, VoteReply, Votes, status_key};
@@ -53,7 +65,8 @@ impl Amendments {
         self.agreeing <= AGREEING_MAX
     }
 
-    /// Records that a target's stored status has changed.
+    /// Records that a new status of a target is on disk: notes whether it is contested, and
+    /// releases the late votes that were parked for it.
     pub(super) fn track(&mut self, slot: Slot, entry: &StatusEntry) {
         self.unparked
             .extend(self.parked.remove(&slot).into_iter().flatten());
@@ -86,7 +99,7 @@ impl Verdicts {
             return;
         }
         if let Some(entry) = self.amendable_entry(cx, slot).filter(is_contested) {
-            self.write_entry(cx, slot, entry.status, None);
+            self.write_without_votes(cx, slot, entry.status);
         }
     }
 
@@ -97,31 +110,34 @@ impl Verdicts {
             entry.status.resumed = resumed;
             entry.by = Arc::clone(&cx.members().name);
 
-            // Write directly, because `write_entry` would add the outage to the journal again.
+            // Write directly, because `write_entry` would add the outage to the journal of
+            // incidents again.
             self.unstored.insert(slot, entry.status.clone());
             let key = status_key(cx.row(slot).name());
             cx.cluster.write(cx.now, key, Some(entry.encode()));
         }
     }
 
-    /// Makes a job (a `push` target) `unknown` until its first run after the maintenance window that closed
-    /// at `end`, so that a failure during the window causes no alert after it.
+    /// Shows a job as `unknown` until its first run after the maintenance window that closed at
+    /// `end`, so that a failure during the window causes no alert after it. Forgets the failures so
+    /// far, and writes a status with an explanation and with `end` as `resumed`.
     pub(crate) fn excuse_job(&mut self, cx: &mut Context<'_>, slot: Slot, end: Wall) {
-        // Forget the failures so far.
+        // Failures that were counted, or are being voted on, must not make the job `down` later.
         self.drop_vote_round(slot);
         cx.active[slot.index()].counters = Counters::new(State::Unknown);
         self.effects.push_back(Effect::CountersReset(slot));
 
-        // An unconfirmed outage has the state `unknown` too, but only a transition ends it.
+        // A job that is `unknown` already needs only the new detail. The exception is an
+        // unconfirmed outage: its state is `unknown` too, but only a transition ends it.
         let mut status = self.newest_status(cx, slot);
         let needs_transition = status.state != State::Unknown || status.is_outage();
         if needs_transition {
-            status = status.changed(State::Unknown, cx.wall(), Reason::None, None, 0);
+            status = after_transition(&status, State::Unknown, cx.wall(), Reason::None);
         }
 
         status.detail = Some(AFTER_MAINTENANCE.into());
         status.resumed = Some(end);
-        self.write_entry(cx, slot, status, None);
+        self.write_without_votes(cx, slot, status);
     }
 
     /// Remembers a decided vote round if some of its votes are missing, so that they can be added later.
@@ -129,9 +145,9 @@ impl Verdicts {
         if round.voters.values().all(Option::is_some) {
             return;
         }
-        let status = recency_of(&self.newest_status(cx, round.slot));
+        let decided_status = recency_of(&self.newest_status(cx, round.slot));
         let incomplete = &mut self.amendments.incomplete_rounds;
-        incomplete.insert(round.id, (round.slot, status));
+        incomplete.insert(round.id, (round.slot, decided_status));
         if incomplete.len() > INCOMPLETE_MAX {
             incomplete.pop_first();
         }
@@ -146,8 +162,11 @@ impl Verdicts {
         }
     }
 
-    /// Adds a vote that has arrived after its round was decided to the votes in the target's stored status.
-    /// Does nothing if the voter abstains, or if the vote no longer fits that status.
+    /// Adds a late vote to the votes in the target's stored status. If that status is not on disk
+    /// yet, parks the vote for a later attempt.
+    ///
+    /// The vote is dropped if the voter abstains, if it no longer fits the status, or if it exceeds
+    /// the rate limit. That changes no verdict: the status only keeps listing the vote as missing.
     fn add_late_vote(&mut self, cx: &mut Context<'_>, from: NodeId, reply: &VoteReply) {
         let saw_failure = match reply.result {
             CheckResult::Passed => false,
@@ -170,10 +189,16 @@ impl Verdicts {
             return;
         };
 
-        // A `down` that one node of a two-node cluster has declared alone gets a new round instead.
-        let has_status_changed = recency_of(&entry.status) != decided_status;
+        // The vote is about the status that its round has decided, and says nothing about a newer
+        // one.
+        if recency_of(&entry.status) != decided_status {
+            return;
+        }
+
+        // In a two-node cluster, the owner declares `down` alone if its peer does not vote in time.
+        // The peer's opinion could overturn that, so it is asked for in a new round instead.
         let was_declared_alone = entry.sole_voter().is_some();
-        if has_status_changed || was_declared_alone {
+        if was_declared_alone {
             return;
         }
 

@@ -1,4 +1,10 @@
-//! Why a target cannot be checked.
+//! Describes why a target has a *gap*: a time in which no node can check it. The alert about the
+//! gap shows this cause.
+//!
+//! A check is *inconclusive* if it neither passes nor fails, for example because this node's own
+//! network is down. A *path* is the way that a check travels, such as a proxy or the route to a
+//! private network. The *uplink* is this node's connection to the network as a whole. A target's
+//! *owner* is the node that checks it.
 
 use std::sync::Arc;
 
@@ -24,12 +30,14 @@ pub(crate) struct Cause {
     /// The part that is the same for all targets with this cause.
     pub(crate) reason: AlertReason,
     pub(crate) detail: Option<Arc<str>>,
-    /// How long the target has already been without a result. The gap becomes an incident that much sooner.
+    /// How long the target had already been without a result when this cause appeared. The wait
+    /// before the alert about the gap is that much shorter.
     pub(crate) delay: Duration,
 }
 
 impl Cause {
-    /// The cause of an inconclusive check.
+    /// The cause of an inconclusive check. `NothingAnswers` stands for a lost uplink if it has no
+    /// detail, and otherwise for an unreachable node, which the detail explains.
     pub(crate) fn of(inconclusive: InconclusiveReason, detail: Option<Arc<str>>) -> Self {
         let reason = match (inconclusive, &detail) {
             (InconclusiveReason::NothingAnswers, None) => AlertReason::LostPath(LostPath::Uplink),
@@ -53,6 +61,11 @@ impl Cause {
         Self::new(AlertReason::NO_LIVE_NODE, detail)
     }
 
+    /// This node has lost its uplink.
+    pub(super) fn lost_uplink() -> Self {
+        Self::of(InconclusiveReason::NothingAnswers, None)
+    }
+
     /// This node has an uplink, but receives nothing from its peers.
     pub(crate) fn cut_off() -> Self {
         Self::of(InconclusiveReason::NothingAnswers, Some(NO_PEER.into()))
@@ -74,7 +87,8 @@ impl Cause {
         self.reason.is_lost_path()
     }
 
-    /// The reason under which gaps are timed together. A lost network may turn out to be a lost uplink.
+    /// The reason under which gaps are grouped to time their alerts. All lost paths count as a lost
+    /// uplink here, because the loss of one network may turn out to be that of the uplink.
     pub(crate) fn class(&self) -> AlertReason {
         if self.reason.is_lost_path() {
             AlertReason::LostPath(LostPath::Uplink)

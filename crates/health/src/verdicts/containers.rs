@@ -1,12 +1,18 @@
-//! Keeps the memory of each container's target between its checks, and across restarts of the node.
+//! Keeps what the checks of a container have seen, between checks and across restarts of the node.
 //!
-//! [`Watch`] has the rules. This module stores it, and enters crashes in the target's history.
+//! A container may crash and restart between two checks. A check can notice that only by comparing
+//! with what earlier checks have seen. That memory is the target's [`Watch`]: each check is given
+//! one, and returns the updated one in its [`Report`].
+//!
+//! [`Watch`] has the rules. This module stores it, and enters crashes in the target's history. The
+//! *owner* is the node that checks the target, and a *transition* is an entry in that history.
 
 use base::{Slot, Time};
 use model::container::{Report, Watch};
 use model::{Reason, State, Status};
 
 use super::Verdicts;
+use super::status::after_transition;
 use crate::cluster::Cluster;
 use crate::cluster::keys::alerts::Key;
 use crate::context::Context;
@@ -17,7 +23,8 @@ fn key_of(row: &Row) -> Vec<u8> {
 }
 
 impl Verdicts {
-    /// The memory for a check of a container that starts at `now`.
+    /// The [`Watch`] to give to a check of a container that starts at `now`. It comes from memory,
+    /// or else from the store. If neither has one, it is derived from the status.
     pub(crate) fn container_watch(&self, row: &Row, cluster: &Cluster, now: Time) -> Watch {
         let status = self.newest_of(row, cluster);
         let stored = || Watch::decode(cluster.store.get(&key_of(row))?).ok();
@@ -72,12 +79,12 @@ impl Verdicts {
 
         // Take only the list of transitions from the changed status. The target is still up since the same
         // time, and has no failure reason.
-        let changed = current.changed(State::Up, cx.wall(), cause, None, 0);
+        let changed = after_transition(&current, State::Up, cx.wall(), cause);
         let status = Status {
             transition: changed.transition,
             recent: changed.recent,
             ..current
         };
-        self.write_entry(cx, slot, status, None);
+        self.write_without_votes(cx, slot, status);
     }
 }

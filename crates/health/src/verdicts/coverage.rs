@@ -1,13 +1,29 @@
-//! Decides whether a target has a gap (no node gets check results for it), and finds the cause.
+//! Decides whether a target has a *gap*, a time in which no node can check it, and finds the cause.
 //!
-//! This node sees its own results directly. For a peer's targets it relies on the peer's *watermarks*, which
-//! state since when the peer has checked all of them. A target with `each` has one *per-zone check* for each
-//! zone, and an overall state that combines them.
+//! Without an alert about the gap, such a target would keep showing its last state, and an outage
+//! would go unnoticed. Start at [`Verdicts::gap_cause`]. What this node can know depends on the
+//! target's *owner*, the node that checks it:
+//!
+//! - If this node is the owner, it sees the results itself. A check that neither passes nor fails
+//!   is *inconclusive*. The owner then *yields* the target: it passes it on to the next node.
+//! - If a peer is the owner, this node relies on the peer's *watermarks*, which state since when
+//!   the peer has checked all its targets. A target is *stale* if no recent watermark covers it,
+//!   and an owner is *late*, or overdue, if a watermark is so old that all its targets are stale.
+//! - A target with `each` has one hidden target per zone, a *per-zone check*, and an *overall*
+//!   state that combines them. It has a gap if no per-zone check has a useful result.
+//!
+//! This node is *cut off* if it receives too little from its peers to know their results. Its
+//! *uplink* is its connection to the network as a whole, and a *path* is the way to a part of it. A
+//! target is *masked*, which shows it as `unknown`, while its zones have no live node. An *outage*
+//! is the state `down`, or `unknown` because too few voters have confirmed a failure.
+//!
+//! The alerts ask for a target's gap when told that it may have changed. In a *review*, which
+//! [`Effect::AllGapsChanged`] requests, they ask for that of every target.
 
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
-use model::{InconclusiveReason, Reason, State};
+use model::{Reason, State};
 
 use super::cause::Cause;
 use super::{Effect, Verdicts};
@@ -32,10 +48,26 @@ fn is_recently_checked_by_peer(cx: &Context<'_>, row: &Row, since: Option<Time>)
     }
 }
 
+/// The least time between two reviews that late owners cause. `has_same_owners` is whether the same
+/// owners are late as at the last review.
+fn pause_between_reviews(cx: &Context<'_>, has_same_owners: bool) -> Duration {
+    // A review visits every target, so the pause grows with their number.
+    let targets = u32::try_from(cx.targets.rows().capacity()).unwrap_or(u32::MAX);
+    let pause = REVIEW_PER_TARGET * targets;
+    if has_same_owners {
+        // The review can only find that more of their targets are stale, which is less urgent.
+        pause + REVIEW_LATE_EVERY
+    } else {
+        pause
+    }
+}
+
 impl Verdicts {
-    /// Records the `owners` whose watermarks are overdue. The targets of an owner that stays overdue may have
-    /// gaps, so this also requests a review of all targets from time to time. `is_reviewing` is whether the
-    /// alerts are still working through a review of all targets.
+    /// Records which `owners` are late now, and requests a review if that may have changed any gap.
+    /// No event tells when a target of a late owner becomes stale, so the review is repeated for as
+    /// long as an owner stays late.
+    ///
+    /// `is_reviewing` is whether the alerts are still busy with a review, whoever has requested it.
     pub(crate) fn set_late_owners(
         &mut self,
         cx: &Context<'_>,
@@ -48,29 +80,22 @@ impl Verdicts {
         }
         let long_overdue = self.long_overdue_owners(cx);
 
-        // Count the pause between two reviews from the end of the first. No alert is sent during a review,
-        // and a slow node would otherwise begin the next before it has finished this one.
-        if !is_reviewing {
-            self.is_reviewing_late = false;
-        }
+        // The pause before the next review begins when the one requested here has ended, so keep
+        // moving its start until then. No alert is sent during a review, and a slow node would
+        // otherwise begin each review before it has finished the last.
+        self.is_reviewing_late = self.is_reviewing_late && is_reviewing;
         if self.is_reviewing_late {
             self.late_reviewed_at = cx.now;
         }
 
-        let is_unchanged = self.long_overdue == long_overdue;
-        if is_unchanged && long_overdue.is_empty() {
+        // `self.long_overdue` holds the owners as of the last review. If there were none and are
+        // none, lateness has neither begun nor ended a gap.
+        let has_same_owners = self.long_overdue == long_overdue;
+        if has_same_owners && long_overdue.is_empty() {
             return;
         }
 
-        // A review visits every target, so the pause grows with their number. The pause is longer while the
-        // same owners are overdue, and only more of their targets can have become stale.
-        let targets = u32::try_from(cx.targets.rows().capacity()).unwrap_or(u32::MAX);
-        let mut pause = REVIEW_PER_TARGET * targets;
-        if is_unchanged {
-            pause += REVIEW_LATE_EVERY;
-        }
-
-        if cx.now.since(self.late_reviewed_at) >= pause {
+        if cx.now.since(self.late_reviewed_at) >= pause_between_reviews(cx, has_same_owners) {
             self.long_overdue = long_overdue;
             self.late_reviewed_at = cx.now;
             self.is_reviewing_late = true;
@@ -91,24 +116,28 @@ impl Verdicts {
 
     /// Whether the target is stale and its owner's watermarks have been overdue for at least `RESTART`.
     fn is_stale_at_overdue_owner(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let mut late = self.long_overdue.iter();
-        let is_stale = || {
-            let view = cx.view();
-            let row = cx.row(slot);
-            let age = view.vouched(row).map(|at| at.age(cx.now));
-            view.is_stale(row, age) && view.is_stale_remotely(row, cx.now, || cx.wall())
-        };
-        late.any(|owner| cx.cluster.ownership.is_owner(slot, owner)) && is_stale()
+        let is_owner = |node: &Arc<str>| cx.cluster.ownership.is_owner(slot, node);
+        if !self.long_overdue.iter().any(is_owner) {
+            return false;
+        }
+
+        // The first test looks only at watermarks. The second also spares a target whose status was
+        // written recently, because a watermark can take two intervals to cover a new target.
+        let view = cx.view();
+        let row = cx.row(slot);
+        let last_check_age = view.vouched(row).map(|at| at.age(cx.now));
+        view.is_stale(row, last_check_age) && view.is_stale_remotely(row, cx.now, || cx.wall())
     }
 
-    /// Decides whether this node is cut off from its peers, so that it cannot know the results of their
-    /// targets. Call it once a second.
+    /// Updates whether this node is cut off from its peers, and requests a review if that has
+    /// changed. Call it once a second.
     ///
-    /// Waiting for the failure detector would take too long: on an isolated node, the detector needs about
-    /// ten seconds to declare each member dead.
+    /// Waiting for the failure detector would take too long: on an isolated node, the detector
+    /// needs about ten seconds to declare each member dead.
     pub(super) fn update_contact(&mut self, cx: &Context<'_>) {
-        // The node is cut off if no peer has sent a packet for `PEER_TIMEOUT`. Its own sleep neither begins
-        // such a silence nor ends one.
+        // The node is cut off if no peer has sent a packet for `PEER_TIMEOUT`. It receives nothing
+        // while it sleeps, so the silence normally counts from when it woke. But if it was cut off
+        // already, only a packet ends that, and waking up does not.
         let last_packet = cx.members().last_packet;
         let silent_since = if self.is_cut_off {
             last_packet
@@ -131,8 +160,9 @@ impl Verdicts {
         }
     }
 
-    /// Records an owner's report of how long its target has been failing. If the target later has a gap, this
-    /// time counts as part of the gap, so the gap's alert is sent sooner.
+    /// Records an owner's report of its *streak*: the failures in a row that have not made its
+    /// target `down` yet. If the target later has a gap, the time of these failures counts as part
+    /// of the gap, so the alert is sent sooner. Any other report clears the record.
     pub(crate) fn streak_received(&mut self, cx: &Context<'_>, streak: &Streak) {
         let Some(slot) = cx.slot_of(&streak.target) else {
             return;
@@ -151,20 +181,23 @@ impl Verdicts {
         }
     }
 
-    /// The cause of a target's gap, or `None` if some node can check the target.
+    /// The cause of a target's gap, or `None` if it has no gap. This is
+    /// [`Self::recorded_gap_cause`], brought up to date with what this node has learned since.
     pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let mut cause = self.recorded_gap_cause(cx, slot)?;
 
-        // The cause may describe the loss of one path, from before the whole uplink proved to be lost.
-        // Replace it with the current description.
+        // The cause may name one lost path, such as "no response from" a private network. If the
+        // whole uplink has proved to be lost since then, the alert should say that instead.
         let describes_lost_path = cause.is_no_uplink() && cause.detail.is_some();
         if describes_lost_path && self.uplink.is_offline() {
-            let loss = self.uplink.describe_loss(slot, None);
+            let no_particular_path = None;
+            let loss = self.uplink.describe_loss(slot, no_particular_path);
             cause.reason = loss.reason.into();
             cause.detail = loss.detail;
         }
 
-        // If the target was already failing on its owner, that time counts as part of the gap.
+        // The owner may have seen failures before its results stopped. No verdict came of them, so
+        // the user has been without one since the first failure.
         if let Some(failing_for) = self.reported_failure(cx, slot) {
             cause.delay = cause.delay.max(failing_for);
         }
@@ -173,26 +206,28 @@ impl Verdicts {
 
     /// Returns how long a target has been failing, according to the peer that owns the target.
     pub(super) fn reported_failure(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
-        let &(at, lasted) = self.failing_elsewhere.get(&slot)?;
+        let &(reported_at, lasted) = self.failing_elsewhere.get(&slot)?;
         let (interval, _) = cx.row(slot).pace();
 
         // Ignore an old report. The target may have passed since then, and that update may have been lost.
-        let is_current = cx.now.since(at) < interval + PEER_TIMEOUT * 2;
-        (is_current && !cx.owns(slot)).then(|| lasted + cx.now.since(at))
+        let report_age = cx.now.since(reported_at);
+        let is_current = report_age < interval + PEER_TIMEOUT * 2;
+        (is_current && !cx.owns(slot)).then(|| lasted + report_age)
     }
 
-    /// Why a target has no results, or `None` if it has some or needs none.
+    /// Why no node gets results for a target, judging by its zones, its inconclusive checks and
+    /// yields, and its owner's watermarks. `None` if it has results, or is paused and needs none.
     fn recorded_gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let row = cx.row(slot);
         if row.is_paused() || Defect::LostZoneIsSilent.is_in(cx.defect) {
             return None;
         }
 
-        // A target is masked while its zones have no live node. If this node is disconnected, they may only
-        // seem to have none.
+        // A target is masked while its zones have no live node. If this node has lost its uplink,
+        // those nodes may only seem dead from here, so blame the uplink and not the zones.
         if cx.is_masked(slot) {
             if self.uplink.is_disconnected() {
-                return Some(Cause::of(InconclusiveReason::NothingAnswers, None));
+                return Some(Cause::lost_uplink());
             }
             let detail = row.status().detail.map(|detail| detail.for_sink());
             return Some(Cause::no_live_node(detail));
@@ -203,7 +238,8 @@ impl Verdicts {
             return self.gap_cause_in_all_zones(cx, row, zone_checks);
         }
 
-        // `cause_here` is set if this node's own last check of the target was inconclusive.
+        // `cause_here` is set if this node's own last check of the target was inconclusive. That is
+        // a gap only if this node is the owner, or if every node has yielded the target.
         let cause_here = self.yields.cause(slot).cloned();
         let cause = if cx.is_yielded_by_all(slot) {
             Some(cause_here.unwrap_or_else(|| self.cause_of_yields(cx, slot)))
@@ -213,12 +249,13 @@ impl Verdicts {
             self.gap_cause_of_peer_target(cx, slot)
         };
 
-        // Include the time in which earlier owners have tried the target without a result.
+        // A target that one owner after another yields has a gap too, even if the present owner has
+        // not tried it yet. Its time without a result includes that of all these owners.
         self.yields.cause_with_relay(cx.now, slot, cause)
     }
 
-    /// The cause of the gap of a target that is checked from several zones. Returns `None` unless the check
-    /// in every zone has a gap.
+    /// The cause of the gap of a target with `each`. Returns `None` as soon as one zone has useful
+    /// results.
     fn gap_cause_in_all_zones(
         &self,
         cx: &Context<'_>,
@@ -230,11 +267,15 @@ impl Verdicts {
 
         let mut causes = Vec::new();
         for &check in zone_checks {
-            // A zone that sees an outage cannot confirm an overall `up`, so its results do not close the gap.
+            // The target may be `up` overall while this zone sees it fail. That `up` rests on the
+            // other zones. If they all have gaps, nothing confirms it, whatever results this zone
+            // has.
             if is_up && sees_outage(check) {
                 continue;
             }
-            causes.push(self.gap_cause(cx, check)?);
+            // A zone without a gap has results, so the target has no gap either.
+            let cause = self.gap_cause(cx, check)?;
+            causes.push(cause);
         }
 
         // Report a zone without a live node only if no zone has another cause. `false` sorts before `true`.
@@ -250,7 +291,7 @@ impl Verdicts {
 
         // Blame the owner only if this node has both an uplink and contact with its peers.
         let cause = if self.uplink.is_disconnected() {
-            Cause::of(InconclusiveReason::NothingAnswers, None)
+            Cause::lost_uplink()
         } else if self.is_cut_off {
             Cause::cut_off()
         } else {
@@ -295,26 +336,30 @@ impl Verdicts {
             .any(|&check| self.has_result(cx, check, since))
     }
 
-    /// For a target that is checked from each zone, returns the reason of an outage that some zone still sees
-    /// although the overall state may be `up`. That state can turn `up` merely because healthy zones come
-    /// back online. Returns `None` if no zone sees an outage, or if any zone has really recovered at or after
-    /// `since`.
+    /// For a target with `each` whose outage began at `outage_began`, returns the reason for which
+    /// some zone still sees it fail. Returns `None` if no zone does, or if any zone has recovered
+    /// since.
+    ///
+    /// The overall state can turn `up` although nothing has recovered. For example, with `down_if:
+    /// all`, the target is `down` while its only zone with data fails, and `up` once a healthy zone
+    /// is back online. The alert must stay open then.
     pub(crate) fn lasting_failure(
         &self,
         cx: &Context<'_>,
         slot: Slot,
-        since: Wall,
+        outage_began: Wall,
     ) -> Option<Reason> {
         let checks = self.overalls.zone_checks(slot).iter();
         let mut zones = checks.map(|&check| cx.unmasked_row(check));
         let failing = zones.clone().find(|zone| zone.is_outage())?;
+        let has_failed_throughout = failing.since() <= outage_began;
 
         let has_recovered = |zone: &Row| {
-            let has_turned_up = zone.state() == State::Up && zone.since() >= since;
-            // A zone whose first status came during the outage has never seen the failure.
-            let has_first_status = zone.transition() == 1;
-            let was_added_during_outage = has_first_status && failing.since() <= since;
-            has_turned_up && !was_added_during_outage
+            let has_turned_up = zone.state() == State::Up && zone.since() >= outage_began;
+            // If that `up` is the zone's first status, the zone is new and has never seen the
+            // failure. That is no recovery while the original failure continues.
+            let is_new_zone = zone.transition() == 1;
+            has_turned_up && !(is_new_zone && has_failed_throughout)
         };
         if zones.any(has_recovered) {
             return None;

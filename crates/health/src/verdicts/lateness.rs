@@ -1,7 +1,17 @@
-//! Finds the owners whose watermarks are late.
+//! Finds the owners that have stopped checking their targets, or whose results do not arrive.
 //!
-//! An owner sends one *watermark* per check interval: a time since which it has checked all its targets with
-//! that interval. If the watermark grows old, the owner has stopped checking or its results do not arrive.
+//! A target's *owner* is the node that checks it. A status is written only when it changes, so an
+//! old `up` does not show that anyone still checks the target. Each owner therefore sends one
+//! *watermark* per check interval, such as "I have checked all my targets with an interval of 30 s
+//! since 12:00:00".
+//!
+//! A target is *stale* if its last known check is older than about two intervals and the timeout. A
+//! watermark is *late* if it is so old that all its targets are stale. An owner is *excused* at a
+//! time at which no watermark can be expected of it, and the age of its watermark then counts only
+//! from that time.
+//!
+//! A watermark's [`Basis`] says what it promises: `Settled` that the checks have left no verdict
+//! pending, and `Progress` only that they had results.
 
 use base::{Duration, NodeId, Time};
 
@@ -19,18 +29,20 @@ impl Verdicts {
         self.watermarks_reviewed == now
     }
 
-    /// Recomputes which watermarks are late, and returns the events to log: each watermark that has become
-    /// late or has caught up, and this node's own. `has_alert` returns whether the named node already has an
-    /// alert.
+    /// Recomputes which watermarks are late and which owners are excused. Returns the events to
+    /// log: one for each watermark that has become late or has caught up, and one with the age of
+    /// each of this node's own.
+    ///
+    /// `has_alert` returns whether there is already an alert about the named node.
     pub(crate) fn review_watermarks(
         &mut self,
         cx: &Context<'_>,
         has_alert: impl Fn(&str) -> bool,
     ) -> Vec<LogEvent> {
         let now = cx.now;
-        let spacing = cx.freshness.spacing(cx.cluster);
-        let has_slept = self.watermarks_reviewed < cx.continuity.woke();
+        let has_just_woken = self.watermarks_reviewed < cx.continuity.woke();
         self.watermarks_reviewed = now;
+        let send_spacing = cx.freshness.spacing(cx.cluster);
 
         // Rebuild both tables, so that they drop the watermarks that this node no longer has.
         let mut late_before = std::mem::take(&mut self.late_watermarks);
@@ -53,8 +65,9 @@ impl Verdicts {
                 continue;
             }
 
-            // This node is also excused when it wakes from a sleep, because it needs time for its checks.
-            let excused_at = if is_own && has_slept {
+            // This node could check nothing while it slept, so it is excused when it wakes. Any
+            // other owner keeps the time of its last excuse, if it has one.
+            let excused_at = if is_own && has_just_woken {
                 Some(now)
             } else {
                 excused_before.get(&key).copied()
@@ -63,12 +76,10 @@ impl Verdicts {
                 self.excused_watermarks.insert(key, at);
             }
 
-            // Assume the longest possible timeout, which equals the interval, so that a watermark is late
-            // only when all the targets that it covers are stale.
+            // The log shows the real age, but only a part of it may be held against the owner.
             let age = watermark.at.age(now);
-            let counted_age = counted_age(cx, owner, age, excused_at, || has_alert(&name));
-            let timeout = interval;
-            let is_late = is_stale(Some(counted_age), (interval, timeout), spacing);
+            let unexcused_age = unexcused_age(cx, owner, age, excused_at, || has_alert(&name));
+            let is_late = are_all_targets_stale(unexcused_age, interval, send_spacing);
             if is_late {
                 self.late_watermarks.insert(key);
             }
@@ -94,9 +105,12 @@ impl Verdicts {
     }
 }
 
-/// The part of a watermark's `age` that is held against its owner: the time since the owner has started, and
-/// since it was last excused. A restart does not help an owner that already has an alert.
-fn counted_age(
+/// The part of a watermark's `age` that is held against its owner. The time before the owner was
+/// last excused does not count, and neither does the time before it started.
+///
+/// An owner that already has an alert gets no allowance for its start. A restart would otherwise
+/// make it look punctual, although it has still checked nothing.
+fn unexcused_age(
     cx: &Context<'_>,
     owner: NodeId,
     age: Duration,
@@ -113,6 +127,15 @@ fn counted_age(
         counted = counted.min(cx.now.since(at));
     }
     counted
+}
+
+/// Whether a watermark of this `age` leaves all the targets with this `interval` stale.
+/// `send_spacing` is the least time between two watermarks that an owner sends.
+fn are_all_targets_stale(age: Duration, interval: Duration, send_spacing: Duration) -> bool {
+    // The target with the longest timeout is the last to become stale, and a timeout is at most the
+    // interval.
+    let longest_timeout = interval;
+    is_stale(Some(age), (interval, longest_timeout), send_spacing)
 }
 
 /// Whether the watermark from the time `at` gives way to the owner's watermark with the other basis. An owner

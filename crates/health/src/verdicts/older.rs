@@ -1,8 +1,15 @@
-//! Keeps new kinds of probe away from members that run an older release.
+//! Keeps new kinds of probe away from members that run an older release, as in a rolling upgrade.
 //!
-//! Such a member cannot decode the target and would never check it. One upgraded member, the first by name,
-//! therefore writes a yield to the store on its behalf. The older member deletes these yields when it
-//! restarts (`node/boot.rs`).
+//! Such a member cannot decode the target. If it became the target's *owner*, the node that checks
+//! it, the target would never be checked. A *yield* prevents that: it is an entry in the store that
+//! makes all nodes skip one member when they choose the owner of one target.
+//!
+//! The older member cannot write this yield itself, so one upgraded member, the first by name,
+//! writes it on its behalf. The older member deletes these yields when it restarts
+//! (`node/boot.rs`).
+//!
+//! A *wire version* is a version of the protocol between nodes. [`WIRE`] is that of this release,
+//! and each kind of probe needs a certain minimum.
 
 use std::sync::Arc;
 
@@ -30,10 +37,10 @@ impl Verdicts {
     /// Yields targets on behalf of members whose release cannot run their probes. Call it once a second; each
     /// call continues the scan of the targets.
     pub(crate) fn yield_for_older(&mut self, cx: &mut Context<'_>) {
-        // `WIRE` is this release's protocol version.
         if cx.members().older_than(WIRE).is_empty() {
             return;
         }
+        // The index is a wire version, and the value lists the members that lack it.
         let lacking_by_version: Vec<_> = (0..=WIRE)
             .map(|wire| members_to_yield_for(cx, wire))
             .collect();
@@ -41,12 +48,7 @@ impl Verdicts {
             return;
         }
 
-        // Continue where the last call stopped, and wrap around after the last slot.
-        let slots = cx.targets.rows().capacity();
-        let from = self.older_cursor % slots.max(1);
-        self.older_cursor = from + SCAN_MAX.min(slots);
-        for nth in from..self.older_cursor {
-            let slot = Slot(u32::try_from(nth % slots).expect("slots are numbered in 32 bits"));
+        for slot in self.next_slots_to_scan(cx.targets.rows().capacity()) {
             let Some(row) = cx.targets.rows().get(slot) else {
                 continue;
             };
@@ -57,14 +59,25 @@ impl Verdicts {
                 continue;
             };
 
-            // A yield is an entry in the store. Its value, the cause, may be empty.
             for node in older_members {
                 if !self.yields.has_yielded(node, row.name()) {
-                    let key = unable_key(node, row.name());
-                    cx.cluster.write(cx.now, key, Some(Vec::new()));
+                    let yield_key = unable_key(node, row.name());
+                    let empty_cause = Vec::new();
+                    cx.cluster.write(cx.now, yield_key, Some(empty_cause));
                 }
             }
         }
+    }
+
+    /// Returns up to [`SCAN_MAX`] slots (indices of targets). Continues where the last call
+    /// stopped, and wraps around after the last slot.
+    fn next_slots_to_scan(&mut self, slot_count: usize) -> impl Iterator<Item = Slot> + use<> {
+        let start = self.older_cursor % slot_count.max(1);
+        let end = start + SCAN_MAX.min(slot_count);
+        self.older_cursor = end;
+        (start..end).map(move |nth| {
+            Slot(u32::try_from(nth % slot_count).expect("slots are numbered in 32 bits"))
+        })
     }
 
     /// Deletes from the store all yields of a node that was removed from the cluster (forgotten).

@@ -1,9 +1,29 @@
-//! Writes the overall status and the warnings of a target with `each`.
+//! Writes the overall status and the warnings of a target that is checked from each zone (`each`).
 //!
-//! Such a target is checked separately from each zone, and has an owner and a schedule like any other.
-//! Instead of probing, the owner evaluates the per-zone checks, on schedule and whenever one of them changes.
-//! The setting `down_if` says how many zones must fail for an overall `down`. A failure in fewer zones is a
-//! *partial outage*, which raises a warning (`warnings.rs`). The rules are in `docs/internals/zones.md`.
+//! For such a target, every node derives one hidden target per zone, a *per-zone check*, which is
+//! probed and voted on like any other. The target that users see has the *overall* status. It has a
+//! schedule and an *owner*, the node that writes its status, but the owner runs no probe. Instead
+//! it *evaluates* the per-zone checks, on schedule and whenever one of them changes.
+//!
+//! The setting `down_if` says how many zones must fail. For example, with `majority` and three
+//! zones, a failure in two makes the target `down`. A failure in one is a *partial outage*, which
+//! only raises a warning (`warnings.rs`). An outage in a zone is *reported* once it has caused one
+//! of the two.
+//!
+//! The hard part is that a zone may stop sending results, which must look like neither an outage
+//! nor a recovery. A zone's [`Data`] is *fresh* if it has a recent result, *awaited* for a short
+//! time after that, and then *missing*; such a zone is *lost*. `rules.rs` combines the zones, and
+//! `docs/internals/zones.md` gives the reasons.
+//!
+//! Other terms:
+//!
+//! - A *verdict* is the decision that a target is up or down, which may take several checks.
+//! - An *outage* is the state `down`, or `unknown` because too few voters have confirmed a failure
+//!   (an *unconfirmed* outage).
+//! - A *gap* is a time in which no node can check a target. Its cause is *permanent* if it lasts
+//!   until the config changes, such as a denied address.
+//! - A *watermark* tells peers since when an owner has checked all its targets. It is how this node
+//!   knows that another zone's result is recent.
 
 pub(crate) mod rules;
 mod warnings;
@@ -27,6 +47,9 @@ use rules::{
 };
 use warnings::partial_reported_at;
 
+/// The state and reason of a target that is up.
+const UP: (State, Reason) = (State::Up, Reason::None);
+
 /// How long an overall status may be replicated ahead of the per-zone status that has caused it.
 const REPLICATION_LAG_MILLIS: u64 = 45_000;
 /// How long before an overall `down` or a warning the zone that has caused it may already have recovered.
@@ -38,7 +61,7 @@ pub(crate) struct Overalls {
     by_target: BTreeMap<Slot, Overall>,
     /// The targets that are due for evaluation.
     due: BTreeSet<Slot>,
-    /// The targets that have a running timer, and are evaluated once a second.
+    /// The targets whose evaluation waits for some time to pass, and is repeated within a second.
     due_next_second: BTreeSet<Slot>,
 
     // Losing the time of one of these timers only delays a change of status.
@@ -50,7 +73,7 @@ pub(crate) struct Overalls {
     down_delayed_since: BTreeMap<Slot, Time>,
 }
 
-/// The per-zone checks of one target, and the rules that combine them.
+/// The per-zone checks of one target, and the settings that combine them.
 #[derive(Debug)]
 struct Overall {
     zone_checks: Box<[Slot]>,
@@ -85,31 +108,34 @@ impl Overalls {
             .map_or(&[], |overall| &overall.zone_checks)
     }
 
-    /// Replaces what is known about a target with its new definition and per-zone checks, and schedules an
-    /// evaluation. `overall` is `None` if the target is not, or no longer, checked from each zone.
-    pub(super) fn define(&mut self, slot: Slot, overall: Option<(Arc<Definition>, Box<[Slot]>)>) {
+    /// Adds a target with its per-zone checks, and schedules its first evaluation. Does nothing if
+    /// the definition has no `each`.
+    fn insert(&mut self, slot: Slot, definition: &Definition, zone_checks: Box<[Slot]>) {
+        let Some(Locations::Each(_, down_if)) = definition.from else {
+            return;
+        };
+
+        // A zone needs up to `of` checks to go down, and `rise` checks to recover.
+        let rule = definition.rule;
+        let settings = Settings {
+            down_if,
+            rise: rule.rise,
+            checks_per_verdict: rule.of.max(rule.rise),
+        };
+        self.by_target.insert(
+            slot,
+            Overall {
+                zone_checks,
+                settings,
+            },
+        );
+        self.due.insert(slot);
+    }
+
+    /// Forgets a target and its timers.
+    fn remove(&mut self, slot: Slot) {
         self.forget_timers(slot);
         self.by_target.remove(&slot);
-
-        if let Some((definition, zone_checks)) = overall
-            && let Some(Locations::Each(_, down_if)) = definition.from
-        {
-            // A zone needs up to `of` checks to go down, and `rise` checks to recover.
-            let rule = definition.rule;
-            let settings = Settings {
-                down_if,
-                rise: rule.rise,
-                checks_per_verdict: rule.of.max(rule.rise),
-            };
-            self.by_target.insert(
-                slot,
-                Overall {
-                    zone_checks,
-                    settings,
-                },
-            );
-            self.due.insert(slot);
-        }
     }
 
     fn forget_timers(&mut self, slot: Slot) {
@@ -122,13 +148,14 @@ impl Overalls {
         self.down_delayed_since.remove(&slot);
     }
 
+    /// Schedules an evaluation of a target, if it has `each`.
     pub(super) fn touch(&mut self, slot: Slot) {
         if self.contains(slot) {
             self.due.insert(slot);
         }
     }
 
-    /// Marks the targets with a running timer for evaluation. Call it once a second.
+    /// Schedules the evaluations that wait for time to pass. Call it once a second.
     pub(super) fn retry(&mut self) {
         self.due.append(&mut self.due_next_second);
     }
@@ -138,8 +165,8 @@ impl Overalls {
     }
 }
 
-/// Starts a slot's timer in `all` if `condition` holds, and otherwise clears it. Returns how long the
-/// condition has held.
+/// Returns how long `condition` has held for a slot without interruption. `timers` remembers since
+/// when: the entry is added when the condition first holds, and removed when it does not.
 fn update_timer(
     timers: &mut BTreeMap<Slot, Time>,
     slot: Slot,
@@ -154,13 +181,17 @@ fn update_timer(
 }
 
 impl Verdicts {
-    /// Records a target's definition and per-zone checks. `None` means that the target has no `each`.
+    /// Replaces what is known about a target with its definition and per-zone checks. `None` only
+    /// forgets the target, because it has no `each`, or no longer has one.
     pub(crate) fn define_overall(
         &mut self,
         slot: Slot,
         overall: Option<(Arc<Definition>, Box<[Slot]>)>,
     ) {
-        self.overalls.define(slot, overall);
+        self.overalls.remove(slot);
+        if let Some((definition, zone_checks)) = overall {
+            self.overalls.insert(slot, &definition, zone_checks);
+        }
     }
 
     /// How long an outage in some zone has gone unreported, with neither an overall `down` nor a warning.
@@ -172,7 +203,7 @@ impl Verdicts {
         slot: Slot,
         warnings: &Warnings,
     ) -> Option<Duration> {
-        let down_for = self.zone_outage_age(cx, slot)?;
+        let outage_age = self.zone_outage_age(cx, slot)?;
 
         let row = cx.row(slot);
         let is_reported = row.is_outage() || partial_reported_at(warnings, row).is_some();
@@ -180,12 +211,14 @@ impl Verdicts {
             return None;
         }
 
-        // Exclude the time before this node started or woke up, since a report may not have arrived yet.
-        Some(down_for.min(cx.continuity.running_for(cx.now)))
+        // A report may have been written while this node was stopped or stalled, and not have
+        // arrived yet. Count only the time for which it has been running since.
+        Some(outage_age.min(cx.continuity.running_for(cx.now)))
     }
 
-    /// The time since a target last went down in a zone or changed its overall state, whichever is later.
-    /// `None` if no zone sees it down.
+    /// For how long the outage in a target's zones has been as it is now: the time since the last
+    /// of the failing zones went down, or since the overall state changed if that was later. `None`
+    /// if no zone sees the target down.
     fn zone_outage_age(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let last_down = self
             .overalls
@@ -209,9 +242,11 @@ impl Verdicts {
             .any(|&check| cx.row(check).state() == State::Down && self.has_result(cx, check, None))
     }
 
-    /// If a zone sees an outage that the peer that owns the target has not reported yet, returns how long
-    /// this node has waited for the report, and how long it may wait. After that limit, the target has a gap,
-    /// because an owner on a lossy link may never report the outage.
+    /// If a peer owns the target and has not reported an outage that some zone sees, returns
+    /// `(waited, limit)`: how long this node has waited for the report, and how long it may wait.
+    ///
+    /// An owner on a lossy link may never report the outage. After the limit, the caller therefore
+    /// treats the target as having a gap, so that the user gets some alert.
     pub(crate) fn awaited_report(
         &self,
         cx: &Context<'_>,
@@ -256,14 +291,18 @@ impl Verdicts {
     pub(crate) fn check_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) {
         let has_written = self.evaluate_overall(cx, slot, warnings);
         if has_written {
-            // The evaluation wrote to the store too late for the write to be sent in this turn. Schedule
-            // another evaluation, only to force another turn that sends the write.
+            // The evaluation has written too late for the write to be sent while this input is
+            // handled, so it would wait for the next input. Schedule a second evaluation, only to
+            // make the node run again at once and send the write.
             self.overalls.touch(slot);
         }
     }
 
-    /// Combines a target's per-zone checks into its overall status and warnings, if this node owns the
-    /// target. Returns whether it has written either.
+    /// Evaluates a target, if this node owns it, has loaded its config, and the target is not
+    /// paused. Returns whether a status or warnings have been written.
+    ///
+    /// Otherwise only forgets the target's timers. A paused target also loses its warning about a
+    /// partial outage.
     fn evaluate_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) -> bool {
         let Some(overall) = self.overalls.by_target.get(&slot) else {
             self.overalls.forget_timers(slot);
@@ -279,16 +318,30 @@ impl Verdicts {
             return false;
         }
 
-        // Find out what each zone reports, and how far that can be trusted.
-        let settings = overall.settings;
         let version_before = cx.cluster.store.version();
-        let checks: Vec<Row> = overall
-            .zone_checks
-            .iter()
-            .map(|check| cx.row(*check).clone())
-            .collect();
+        self.combine_zones(cx, slot, overall.settings, warnings);
+
+        // A status goes to the store directly, whereas warnings are written through an effect.
+        let has_written_status = cx.cluster.store.version() != version_before;
+        let writes_warnings = |effect: &Effect| matches!(effect, Effect::Warnings(..));
+        has_written_status || self.effects.iter().any(writes_warnings)
+    }
+
+    /// Derives a target's overall status and warnings from its per-zone checks, and writes what has
+    /// changed. The evaluation then counts like a check, in the uptime history and in this node's
+    /// watermark.
+    fn combine_zones(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        settings: Settings,
+        warnings: &Warnings,
+    ) {
+        // Find out what each zone sees, and how far that can be trusted.
+        let zone_checks = self.overalls.zone_checks(slot).iter();
+        let zone_rows: Vec<Row> = zone_checks.map(|check| cx.row(*check).clone()).collect();
         let unreported_for = self.unreported_for(cx, slot, warnings).unwrap_or_default();
-        let zones: Vec<ZoneState<'_>> = checks
+        let zones: Vec<ZoneState<'_>> = zone_rows
             .iter()
             .map(|check| self.zone_state(cx, check, settings, unreported_for))
             .collect();
@@ -302,13 +355,9 @@ impl Verdicts {
             self.update_overall_status(cx, slot, settings, &zones, warnings)
         };
         self.update_overall_warnings(cx, slot, settings, &zones, warnings);
+
         self.effects.push_back(Effect::Overall(slot, result));
         self.count_evaluation_as_check(cx, slot);
-
-        // A status goes to the store directly, whereas warnings are written through an effect.
-        let has_written_status = cx.cluster.store.version() != version_before;
-        let writes_warnings = |effect: &Effect| matches!(effect, Effect::Warnings(..));
-        has_written_status || self.effects.iter().any(writes_warnings)
     }
 
     /// Whether a target's status is `up` without any remark about its zones, and no newer one is being
@@ -330,9 +379,9 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Returns the state of a per-zone check, and how far it can be trusted. Also updates the timer that
-    /// measures how long the zone has had no fresh data. `unreported_for` is how long an outage in any zone
-    /// has gone unreported.
+    /// Returns what a per-zone check sees, and how far that can be trusted. Also updates the timer
+    /// that measures how long the zone has had no fresh data. `unreported_for` is how long an
+    /// outage in any zone has gone unreported.
     fn zone_state<'a>(
         &mut self,
         cx: &Context<'_>,
@@ -340,32 +389,29 @@ impl Verdicts {
         settings: Settings,
         unreported_for: Duration,
     ) -> ZoneState<'a> {
-        let now = cx.now;
-        let wall = cx.wall();
-
-        // A check whose zone has no live node is shown as `unknown`, so use the row behind that mask.
-        let behind_mask = cx.masked(check.slot);
-        let has_live_node = behind_mask.is_none();
-        let row = behind_mask.unwrap_or(check);
-        let state = row.state();
-        let failure = (state != State::Up).then(|| row.status());
+        // While a zone has no live node, its check is *masked*: shown as `unknown`. The rules need
+        // the state that the zone last saw, which is in the real row behind the mask.
+        let real_row = cx.masked(check.slot).unwrap_or(check);
+        let state = real_row.state();
+        let failure = (state != State::Up).then(|| real_row.status());
         let reason = failure
             .as_ref()
             .map_or(Reason::None, |status| status.reason);
         let trace_id = failure.as_ref().and_then(trace_id_of);
 
         let has_verdict = matches!(state, State::Up | State::Down) || reason == Reason::Unconfirmed;
-        let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, now, || wall);
+        let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, cx.now, || cx.wall());
         let is_fresh = has_verdict && is_recent && self.gap_cause(cx, check.slot).is_none();
+        let stale_for = update_timer(
+            &mut self.overalls.stale_since,
+            check.slot,
+            cx.now,
+            !is_fresh,
+        );
 
-        // Wait for data that is not fresh, but only for as long as a verdict or a restart of the zone's nodes
-        // takes. The report of an outage is never held back for longer than a verdict takes.
-        let stale_for = update_timer(&mut self.overalls.stale_since, check.slot, now, !is_fresh);
-        let verdict_time = settings.verdict_time(check);
-        let wait_max = if has_live_node { verdict_time } else { RESTART };
         let data = if is_fresh || Defect::StaleZonesCount.is_in(cx.defect) {
             Data::Fresh
-        } else if stale_for < wait_max && unreported_for < verdict_time {
+        } else if is_zone_awaited(cx, check, settings, stale_for, unreported_for) {
             Data::Awaited
         } else {
             Data::Missing
@@ -380,8 +426,12 @@ impl Verdicts {
         }
     }
 
-    /// Writes a new overall status if the zones call for one. Returns how this evaluation counts in the
-    /// uptime history: as a pass, a failure, or inconclusive if the zones allow no decision.
+    /// Writes a new overall status if the zones call for one, except that a new `down` may first be
+    /// delayed for a few seconds.
+    ///
+    /// Returns how this evaluation counts in the uptime history: as a pass, as a failure (even
+    /// while the `down` is delayed), or as inconclusive if the status has to stay for lack of a
+    /// decision.
     fn update_overall_status(
         &mut self,
         cx: &mut Context<'_>,
@@ -390,9 +440,12 @@ impl Verdicts {
         zones: &[ZoneState<'_>],
         warnings: &Warnings,
     ) -> CheckResult {
-        let status = self.newest_status(cx, slot);
-        let wanted = self.wanted_status(cx, slot, settings, zones, &status, warnings);
-        let is_going_down = matches!(wanted, Some((State::Down, _))) && !status.is_outage();
+        let current = self.newest_status(cx, slot);
+        let wanted = self.wanted_status(cx, slot, settings, zones, &current, warnings);
+
+        // Update the timer before any return, so that it stops when the target is no longer going
+        // down.
+        let is_going_down = matches!(wanted, Some((State::Down, _))) && !current.is_outage();
         let delayed_for = update_timer(
             &mut self.overalls.down_delayed_since,
             slot,
@@ -405,8 +458,9 @@ impl Verdicts {
             return CheckResult::Inconclusive(InconclusiveReason::Waiting);
         };
 
-        // Delay an overall `down` while some zone sees the target as up. Zones fail within moments of each
-        // other, and one notification should name all the failing zones.
+        // In a full outage, the zones fail within moments of each other. If the first one made the
+        // target `down` at once, the notification would name only that zone. So wait briefly while
+        // some zone still sees the target up.
         let is_up_somewhere = zones.iter().any(|zone| zone.saw_recently(State::Up));
         let (_interval, timeout) = cx.row(slot).pace();
         let delay_max = GATHER.min(timeout + SPREAD);
@@ -417,7 +471,7 @@ impl Verdicts {
         }
 
         let detail = describe_zones(zones);
-        self.write_overall_status(cx, slot, status, state, Why { reason, detail });
+        self.write_overall_status(cx, slot, current, state, Why { reason, detail });
 
         match state {
             State::Up => CheckResult::Passed,
@@ -425,8 +479,8 @@ impl Verdicts {
         }
     }
 
-    /// Handles a target whose zones allow no decision. Its status stays, unless no zone can check it until
-    /// the config changes.
+    /// Handles a target whose zones allow no decision. Its status stays, with one exception: if
+    /// every zone has a permanent gap, the target becomes `unknown` with that cause.
     fn handle_undecided(&mut self, cx: &mut Context<'_>, slot: Slot, zones: &[ZoneState<'_>]) {
         // The wait for a zone's data may expire, so evaluate the target again in a second.
         if zones.iter().any(|zone| zone.data == Data::Awaited) {
@@ -449,7 +503,8 @@ impl Verdicts {
     ) {
         let Why { reason, detail } = why;
 
-        // In the state `unknown`, the reason tells whether there is an outage, so a new one is a transition.
+        // The state `unknown` is an outage if its reason is `Unconfirmed`, and otherwise is none. A
+        // new reason may therefore begin or end an outage, which takes a transition.
         let has_new_reason = reason != current.reason;
         let is_transition = state != current.state || (state == State::Unknown && has_new_reason);
         if is_transition {
@@ -465,7 +520,7 @@ impl Verdicts {
                 detail,
                 ..current
             };
-            self.write_entry(cx, slot, amended, None);
+            self.write_without_votes(cx, slot, amended);
         }
     }
 
@@ -496,39 +551,38 @@ impl Verdicts {
         } else {
             settings.down_if
         };
-        let Some(decided) = decided_state(down_if, zones) else {
-            return status_while_undecided(down_if, zones, status);
-        };
         let has_lost_zone = zones.iter().any(|zone| zone.data == Data::Missing);
 
-        if decided == State::Down {
-            // The healthy zones may have stopped sending data, so that only failing zones remain. Keep the
-            // target up, unless another zone has gone down since the partial outage was reported.
-            let was_up = status.state == State::Up;
-            if has_lost_zone && was_up && self.is_partial_outage_unchanged(cx, slot, warnings) {
-                return Some((State::Up, Reason::None));
+        match decided_state(down_if, zones) {
+            None => status_while_undecided(down_if, zones, status),
+            Some(State::Down) => {
+                // If the healthy zones of a partial outage are lost, only failing zones remain.
+                // Nothing has got worse, so the target stays up until a further zone goes down.
+                let has_only_lost_healthy_zones = has_lost_zone
+                    && status.state == State::Up
+                    && self.is_partial_outage_unchanged(cx, slot, warnings);
+                if has_only_lost_healthy_zones {
+                    Some(UP)
+                } else {
+                    reason_of_outage(zones).map(|reason| (State::Down, reason))
+                }
             }
-
-            // Prefer the reason of a zone in which the failure is not mere silence.
-            let failing_zones = zones.iter().filter(|zone| zone.sees_now(State::Down));
-            let reasons = failing_zones.map(|zone| zone.reason);
-            if let Some(reason) = reasons.min_by_key(|reason| reason.is_silent()) {
-                return Some((State::Down, reason));
+            // The zones with fresh data say `up`, but there are two cases in which that is no
+            // recovery.
+            Some(_) => {
+                // The failing zones are lost, so that only healthy ones remain.
+                if status.is_outage() && has_lost_zone && lost_zones_keep_outage(down_if, zones) {
+                    return None;
+                }
+                // A previous owner may have written `down` for a failure that has yet to reach this
+                // node.
+                let is_down = status.state == State::Down;
+                if is_down && self.may_zone_failure_be_in_transit(cx, slot, status.since, zones) {
+                    return None;
+                }
+                Some(UP)
             }
         }
-
-        // The zones with data say that the target is up. But if the failing zones have only stopped sending
-        // data, that is not a recovery, so keep the status.
-        if status.is_outage() && has_lost_zone && lost_zones_keep_outage(down_if, zones) {
-            return None;
-        }
-        // Keep it too if the failure behind a `down` may still be on its way to this node.
-        if status.state == State::Down
-            && self.may_zone_failure_be_in_transit(cx, slot, status.since, zones)
-        {
-            return None;
-        }
-        Some((State::Up, Reason::None))
     }
 
     /// Whether a partial outage has been reported, and no further zone has gone down since.
@@ -544,22 +598,28 @@ impl Verdicts {
         !self.has_zone_entered(cx, slot, State::Down, reported_at)
     }
 
-    /// Whether the per-zone status that caused an overall `down` or a warning at time `at` may not have
-    /// reached this node yet. The overall status can be replicated first, while all zones appear up.
+    /// Whether the failure in a zone that caused an overall `down` or a warning at `reported_at`
+    /// may not have reached this node yet.
+    ///
+    /// The two are separate writes, and the overall one can arrive first. A new owner would then
+    /// see every zone up, and announce a recovery that has not happened.
     fn may_zone_failure_be_in_transit(
         &self,
         cx: &Context<'_>,
         slot: Slot,
-        at: Wall,
+        reported_at: Wall,
         zones: &[ZoneState<'_>],
     ) -> bool {
-        let is_recent = cx.wall().0.abs_diff(at.0) < REPLICATION_LAG_MILLIS;
-        let may_lag = is_recent || zones.iter().any(|zone| zone.data != Data::Fresh);
+        // The failure can still arrive if the report is recent, or if some zone's data is behind.
+        let is_recent = cx.wall().0.abs_diff(reported_at.0) < REPLICATION_LAG_MILLIS;
+        let can_still_arrive = is_recent || zones.iter().any(|zone| zone.data != Data::Fresh);
         let all_appear_up = zones.iter().all(|zone| zone.state == State::Up);
 
-        // If a zone has recovered since, its failure has arrived and is over.
-        let since = Wall(at.0 - EARLY_RECOVERY_MILLIS);
-        may_lag && all_appear_up && !self.has_zone_entered(cx, slot, State::Up, since)
+        // If a zone has recovered since about then, the failure has arrived and is already over.
+        let shortly_before_report = Wall(reported_at.0 - EARLY_RECOVERY_MILLIS);
+        let has_recovered = || self.has_zone_entered(cx, slot, State::Up, shortly_before_report);
+
+        can_still_arrive && all_appear_up && !has_recovered()
     }
 
     /// Whether the target has entered `state` in some zone at or after `since`.
@@ -570,8 +630,37 @@ impl Verdicts {
     }
 }
 
-/// The state and reason that a target should have while its zones allow no decision; `None` to keep the
-/// present ones. Only an *unconfirmed* outage, for which a zone has got too few votes, can begin or end then.
+/// Whether the overall status should still wait for a zone that has had no fresh data for
+/// `stale_for`. `unreported_for` is how long an outage in any zone has gone unreported.
+fn is_zone_awaited(
+    cx: &Context<'_>,
+    check: &Row,
+    settings: Settings,
+    stale_for: Duration,
+    unreported_for: Duration,
+) -> bool {
+    // A zone with a live node gets the time for a verdict, and one without gets the time for a
+    // restart.
+    let verdict_time = settings.verdict_time(check);
+    let has_live_node = !cx.is_masked(check.slot);
+    let wait_max = if has_live_node { verdict_time } else { RESTART };
+
+    // `stale_for` restarts with each new owner, and whenever the zone is briefly fresh. Without a
+    // second limit, the report of another zone's outage could be delayed for ever.
+    stale_for < wait_max && unreported_for < verdict_time
+}
+
+/// The reason for an overall `down`; `None` if no zone sees the target down. A reason such as a
+/// refused connection says more than the lack of any response, and is preferred.
+fn reason_of_outage(zones: &[ZoneState<'_>]) -> Option<Reason> {
+    let failing_zones = zones.iter().filter(|zone| zone.sees_now(State::Down));
+    let reasons = failing_zones.map(|zone| zone.reason);
+    // `false` sorts before `true`.
+    reasons.min_by_key(|reason| reason.is_silent())
+}
+
+/// The state and reason that a target should have while its zones allow no decision; `None` to keep
+/// the present `status`. The only possible change is that an unconfirmed outage begins or ends.
 fn status_while_undecided(
     down_if: DownIf,
     zones: &[ZoneState<'_>],
@@ -581,11 +670,12 @@ fn status_while_undecided(
     let is_unconfirmed_somewhere = zones.iter().any(ZoneState::is_unconfirmed);
 
     if is_up_somewhere {
-        // End an unconfirmed outage once nothing supports it any more.
+        // An unconfirmed outage ends once no zone has one any more, and the zones with fresh data
+        // do not amount to `down` either.
         let seems_down = state_by_fresh_zones(down_if, zones) == Some(State::Down);
         let is_supported = seems_down || is_unconfirmed_somewhere;
         let ends_outage = status.is_unconfirmed() && !is_supported;
-        ends_outage.then_some((State::Up, Reason::None))
+        ends_outage.then_some(UP)
     } else {
         // No zone sees the target up, so one zone's unconfirmed outage is that of the whole target.
         let begins_outage = is_unconfirmed_somewhere && !status.is_outage();

@@ -1,5 +1,13 @@
 //! Reports when a target that is down starts to fail for a different kind of reason, for example an
 //! expired certificate followed by a refused connection.
+//!
+//! Two reasons are of the same *kind* if they differ only in a particular, such as the status code
+//! or the phase of a timeout. The target's *owner*, the node that checks it, writes the new reason
+//! as a transition from `down` to `down`. It first waits for `fall` such failures in a row, the
+//! same setting that makes a target `down`, so that one odd failure changes nothing.
+//!
+//! A *quorum* is a majority of the nodes that may check the target. The *votes* of a status are the
+//! results with which such nodes have confirmed the outage.
 
 use std::sync::Arc;
 
@@ -36,7 +44,8 @@ impl Verdicts {
             return false;
         }
 
-        // A failure of yet another kind restarts it.
+        // Count the failures of the new kind in a row. A failure of a third kind restarts the
+        // count.
         let (last_reason, in_a_row) = self.new_reasons.entry(slot).or_default();
         if last_reason.is_other_kind(reason) {
             *in_a_row = 1;
@@ -52,10 +61,15 @@ impl Verdicts {
     /// not write a transition, because the status with more transitions wins when the partition heals.
     fn has_recent_quorum(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let since = Time(cx.now.0.saturating_sub(crate::timing::micros(NEWS_MAX)));
-        cx.quorum_of(slot).is_met(since, 0)
+        // No voter has been asked how large the cluster is, so only this node's own count applies.
+        let members_reported_by_voters = 0;
+        cx.quorum_of(slot).is_met(since, members_reported_by_voters)
     }
 
-    /// Writes a transition from `down` to `down` with the new reason. The status keeps the outage's votes.
+    /// Writes a transition from `down` to `down` with the new reason, and ends the count for it.
+    /// The status keeps the outage's votes, except that this node's own shows the new reason. The
+    /// check then counts towards this node's watermark, which tells peers how recently it has
+    /// checked its targets.
     pub(super) fn declare_new_reason(
         &mut self,
         cx: &mut Context<'_>,
@@ -67,8 +81,8 @@ impl Verdicts {
 
         let mut votes = cx.row(slot).votes().map(|votes| (*votes).clone());
         if let Some(votes) = &mut votes {
-            // A status lists its writer's vote first. A previous owner may have collected these votes, so
-            // move this node's vote to the front.
+            // A status lists the vote of its writer first, but a previous owner may have collected
+            // these votes. Replace any vote of this node with a new one at the front.
             let node = Arc::clone(&cx.members().name);
             votes.votes.retain(|vote| vote.node != node);
             let result = model::CheckResult::Failed(reason);

@@ -1,7 +1,14 @@
 //! Decides whether a pass on this node is evidence that an outage is over.
 //!
-//! A target may fail from some nodes only. A new owner that has never seen it fail would wrongly end the
-//! outage. Its passes are therefore inconclusive, and it yields the target to a node that saw the failure.
+//! A target may fail from some nodes only, such as a shop that is unreachable from Europe. If a
+//! node in America becomes its *owner*, the node that checks it, the next check passes and would
+//! wrongly end the outage. Such a pass is therefore *inconclusive*: it counts as neither a pass nor
+//! a failure. The node then *yields* the target, which passes it on to the next node, until an
+//! *observer* has it: a node that saw the failure.
+//!
+//! An *outage* is the state `down`, or `unknown` because too few nodes have confirmed a failure (an
+//! *unconfirmed* outage). The *votes* in its status are the results of the nodes that were asked to
+//! confirm it.
 
 use std::sync::Arc;
 
@@ -11,7 +18,7 @@ use model::State;
 use super::Verdicts;
 use crate::cluster::Vote;
 use crate::context::Context;
-use crate::targets::StatusEntry;
+use crate::targets::{Row, StatusEntry};
 use crate::timing::REBOOT;
 
 fn votes_in(entry: &StatusEntry) -> &[Vote] {
@@ -25,12 +32,31 @@ fn saw_pass(vote: &Vote) -> bool {
 /// The nodes that saw the failure behind a status: its voters, or its writer if there was no vote.
 fn nodes_that_saw_failure(entry: &StatusEntry) -> Vec<&Arc<str>> {
     let votes = votes_in(entry);
-    // A writer that has only chosen among concurrent statuses has seen nothing itself.
+    // `is_chosen` marks a status that was only rewritten to resolve concurrent writes. The node in
+    // `by` may then have seen nothing itself.
     if votes.is_empty() && !entry.is_chosen {
         return vec![&entry.by];
     }
     let failures = votes.iter().filter(|vote| vote.passed == Some(false));
     failures.map(|vote| &vote.node).collect()
+}
+
+/// Whether a pass on any node ends the outage in `row`, because nothing suggests that the target
+/// fails from only some nodes. `entry` is the row's stored status.
+fn can_any_node_end_outage(row: &Row, entry: &StatusEntry) -> bool {
+    // A push target looks the same from every node.
+    if row.definition().probe.is_push() {
+        return true;
+    }
+
+    // One node of a two-node cluster has declared the outage without the vote of the other.
+    if entry.sole_voter().is_some() {
+        return true;
+    }
+
+    // The outage is unconfirmed for lack of votes, and not because a voter has disagreed.
+    let is_unconfirmed = row.state() != State::Down;
+    is_unconfirmed && !votes_in(entry).iter().any(saw_pass)
 }
 
 impl Verdicts {
@@ -47,18 +73,8 @@ impl Verdicts {
             return None;
         }
 
-        // A push target looks the same from every node, so a pass on any node ends its outage. Any pass also
-        // ends an outage that one node of a two-node cluster declared without the other node's vote.
         let entry = row.entry();
-        if row.definition().probe.is_push() || entry.sole_voter().is_some() {
-            return None;
-        }
-
-        // If too few voters confirmed the outage but none saw a pass, nothing suggests that the target fails
-        // from only some nodes. A pass on this node then proves the recovery.
-        let votes = votes_in(&entry);
-        let is_unconfirmed = row.state() != State::Down;
-        if is_unconfirmed && !votes.iter().any(saw_pass) {
+        if can_any_node_end_outage(row, &entry) {
             return None;
         }
 
@@ -69,7 +85,9 @@ impl Verdicts {
             return None;
         }
 
-        // If none of them can be expected to check the target again, the pass counts after all.
+        // If none of them can be expected to check the target again, the pass counts after all. The
+        // outage could otherwise never end.
+        let votes = votes_in(&entry);
         let has_voted_pass = votes.iter().any(|vote| vote.node == *me && saw_pass(vote));
         observers.retain(|name| self.is_worth_waiting_for(cx, slot, name, has_voted_pass));
         let names = Vec::from_iter(observers.into_iter().map(|name| &**name)).join(", ");

@@ -1,4 +1,20 @@
 //! Writes statuses to the store, and tracks those that are not on disk yet.
+//!
+//! A target's *status* is its state, with the reason and the recent *transitions* (numbered changes
+//! of state). The target's *owner*, the node that checks it, writes the status to the replicated
+//! store. Its *row* is what this node shows of it, and follows a write only once that is on disk.
+//! The next status must therefore be derived from [`Verdicts::newest_of`], and not from the row.
+//!
+//! An *outage* is the state `down`, or `unknown` because too few voters have confirmed a failure.
+//! The *journal* is the history of incidents. It learns through [`Effect::Outage`] that an outage
+//! has begun, changed or ended.
+//!
+//! During a partition, a target may have an owner on each side. The store then keeps both of their
+//! *concurrent* statuses, until a later write replaces them. If the one that loses was `down`, its
+//! outage must still be ended in the journal.
+//!
+//! A *streak* is a run of results that has not changed the status yet; [`Counters`] counts it. A
+//! *gap* is a time in which no node can check a target.
 
 use std::sync::Arc;
 
@@ -25,6 +41,16 @@ pub(super) const fn recency_of(status: &Status) -> Recency {
         since: status.since,
         state: status.state as u8,
     }
+}
+
+/// The `seq` of a new transition. The event log assigns the real one when it records the
+/// transition.
+const UNASSIGNED_SEQ: u64 = 0;
+
+/// Returns `status` after one more transition, to the state `to` and without a detail.
+pub(super) fn after_transition(status: &Status, to: State, at: Wall, reason: Reason) -> Status {
+    let detail = None;
+    status.changed(to, at, reason, detail, UNASSIGNED_SEQ)
 }
 
 /// Whether this node owns a target, or is still handing it over.
@@ -77,8 +103,11 @@ impl Verdicts {
         self.declare_with(cx, slot, to, Why { reason, detail }, None);
     }
 
-    /// Writes a target's transition to the state `to`, with the `votes` that have decided it, and resets its
-    /// streak. Does nothing unless this node may write the status.
+    /// Writes a target's transition to the state `to`, with the `votes` that have decided it. Also
+    /// resets the target's streak, and ends its gap if `to` is `down`.
+    ///
+    /// Does nothing unless this node may write the status. If the same transition is already on its
+    /// way to the disk, waits for that one instead of writing a second.
     pub(super) fn declare_with(
         &mut self,
         cx: &mut Context<'_>,
@@ -95,26 +124,29 @@ impl Verdicts {
         let newest = self.newest_status(cx, slot);
         cx.active[slot.index()].counters = Counters::new(to);
         self.effects.push_back(Effect::CountersReset(slot));
-        // A gap lasts through a streak of failures, and ends only now that the outage takes its place.
+
+        // A failed check does not end a gap, or the alert about the gap would be resolved before
+        // the one about the outage is raised. Now the outage takes the place of the gap.
         if to == State::Down {
             self.end_gap(cx, slot);
         }
 
-        // Another node may already have written this transition. The row shows it once it is on the local
-        // disk.
+        // Another node may already have written this transition, which the row shows only once it
+        // is on the local disk. Writing it again would record one change of state twice.
         let is_ahead_of_row = newest.transition > cx.row(slot).transition();
         if newest.state == to && is_ahead_of_row {
             self.awaited_statuses.insert(slot);
             return;
         }
 
-        let mut status = newest.changed(to, at, why.reason, why.detail, 0);
+        let mut status = newest.changed(to, at, why.reason, why.detail, UNASSIGNED_SEQ);
+        // The onset records when and where the failures behind an outage began.
         status.onset = self.take_onset(cx, slot, &status);
         self.write_entry(cx, slot, status, votes);
     }
 
-    /// Writes a status to the store as it is, and remembers it until it is on disk. If the status begins,
-    /// amends or ends an outage, it is also reported for the journal of incidents.
+    /// Writes a status and its `votes` to the store as they are, and remembers the status until it
+    /// is on disk. If it begins, amends or ends an outage, it is also reported to the journal.
     pub(crate) fn write_entry(
         &mut self,
         cx: &mut Context<'_>,
@@ -134,7 +166,8 @@ impl Verdicts {
         let follows_outage = || status.transition > 1 && self.newest_status(cx, slot).is_outage();
         let is_about_outage = status.is_outage() || follows_outage();
         if !is_about_outage {
-            // The write also replaces any concurrent status, which may have begun an outage.
+            // The write also replaces any concurrent status. If one of those has begun an outage,
+            // the journal would show that outage as open for ever.
             self.end_replaced_outages(cx, slot, &status);
         }
 
@@ -146,8 +179,15 @@ impl Verdicts {
         }
     }
 
-    /// Resolves concurrent writes of a target's status, as after a partition. The store keeps all of them, so
-    /// this writes the winning one again, which replaces the others and counts as no new transition.
+    /// Like [`Self::write_entry`], but removes any votes that the stored status has.
+    pub(super) fn write_without_votes(&mut self, cx: &mut Context<'_>, slot: Slot, status: Status) {
+        self.write_entry(cx, slot, status, None);
+    }
+
+    /// Reduces the concurrent statuses of a target to one, as after a partition. Every node picks
+    /// the same winner among them. This writes the winner again, which replaces the others and
+    /// counts as no new transition. It also logs that, and ends the outages of the losers in the
+    /// journal if the winner is no outage.
     pub(crate) fn collapse(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let name = cx.row(slot).shared_name();
         let (Some(winner), concurrent_writes) = cx.cluster.held_status(&name) else {
@@ -165,6 +205,8 @@ impl Verdicts {
         }
 
         self.unstored.insert(slot, winner.status.clone());
+        // `is_chosen` tells readers that the node that the entry names as its writer may not have
+        // observed this status.
         let chosen = StatusEntry {
             is_chosen: true,
             ..winner
@@ -175,20 +217,26 @@ impl Verdicts {
             .push_back(Effect::Event(LogEvent::Collapsed { target: name }));
     }
 
-    /// Ends the outages in concurrent statuses that `next` replaces, unless its own transitions have
-    /// ended an outage since.
+    /// Tells the journal that the outages in the stored statuses are over, because `next`, which is
+    /// no outage, is about to replace these statuses. Writes nothing to the store.
     fn end_replaced_outages(&mut self, cx: &Context<'_>, slot: Slot, next: &Status) {
-        for mut lost in cx.cluster.held_statuses(cx.row(slot).name()) {
-            if lost.status.is_outage() && !has_ended_outage(next, lost.status.since) {
-                lost.status = lost
-                    .status
-                    .changed(next.state, cx.wall(), next.reason, None, 0);
-                self.effects.push_back(Effect::Outage(slot, Box::new(lost)));
+        for mut replaced in cx.cluster.held_statuses(cx.row(slot).name()) {
+            // If `next` has itself ended an outage since this one began, the journal has had an
+            // end.
+            let is_open =
+                replaced.status.is_outage() && !has_ended_outage(next, replaced.status.since);
+            if is_open {
+                replaced.status =
+                    after_transition(&replaced.status, next.state, cx.wall(), next.reason);
+                self.effects
+                    .push_back(Effect::Outage(slot, Box::new(replaced)));
             }
         }
     }
 
-    /// Records that a target's status is on disk. Returns whether this node is still writing a newer one.
+    /// Records that a status of a target, written by any node, is on disk. Stops waiting for it,
+    /// drops what a peer has reported about failures under the previous status, and lets late votes
+    /// amend it. Returns whether this node is still writing a newer status.
     pub(crate) fn status_stored(&mut self, slot: Slot, entry: &StatusEntry) -> bool {
         self.awaited_statuses.remove(&slot);
         self.failing_elsewhere.remove(&slot);

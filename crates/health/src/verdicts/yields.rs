@@ -1,11 +1,27 @@
-//! Yields a target to the next node when this node cannot probe it or keeps being outvoted.
+//! Passes a target on to the next node when this node cannot probe it or keeps being outvoted.
 //!
-//! A yield is recorded in the store. All nodes then skip the yielding node when they choose the target's
-//! owner. A yield never stops the checks: if every eligible node has yielded, the first one still owns the
-//! target, and the others check it as standbys until one of them gets a conclusive result.
+//! A target's *owner* is the node that checks it and writes its status. Suppose that the owner
+//! loses its *uplink*, its connection to the network. Its checks are then *inconclusive*: they
+//! neither pass nor fail. Another node may well get a result, so the owner *yields* the target. It
+//! also does so if it keeps being *outvoted*: it sees the target fail, but the peers that it asks
+//! see it pass.
 //!
-//! A check is *inconclusive* if it neither passes nor fails. A target for which no node gets a result has a
-//! *gap*, which `coverage.rs` derives from the state in this file.
+//! A yield is an entry in the store. All nodes then skip the yielding node when they choose the
+//! target's owner. The node *takes the target back* by deleting the entry, when it has a result
+//! again or the yield has expired.
+//!
+//! A yield never stops the checks. If every eligible node has yielded, the first one still owns the
+//! target. The others keep checking it as *standbys*, which write no status, until one of them gets
+//! a conclusive result ([`Verdicts::must_retry`]).
+//!
+//! A target for which no node gets a result has a *gap*, which `coverage.rs` derives from the state
+//! in this file. In a large cluster, it takes long until every node has yielded. A [`Relay`]
+//! therefore measures how long the target has been passed from owner to owner, so that its gap is
+//! reported sooner.
+//!
+//! A *streak* is a run of results that has not changed the status yet. A *verdict* is the decision
+//! that it has: `fall` failures in a row make a target down. A *registry* is the server that a
+//! `domain` target asks for its expiry date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -26,6 +42,10 @@ use crate::timing::{
     PASS_ON_MAX, PASSED_OVER_FOR, REGISTRY_RETRY, REGISTRY_SPREAD, RELAY_MAX, RETRY_AFTER, STALL,
     UNSTEADY_FOR,
 };
+
+/// How long an expired yield is extended if it cannot end yet, so that it is not examined every
+/// second.
+const EXTENSION: Duration = RETRY_AFTER.saturating_mul(6);
 
 /// Why a node yields one of its targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +79,13 @@ struct Relay {
     is_gap: bool,
 }
 
+impl Relay {
+    /// How long the target has had no result: the time before the first yield, plus the time since.
+    fn without_result_for(&self, now: Time) -> Duration {
+        self.cause.delay + now.since(self.began)
+    }
+}
+
 /// The yields of all nodes, and this node's inconclusive checks.
 #[derive(Debug, Default)]
 pub(crate) struct Yields {
@@ -74,7 +101,7 @@ pub(crate) struct Yields {
     standby_verdicts: BTreeSet<Slot>,
     /// The extra checks that run ahead of the schedule, sorted by due time.
     retries: BTreeSet<(Time, Slot)>,
-    /// The yielded target probed last. Yielded targets are probed in turn until a broken route works again.
+    /// The name of the target that [`Verdicts::probe_next_yielded_target`] has probed last.
     last_probed: Arc<str>,
 }
 
@@ -95,8 +122,11 @@ impl Yields {
         self.relays.remove(&slot).is_some()
     }
 
-    /// If successive owners have yielded the target, extends `cause.delay` (the time without a result) to
-    /// cover all of them. If `cause` is `None` but that time amounts to a gap, uses the first yield's cause.
+    /// Completes the `cause` of a target's gap with its [`Relay`], if it has one.
+    ///
+    /// `cause` is `None` if the present owner shows no sign of a gap. The target has one anyway if
+    /// it has been passed on for long enough, and gets the cause of the first yield. In either
+    /// case, the `delay` (the time without a result) is raised to cover all the owners so far.
     pub(super) fn cause_with_relay(
         &self,
         now: Time,
@@ -106,8 +136,12 @@ impl Yields {
         let Some(relay) = self.relays.get(&slot) else {
             return cause;
         };
-        let mut cause = cause.or_else(|| relay.is_gap.then(|| relay.cause.clone()))?;
-        cause.delay = cause.delay.max(relay.cause.delay + now.since(relay.began));
+        let mut cause = match cause {
+            Some(cause) => cause,
+            None if relay.is_gap => relay.cause.clone(),
+            None => return None,
+        };
+        cause.delay = cause.delay.max(relay.without_result_for(now));
         Some(cause)
     }
 
@@ -140,7 +174,9 @@ impl Yields {
             .any(|(_, cause)| cause.is_no_uplink())
     }
 
-    /// Forgets the inconclusive checks of a target, and returns whether there were any.
+    /// Forgets the inconclusive checks of a target, with the retry that the first of them has
+    /// scheduled and any verdict as a standby. Returns whether there were any such checks. The
+    /// target's yields stay.
     pub(super) fn remove(&mut self, slot: Slot) -> bool {
         self.standby_verdicts.remove(&slot);
         let inconclusive = self.inconclusive.remove(&slot);
@@ -183,7 +219,8 @@ impl Yields {
         self.retries.insert((at, slot));
     }
 
-    /// Advances `last_probed` to the next target that this node has yielded, and wraps around after the last.
+    /// Advances `last_probed` to the next target that this node has yielded, and wraps around after
+    /// the last.
     fn advance_last_probed(&mut self) {
         let later = self
             .own
@@ -198,8 +235,9 @@ pub(super) fn is_in_contact(cx: &Context<'_>) -> bool {
     cx.now.since(cx.members().last_packet) < STALL
 }
 
-/// The target's own second in the next period. Fixed times spread the targets, and merge the retries that
-/// several checks of one target request.
+/// When to ask a target's registry again. Time is divided into periods of `REGISTRY_RETRY`, and
+/// each target has a fixed second in them; this returns the one in the next period. That spreads
+/// the targets, and several checks of one target request the same retry.
 fn next_registry_retry(now: Time, slot: Slot) -> Time {
     let period = now.since(Time(0)).as_secs() / REGISTRY_RETRY.as_secs() + 1;
     let second = period * REGISTRY_RETRY.as_secs() + u64::from(slot.0) % REGISTRY_RETRY.as_secs();
@@ -231,9 +269,17 @@ fn decode_cause(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
     Some((Cause::new(reason, detail.map(Arc::from)), delay))
 }
 
+/// Tells `ownership` whether `node` has yielded a target. It then chooses the target's owner again,
+/// among the nodes that have not.
+fn update_ownership(cx: &mut Context<'_>, slot: Slot, node: &Arc<str>, has_yielded: bool) {
+    let input = ownership::Input::Unable(slot, Arc::clone(node), has_yielded);
+    cx.cluster.own_target(cx.now, input);
+}
+
 impl Verdicts {
-    /// Applies a change in the store: `node` has yielded `target`, or has withdrawn its yield. `key` is the
-    /// yield's key in the store.
+    /// Applies a change in the store: `node` has yielded `target`, or has taken it back. `key` is
+    /// the yield's key in the store. Updates the tables of yields, the target's [`Relay`] and its
+    /// owner.
     pub(crate) fn yield_stored(
         &mut self,
         cx: &mut Context<'_>,
@@ -242,12 +288,15 @@ impl Verdicts {
         key: &[u8],
     ) {
         let has_yielded = cx.cluster.store.get(key).is_some();
-        let is_new_yield = has_yielded && self.yields.add_yielder(target, node);
-        if !has_yielded {
+        let is_new_yield = if has_yielded {
+            self.yields.add_yielder(target, node)
+        } else {
             self.yields.remove_yielder(target, node);
-        }
+            false
+        };
 
-        // Peers can also write and delete this node's yields, so update the local copy from the store.
+        // Peers can also write and delete this node's yields, so update the local copy from the
+        // store.
         if *node == cx.members().name {
             if has_yielded {
                 self.yields.inherit_own(cx.now, target);
@@ -256,16 +305,20 @@ impl Verdicts {
             }
         }
 
-        // A yield can arrive before the target's definition. It is then applied when the target is added.
+        // A yield can arrive before the target's definition. It is then applied when the target is
+        // added.
         let Some(slot) = cx.slot_of(target) else {
             return;
         };
 
-        if is_new_yield {
-            if let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode_cause) {
-                self.add_yield_to_relay(cx, slot, cause, delay);
-            }
-        } else if !has_yielded {
+        // Only a yield that has a cause is part of a relay. One for lost votes, for example, has
+        // none.
+        if is_new_yield
+            && let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode_cause)
+        {
+            self.add_yield_to_relay(cx, slot, cause, delay);
+        }
+        if !has_yielded {
             // The node probably has a result again, so the target is no longer being passed on.
             let had_relay = self.yields.end_relay(slot);
             if had_relay {
@@ -273,14 +326,15 @@ impl Verdicts {
             }
         }
 
-        // Choose the target's owner again, among the nodes that have not yielded it.
-        let input = ownership::Input::Unable(slot, Arc::clone(node), has_yielded);
-        cx.cluster.own_target(cx.now, input);
+        update_ownership(cx, slot, node, has_yielded);
     }
 
-    /// Adds a new yield with this `cause` to the target's [`Relay`], which measures how long successive
-    /// owners have had no result. `delay` is how long the yielding node has been without one. It is `None` if
-    /// that node has never had a result, and such a yield can continue a relay but not begin one.
+    /// Begins or continues a target's [`Relay`] with a new yield, and updates whether it amounts to
+    /// a gap.
+    ///
+    /// `delay` is how long the yielding node had been without a result. It is `None` if that node
+    /// has never had one, so that it cannot tell when the results stopped. Such a yield can
+    /// continue a relay, but not begin one.
     fn add_yield_to_relay(
         &mut self,
         cx: &Context<'_>,
@@ -306,10 +360,10 @@ impl Verdicts {
         let definition = cx.row(slot).definition();
         relay.until = now + PASS_ON_MAX + definition.timeout;
 
-        // The relay amounts to a gap once it has lasted clearly longer than a verdict would take.
+        // Even a target that is simply failing has no verdict until `fall` checks have failed. The
+        // relay amounts to a gap only once it has lasted clearly longer than that.
         let verdict_time = definition.interval * u32::from(definition.rule.fall - 1);
-        let without_result = relay.cause.delay + now.since(relay.began);
-        relay.is_gap = without_result > verdict_time + RELAY_MAX;
+        relay.is_gap = relay.without_result_for(now) > verdict_time + RELAY_MAX;
         self.effects.push_back(Effect::GapChanged(slot));
     }
 
@@ -320,12 +374,11 @@ impl Verdicts {
         let slots = Vec::from_iter(yielded_by_member.filter_map(|target| cx.slot_of(target)));
         for slot in slots {
             let has_yielded = true;
-            let input = ownership::Input::Unable(slot, Arc::clone(name), has_yielded);
-            cx.cluster.own_target(cx.now, input);
+            update_ownership(cx, slot, name, has_yielded);
         }
 
-        // The member may now own targets that this node has yielded. Review whether this node must keep
-        // checking those (`must_retry`).
+        // The member may now own targets that this node has yielded. This node may have kept
+        // checking them for lack of an able owner (`must_retry`), so have that decided again.
         let yielded_here = self.yields.own.keys();
         for slot in yielded_here.filter_map(|target| cx.slot_of(target)) {
             if cx.cluster.ownership.is_owner(slot, name) {
@@ -334,8 +387,9 @@ impl Verdicts {
         }
     }
 
-    /// Whether this node must keep checking a target that it has yielded, because the owner cannot probe it
-    /// either or is draining. A node that is still joining, or is isolated, counts as draining.
+    /// Whether this node must keep checking a target that it has yielded, because the owner cannot
+    /// be relied on: it has yielded the target too, or is *draining* (giving up its targets). A
+    /// node that is still joining, or is isolated, counts as draining.
     pub(crate) fn must_retry(&self, cx: &Context<'_>, slot: Slot) -> bool {
         // Most nodes have yielded nothing, and then need not read the target's name.
         let own_yields = &self.yields.own;
@@ -351,8 +405,11 @@ impl Verdicts {
         cx.is_yielded_by_all(slot) || is_owner_draining()
     }
 
-    /// Handles a check that has neither passed nor failed. Records its cause for the target's gap, and yields
-    /// the target if another node may be able to get a result.
+    /// Handles a check that has neither passed nor failed, so that it does not confirm the status:
+    ///
+    /// 1. If the network is lost, forgets the failures before it and any vote on them.
+    /// 2. Records the cause for the target's gap, and may schedule an early retry.
+    /// 3. Yields the target if another node may be able to get a result.
     pub(super) fn count_inconclusive(
         &mut self,
         cx: &mut Context<'_>,
@@ -365,8 +422,9 @@ impl Verdicts {
         let active = &mut cx.active[slot.index()];
         active.confirms_status = false;
         if inconclusive == InconclusiveReason::NothingAnswers && active.has_failures() {
-            // The uplink is down and may have caused the earlier failures too, so reset the streak. The
-            // standbys keep their copy, and the next owner's check shows whether the failures were real.
+            // The loss of the network may have caused the earlier failures too, so they must not
+            // make the target `down`. The standbys keep their copy of the streak, and the next
+            // owner's check shows whether the failures were real.
             active.counters = Counters::new(active.counters.state);
             self.effects.push_back(Effect::CountersReset(slot));
             self.vote_rounds.close(slot);
@@ -379,10 +437,11 @@ impl Verdicts {
                 .retry_at(next_registry_retry(cx.now, slot), slot);
         }
 
+        let first_inconclusive_at = self.record_inconclusive(cx, slot, cause);
+        let lasted = cx.now.since(first_inconclusive_at);
+
         // A yield is useless while no peer would learn of it.
-        let since = self.record_inconclusive(cx, slot, cause);
-        let should_yield = self.calls_for_yield(cx, slot, inconclusive, cx.now.since(since));
-        if should_yield && is_in_contact(cx) {
+        if self.calls_for_yield(cx, slot, inconclusive, lasted) && is_in_contact(cx) {
             self.yield_target(cx, slot, YieldReason::CannotProbe);
         }
     }
@@ -397,7 +456,8 @@ impl Verdicts {
     ) -> Cause {
         let mut cause = Cause::of(inconclusive, detail);
 
-        // The failures just before this check have led to no verdict, so they count as time without a result.
+        // The failures just before this check have led to no verdict, so they count as time without
+        // a result. At most `fall - 1` can be of that kind, since one more makes a verdict.
         let active = &cx.active[slot.index()];
         let failures = active.counters.failures.min(active.rule.fall - 1);
         cause.delay = active.interval * u32::from(failures);
@@ -411,7 +471,9 @@ impl Verdicts {
         cause
     }
 
-    /// Remembers why a target has no result, and returns the time of its first inconclusive check in a row.
+    /// Remembers why a target has no result, and returns the time of its first inconclusive check
+    /// in a row. If this check is the first, also has the target's gap examined and may schedule an
+    /// early retry.
     fn record_inconclusive(&mut self, cx: &Context<'_>, slot: Slot, mut cause: Cause) -> Time {
         let since = if let Some((since, previous)) = self.yields.inconclusive.get(&slot) {
             // The delay is the time without a result before `since`, so later checks do not change it.
@@ -428,6 +490,9 @@ impl Verdicts {
         };
 
         self.yields.inconclusive.insert(slot, (since, cause));
+
+        // A verdict that this node has reached as a standby no longer shows that it can check the
+        // target.
         self.yields.standby_verdicts.remove(&slot);
         since
     }
@@ -449,9 +514,11 @@ impl Verdicts {
             // The next node would only send the same requests.
             InconclusiveReason::RegistryQueued => false,
             InconclusiveReason::RegistryUnavailable | InconclusiveReason::NoExpiryDate => {
-                // The first owner waits for a retry, plus a time that keeps its targets from moving at once.
+                // The first owner waits for a retry. A registry fails for all its domains at once,
+                // so each target waits a different extra time, or all would move together.
                 let spread = Duration::from_secs(u64::from(slot.0) % REGISTRY_SPREAD.as_secs());
-                // Later owners do not wait, or the first yield would expire before the last is written.
+                // Later owners do not wait. The first yield would otherwise expire before the last
+                // node has yielded, and the target would go round for ever.
                 let is_relayed = self.yields.is_yielded(cx.row(slot).name());
                 is_relayed || lasted >= REGISTRY_RETRY + spread
             }
@@ -460,13 +527,15 @@ impl Verdicts {
         }
     }
 
-    /// Runs the timers of the targets that have no result. Call it once a second.
+    /// Requests the retries that are due, expires relays, and may probe one yielded target. Call it
+    /// once a second.
     pub(super) fn retry_inconclusive(&mut self, cx: &mut Context<'_>) {
         self.request_due_retries(cx.now);
         self.expire_relays(cx.now);
 
-        // If peers keep reaching targets that time out here, this node may have yielded all its targets. No
-        // regular check would then notice when its route works again.
+        // The uplink is *contradicted* if peers keep reaching targets that time out here. This node
+        // may then have yielded all its targets, and no regular check would notice when its network
+        // works again.
         if self.uplink.is_contradicted() {
             self.probe_next_yielded_target(cx);
         }
@@ -514,7 +583,8 @@ impl Verdicts {
         )
     }
 
-    /// Ends a target's gap and this node's yield of it, because the target has a result again.
+    /// Ends a target's gap, because the target has a result again. Forgets its relay and its
+    /// inconclusive checks, and takes it back if [`Self::end_yield_if_able`] allows that.
     pub(super) fn end_gap(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.end_yield_if_able(cx, slot);
 
@@ -538,8 +608,8 @@ impl Verdicts {
         }
     }
 
-    /// Yields a target to the next node in its order, by writing a yield with its cause to the store. Does
-    /// nothing if this node has no peers, or has yielded the target already.
+    /// Yields a target to the next node for `PASSED_OVER_FOR`, by writing a yield with its cause to
+    /// the store. Does nothing if this node has no peers, or has yielded the target already.
     pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: YieldReason) {
         // Any peer suffices, even one in another zone. Such a peer cannot take the target over, but it may
         // send the alerts, and the yield informs it of the gap.
@@ -571,14 +641,18 @@ impl Verdicts {
         }
     }
 
-    /// Retries the targets without a result after a reload, which may have fixed the cause.
+    /// After a reload of the config, which may have fixed the cause, takes back the targets that
+    /// this node could not probe and checks those without a result again. Yields for lost votes
+    /// stay.
     pub(crate) fn try_all_again(&mut self, cx: &mut Context<'_>) {
         self.take_back_where(cx, |own| own.why != YieldReason::Outvoted);
         self.recheck_inconclusive(cx);
     }
 
-    /// Rechecks the targets without a result after the uplink has returned. Also shortens this node's yields
-    /// to at most `UNSTEADY_FOR`, except for the yields caused by lost votes.
+    /// Checks the targets without a result again after the uplink has returned. Also shortens this
+    /// node's yields to at most `UNSTEADY_FOR`, except for those for lost votes. They do not end at
+    /// once, because a lossy link may fail again, and targets that kept moving would never get a
+    /// verdict.
     pub(super) fn uplink_returned(&mut self, cx: &mut Context<'_>) {
         let yielded = self.yields.own.values_mut();
         for own in yielded.filter(|own| own.why != YieldReason::Outvoted) {
@@ -598,22 +672,22 @@ impl Verdicts {
         }
     }
 
-    /// Takes back the targets whose yields have expired.
+    /// Takes back the targets whose yields have expired, and extends the yields that cannot end
+    /// yet.
     pub(crate) fn expire_yields(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         self.take_back_where(cx, |own| own.until <= now);
 
         for own in self.yields.own.values_mut() {
-            // `take_back_where` keeps an expired yield if this node is retrying the target. Extend such a
-            // yield, so that it is not examined again every second.
+            // An expired yield is still here if this node is retrying the target without a result.
             if own.until <= now {
-                own.until = now + RETRY_AFTER * 6;
+                own.until = now + EXTENSION;
             }
         }
     }
 
-    /// Ends the yields for which `selects` is true. A target that is being retried stays yielded until it has
-    /// a result.
+    /// Takes back the targets whose yields `selects` picks, except for those that this node [must
+    /// retry](Self::must_retry). It checks these anyway, and takes them back when it has a result.
     fn take_back_where(&mut self, cx: &mut Context<'_>, selects: impl Fn(Yield) -> bool) {
         let is_retried = |name: &str| {
             cx.known(name)

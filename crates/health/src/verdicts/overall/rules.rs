@@ -1,4 +1,13 @@
-//! Combines the states of a target that is checked from each zone (`each`) into one overall state.
+//! Combines the states of a target that is checked from each zone (`each`) into one *overall*
+//! state.
+//!
+//! The setting `down_if` says how many zones must see the target down: any, a majority, or all.
+//! Only zones with fresh [`Data`] count, but a zone whose data is awaited can delay the decision.
+//! For example, with `majority`, if `ap` sees the target down while `eu` and `us` are restarting,
+//! `ap` alone must not make it `down`.
+//!
+//! A zone's outage is *unconfirmed* if the target fails there, but too few of the zone's nodes have
+//! confirmed that. The zone's state is then `unknown`.
 
 use std::sync::Arc;
 
@@ -7,9 +16,11 @@ use model::{ByZone, Detail, DownIf, Reason, State};
 /// How far a zone's last state can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Data {
+    /// The zone has a recent result.
     Fresh,
     /// Fresh data is expected soon, because the zone's nodes are restarting or their verdict is pending.
     Awaited,
+    /// The wait for fresh data is over, and the zone counts as lost.
     Missing,
 }
 
@@ -25,6 +36,7 @@ pub(crate) struct ZoneState<'a> {
 }
 
 impl ZoneState<'_> {
+    /// Whether the zone has this state, and its data is fresh.
     pub(crate) fn sees_now(&self, state: State) -> bool {
         self.data == Data::Fresh && self.state == state
     }
@@ -77,23 +89,28 @@ fn state_by_last_reports(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<Sta
     state_by_counts(down_if, counted.count() - down, down)
 }
 
-/// The overall state; `None` if it depends on a zone whose data is still awaited. After a restart or a
-/// partition, data arrives zone by zone, and the first zone to report must not decide alone.
+/// The overall state according to the zones with fresh data. Returns `None` if there are none, or
+/// if the awaited zones would change the result by keeping their last states.
+///
+/// After a restart or a partition, data arrives zone by zone, and the first zone to report must not
+/// decide alone.
 pub(crate) fn decided_state(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     state_by_fresh_zones(down_if, zones)
         .filter(|state| Some(*state) == state_by_last_reports(down_if, zones))
 }
 
-/// Whether an outage lasts although a zone has lost its data. The outage lasts if a zone without data last
-/// saw the target down, and `down_if` gives `Down` when such zones count as down.
+/// Whether an outage only seems to be over, because a zone that last saw the target down is lost.
+/// That is so if `down_if` still gives `Down` when every zone that last saw the target down is
+/// counted.
 pub(crate) fn lost_zones_keep_outage(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
     let up = zones.iter().filter(|zone| zone.sees_now(State::Up)).count();
     let down = zones
         .iter()
         .filter(|zone| zone.state == State::Down)
         .count();
-    let has_lost = |zone: &ZoneState<'_>| zone.state == State::Down && zone.data == Data::Missing;
-    zones.iter().any(has_lost) && state_by_counts(down_if, up, down) == Some(State::Down)
+    let was_lost_while_down =
+        |zone: &ZoneState<'_>| zone.state == State::Down && zone.data == Data::Missing;
+    zones.iter().any(was_lost_while_down) && state_by_counts(down_if, up, down) == Some(State::Down)
 }
 
 /// The overall state if `up` zones see the target as up and `down` zones as down; `None` if both are zero.
@@ -108,8 +125,8 @@ fn state_by_counts(down_if: DownIf, up: usize, down: usize) -> Option<State> {
 
 /// Describes the zones, as in `down from ap (timeout in connect), up from eu, us`; `None` if none has failed.
 pub(crate) fn describe_zones(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
-    // A zone that last saw the target down counts as failed, even if the zone has no data now. This keeps the
-    // loss of a zone from looking like a recovery of the target.
+    // A zone that last saw the target down counts as failed, even if it is lost now. Otherwise the
+    // description would disappear with the zone, as if the target had recovered.
     let has_failed = |zone: &ZoneState<'_>| zone.state == State::Down || zone.is_unconfirmed();
     if !zones.iter().any(has_failed) {
         return None;

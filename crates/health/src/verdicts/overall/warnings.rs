@@ -1,7 +1,19 @@
 //! Raises and ends the warnings of a target that is checked separately from each zone (`each`).
 //!
-//! Such a target has a *partial outage* while it fails in some zones, but in too few to be down overall. That
-//! raises a warning once it has lasted. The target also inherits the warnings of its per-zone checks.
+//! Each zone checks a hidden target of its own, a *per-zone check*. The *overall* state combines
+//! them, and is `down` (a *full outage*) if as many zones fail as the setting `down_if` asks for.
+//! If fewer fail, the target stays `up` and has a *partial outage*, which raises a warning.
+//!
+//! Zones do not fail or recover at the same moment, so a full outage usually begins and ends as a
+//! partial one. The warning is therefore raised only once the partial outage has lasted.
+//!
+//! The target also inherits the warnings of its per-zone checks, such as an expiring certificate.
+//!
+//! All of this runs on the target's *owner*, the node that writes its status. A zone's [`Data`] is
+//! *fresh* if it has a recent result, *awaited* for a short time after that, and then *missing*. A
+//! peer's *watermarks* tell this node that the peer's results are recent. A zone's outage is
+//! *unconfirmed* if too few of its nodes have confirmed the failure. A *gap* is a time in which no
+//! node can check a target.
 
 use std::cmp::Reverse;
 
@@ -39,7 +51,8 @@ impl Verdicts {
         let earliest = |kind| self.earliest_zone_warning(cx, slot, kind, warnings);
         let wanted = Vec::from_iter(Kind::ALL.iter().filter_map(|&kind| match kind {
             Kind::Condition(Condition::Partial) => partial.clone(),
-            // A stored warning about slowness stays unchanged for as long as any zone has one.
+            // Each zone has its own start and latency for this warning. Keep the stored one for as
+            // long as any zone is slow, so that it does not change when one zone recovers.
             Kind::Condition(Condition::Slow) => {
                 let in_zone = earliest(kind)?;
                 Some(warning_of_kind(stored, kind).cloned().unwrap_or(in_zone))
@@ -52,7 +65,9 @@ impl Verdicts {
         }
     }
 
-    /// Times a target's partial outage, and returns the warning that the target should have about it, if any.
+    /// Returns the warning that a target should have about a partial outage, if any: the stored one
+    /// while it applies, or else a new one. Also updates the timer of the partial outage, and
+    /// schedules another evaluation if the result may change with time alone.
     fn update_partial_warning(
         &mut self,
         cx: &Context<'_>,
@@ -61,24 +76,21 @@ impl Verdicts {
         zones: &[ZoneState<'_>],
         warnings: &Warnings,
     ) -> Option<Warning> {
-        // The zones with fresh data may already justify an overall `down`, while the verdict waits for
-        // another zone. That is no partial outage, because it may turn out to be a full one.
-        let may_go_down = state_by_fresh_zones(settings.down_if, zones) == Some(State::Down)
-            && !self.awaits_only_watermarks(cx, slot, settings, zones);
         let is_up = cx.active[slot.index()].counters.state == State::Up;
         let is_failing_somewhere = zones
             .iter()
             .any(|zone| zone.sees_now(State::Down) || zone.is_unconfirmed());
-        let is_partial = is_up && is_failing_somewhere && !may_go_down;
+        let is_partial =
+            is_up && is_failing_somewhere && !self.may_be_full_outage(cx, slot, settings, zones);
         let partial_for = update_timer(&mut self.overalls.partial_since, slot, cx.now, is_partial);
 
-        // A stored warning ends only while the target is up, since ending it during a full outage would look
-        // like a recovery.
+        // A stored warning stays during a full outage, since ending it then would look like a
+        // recovery.
         let stored = stored_warnings(warnings, cx.row(slot));
-        let has_ended =
-            |warning| is_up && !self.may_partial_outage_continue(cx, slot, warning, zones);
+        let still_applies =
+            |warning| !is_up || self.may_partial_outage_continue(cx, slot, warning, zones);
         let warning = match warning_of_kind(stored, Kind::Condition(Condition::Partial)) {
-            Some(warning) if !has_ended(warning) => Some(warning.clone()),
+            Some(warning) if still_applies(warning) => Some(warning.clone()),
             _ if is_partial && self.is_lasting_partial(cx, slot, settings, partial_for) => {
                 Some(Warning::Partial(cx.wall()))
             }
@@ -94,7 +106,25 @@ impl Verdicts {
         warning
     }
 
-    /// Whether the partial outage that `warning` reports may continue in some zone.
+    /// Whether the zones with fresh data already amount to an overall `down`, which only the other
+    /// zones hold back. That does not count as a partial outage, because it may yet prove to be a
+    /// full one.
+    ///
+    /// The exception is just after this node's start, when healthy zones lack fresh data merely
+    /// because their watermarks have not arrived.
+    fn may_be_full_outage(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        settings: Settings,
+        zones: &[ZoneState<'_>],
+    ) -> bool {
+        state_by_fresh_zones(settings.down_if, zones) == Some(State::Down)
+            && !self.awaits_only_watermarks(cx, slot, settings, zones)
+    }
+
+    /// Whether the partial outage that `warning` reports may continue: some zone is not known to be
+    /// up, or the failure behind the warning has yet to reach this node.
     fn may_partial_outage_continue(
         &self,
         cx: &Context<'_>,
@@ -131,8 +161,9 @@ impl Verdicts {
             .cloned()
     }
 
-    /// Whether the overall verdict waits only for the first watermark of a zone that is up. That watermark
-    /// can take two intervals to arrive after this node's start.
+    /// Whether the overall state is undecided only because this node has just started, and has no
+    /// watermark yet from a zone that is up. The first one can take two intervals to arrive, and
+    /// until then the zone's data is not fresh although nothing is wrong with the zone.
     fn awaits_only_watermarks(
         &self,
         cx: &Context<'_>,
@@ -163,10 +194,8 @@ impl Verdicts {
     ) {
         let stored = warnings.get(cx.row(slot).name());
         let mut warnings = stored.map_or_else(Vec::new, |all| all.to_vec());
-        if warnings
-            .pop_if(|last| matches!(last, Warning::Partial(_)))
-            .is_some()
-        {
+        let partial = warnings.pop_if(|last| matches!(last, Warning::Partial(_)));
+        if partial.is_some() {
             self.effects.push_back(Effect::Warnings(slot, warnings));
         }
     }
@@ -182,20 +211,25 @@ impl Verdicts {
     ) -> bool {
         let (interval, timeout) = cx.row(slot).pace();
 
-        // At the start of a full outage, the other zones need time to fail too. `observed_for` restarts when
-        // the owner changes, so also use `down_for`, which comes from stored statuses.
-        let partial_for = observed_for.max(self.zone_outage_age(cx, slot).unwrap_or_default());
-        let could_have_failed = partial_for >= interval + timeout + SPREAD;
+        // At the start of a full outage, the other zones need time to fail too. The time so far is
+        // measured in two ways, and the longer one counts: `observed_for` restarts when the owner
+        // changes, whereas `stored_age` restarts when a further zone goes down.
+        let stored_age = self.zone_outage_age(cx, slot).unwrap_or_default();
+        let partial_for = observed_for.max(stored_age);
+        let have_others_had_time_to_fail = partial_for >= interval + timeout + SPREAD;
 
-        // At the end of a full outage, the remaining zones need time to recover too. A target's first status
-        // follows no outage.
+        // At the end of a full outage, the target turns `up` before the last zones have recovered,
+        // so they need time too. A target's first status follows no outage.
         let status = self.newest_status(cx, slot);
-        let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
         let is_first_status = status.transition <= 1;
-        let could_have_recovered = is_first_status
-            || up_for.max(observed_for) >= recovery_time(settings, interval, timeout);
+        let status_age = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
+        let up_for = status_age.max(observed_for);
+        let have_all_had_time_to_recover =
+            is_first_status || up_for >= recovery_time(settings, interval, timeout);
 
-        could_have_failed && could_have_recovered && !Defect::PartialIsSilent.is_in(cx.defect)
+        have_others_had_time_to_fail
+            && have_all_had_time_to_recover
+            && !Defect::PartialIsSilent.is_in(cx.defect)
     }
 }
 
