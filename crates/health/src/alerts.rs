@@ -25,7 +25,6 @@
 //! `now` is the monotonic clock, and `wall` the wall clock. Start reading at [`Alerts::turn`].
 //! Message formats and transports are outside this module.
 
-mod able;
 mod acknowledgements;
 mod batching;
 pub mod bulletins;
@@ -52,6 +51,7 @@ mod silences;
 mod status;
 #[cfg(test)]
 mod tests;
+mod usable_sinks;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -61,7 +61,6 @@ use base::{Duration, Time, Wall};
 use ownership::Member;
 
 pub(crate) use crate::cluster::keys::alerts::Key;
-pub(crate) use able::Able;
 pub use acknowledgements::{AlertId, AlertKind, Scope};
 use delivery::Delivery;
 pub(crate) use faults::Faults;
@@ -73,6 +72,7 @@ pub(crate) use record::DeliveryRecord;
 pub use sender::Failure;
 use silences::Silences;
 pub use status::{AlertStatus, Standing};
+pub(crate) use usable_sinks::UsableSinks;
 
 use crate::defect::Defect;
 use crate::uplink::Avoided;
@@ -90,7 +90,7 @@ pub(crate) enum Input {
     /// The config in effect.
     Plan(Arc<Plan>),
     /// The live members, each with the sinks that it can send to.
-    Members(Vec<(Member, Able)>),
+    Members(Vec<(Member, UsableSinks)>),
     /// The current state of the target or node with this id; `None` if it was removed. The state is kept only
     /// while the target or node has an incident or a delivery record.
     Subject(Arc<str>, Option<Arc<Subject>>),
@@ -131,7 +131,7 @@ pub(crate) enum Output {
 pub(crate) struct Alerts {
     me: Arc<str>,
     /// The live members and the sinks that each can send to; `None` on a standalone node.
-    members: Option<Vec<(Member, Able)>>,
+    members: Option<Vec<(Member, UsableSinks)>>,
     /// The silences and maintenance windows. `silences` is the index for matching them.
     quiet: Arc<Quiet>,
     /// The targets and nodes that have an incident or a delivery record, by id.
@@ -140,7 +140,7 @@ pub(crate) struct Alerts {
     stable_at: BTreeMap<Arc<str>, Time>,
     /// A dead man's switch is an external monitor that raises an alarm when this node stops calling it. The
     /// calls are suspended until this time, because some alerts may not have been delivered yet.
-    backlog_until: Time,
+    switches_suspended_until: Time,
     silences: Silences,
     /// See [`AlertStatus::lapsed`].
     lapsed: Arc<BTreeSet<Arc<str>>>,
@@ -373,7 +373,7 @@ impl Alerts {
 
     /// Sets whether a config revision is waiting to be applied. While one is waiting, an unknown target does
     /// not count as removed and gets no recovery, because the revision may define the target.
-    pub(crate) const fn await_targets(&mut self, awaits: bool) {
+    pub(crate) const fn set_revision_pending(&mut self, awaits: bool) {
         self.is_dirty |= self.awaits_targets && !awaits;
         self.awaits_targets = awaits;
     }

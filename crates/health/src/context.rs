@@ -117,18 +117,19 @@ impl<'a> Context<'a> {
 
     /// The real row of a target that is *masked*: shown as `unknown` because none of its zones has a live
     /// node. Returns `None` for any other target.
-    pub(crate) fn masked(&self, slot: Slot) -> Option<&'a Row> {
+    pub(crate) fn row_behind_mask(&self, slot: Slot) -> Option<&'a Row> {
         self.targets.masked().get(&slot)
     }
 
     /// Whether a target is shown as `unknown` because none of its zones has a live node.
     pub(crate) fn is_masked(&self, slot: Slot) -> bool {
-        self.masked(slot).is_some()
+        self.row_behind_mask(slot).is_some()
     }
 
-    /// A target's row with its stored status, even while the target is [masked](Self::masked).
+    /// A target's row with its stored status, even while the target is
+    /// [masked](Self::row_behind_mask).
     pub(crate) fn unmasked_row(&self, slot: Slot) -> &'a Row {
-        self.masked(slot).unwrap_or_else(|| self.row(slot))
+        self.row_behind_mask(slot).unwrap_or_else(|| self.row(slot))
     }
 
     pub(crate) fn view(&self) -> &'a View {
@@ -145,7 +146,7 @@ impl<'a> Context<'a> {
 
     /// Whether every eligible node has yielded a target, so that no node is expected to get a result for it.
     pub(crate) fn is_yielded_by_all(&self, slot: Slot) -> bool {
-        self.owned(slot).is_fallback
+        self.owned(slot).is_yielded_by_all
     }
 
     /// Whether this node checks a target on its schedule, in any role.

@@ -313,9 +313,9 @@ impl Node {
         let cx = &mut self.shared.context();
         self.scheduler.probe_ended();
 
-        // `take_confirmation` consumes the result of an extra probe, which does not count as a
-        // check.
-        let was_extra_probe = self.verdicts.take_confirmation(cx, &probed);
+        // `handle_extra_probe_result` consumes the result of an extra probe, which does not count
+        // as a check.
+        let was_extra_probe = self.verdicts.handle_extra_probe_result(cx, &probed);
         if was_extra_probe {
             return self.apply_effects();
         }
@@ -750,7 +750,7 @@ impl Node {
             match owned.carried.get() {
                 Some(at) => self.view().is_stale(row, Some(at.age(self.shared.now))),
                 // After a restart, the last check's time is unknown, so wait until every node has tried.
-                None => owned.is_fallback,
+                None => owned.is_yielded_by_all,
             }
         };
         self.is_yielded(row) && is_stale()

@@ -74,7 +74,7 @@ pub(crate) enum Input {
     /// The other members, live ones first. Sent once a second, also on a node without peers.
     Peers(Vec<(NodeId, Arc<str>, IpAddr)>),
     /// Test this path, or all paths. The flag is set if the test cannot wait a second.
-    Suspicion(Option<PathId>, bool),
+    TestRequested(Option<PathId>, bool),
     /// Contact the sinks and peers once, and test them only if that fails.
     Glance,
     /// A target on this path timed out here, but peers reached it and outvoted this node.
@@ -93,7 +93,7 @@ pub(crate) enum Output {
     /// Contact a witness, at this address if an earlier attempt of the test has found it.
     Contact(Contact, Option<IpAddr>),
     /// A test has finished, so a pending failure may be decided now.
-    Progress,
+    TestFinished,
     /// Failures on some path have become inconclusive (`true`), or count again.
     Cut(bool),
     /// Emitted when the states change.
@@ -141,10 +141,10 @@ impl Uplink {
                 self.peers = peers;
                 self.test_idle(now);
             }
-            Input::Suspicion(Some(id), is_urgent) if !self.path(id).is_unknown() => {
+            Input::TestRequested(Some(id), is_urgent) if !self.path(id).is_unknown() => {
                 self.path(id).request(is_urgent);
             }
-            Input::Suspicion(_, is_urgent) => self.request_all(is_urgent),
+            Input::TestRequested(_, is_urgent) => self.request_all(is_urgent),
             Input::Glance => self.glance(now),
             Input::Outvoted(path) => {
                 self.outvoted = self.outvoted.saturating_add(1);

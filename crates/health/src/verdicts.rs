@@ -130,13 +130,13 @@ pub(crate) struct Verdicts {
     /// Whether this node receives too few packets from its peers, although it considers them alive.
     is_cut_off: bool,
     /// The names of the peers whose watermarks are long overdue, as of the last review for gaps.
-    long_overdue: Vec<Arc<str>>,
+    reviewed_overdue_owners: Vec<Arc<str>>,
     /// The time of that review.
     late_reviewed_at: Time,
     /// Whether that review is still running.
     is_reviewing_late: bool,
     /// Maps each peer whose watermarks are overdue, even briefly, to the time at which they became overdue.
-    late_since: BTreeMap<Arc<str>, Time>,
+    overdue_since: BTreeMap<Arc<str>, Time>,
     /// Maps each failing target that a peer owns to (when the owner's report arrived, failure duration then).
     failing_elsewhere: BTreeMap<Slot, (Time, Duration)>,
     /// The late watermarks, as (owner, check interval).
@@ -219,7 +219,7 @@ impl Verdicts {
     pub(crate) fn stop_checking(&mut self, slot: Slot) {
         self.unproven.remove(&slot);
         self.extra_passes.remove(&slot);
-        self.yields.remove(slot);
+        self.yields.forget_inconclusive(slot);
     }
 
     /// Forgets everything about a deleted target, because its slot will be reused for another.

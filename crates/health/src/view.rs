@@ -222,7 +222,7 @@ impl View {
     /// A target's owner and its standbys, best first; empty on a standalone node.
     pub fn owners(&self, slot: Slot) -> impl Iterator<Item = &Arc<str>> {
         let cluster_view = self.cluster_view();
-        let three = self.owned(slot).three;
+        let three = self.owned(slot).owner_and_standbys;
         three
             .into_iter()
             .filter_map(move |at| cluster_view?.name(at))
@@ -233,9 +233,9 @@ impl View {
     pub fn freshness(&self, row: &Row, now: Time) -> Option<Freshness> {
         let cluster_view = self.cluster_view()?;
         let owned = self.owned(row.slot);
-        let (interval, _) = row.pace();
+        let (interval, _) = row.interval_and_timeout();
         let is_owned = cluster_view
-            .name(owned.three[0])
+            .name(owned.owner_and_standbys[0])
             .is_some_and(|name| cluster_view.is_alive(name));
 
         if row.state() == State::Paused {
@@ -269,7 +269,7 @@ impl View {
     pub fn is_stale(&self, row: &Row, age: Option<Duration>) -> bool {
         let cluster_view = self.cluster_view();
         let spacing = cluster_view.map_or(Duration::ZERO, |cluster_view| cluster_view.spacing);
-        row.state() != State::Paused && view::is_stale(age, row.pace(), spacing)
+        row.state() != State::Paused && view::is_stale(age, row.interval_and_timeout(), spacing)
     }
 
     /// Whether a target that another node checks is stale.
@@ -294,7 +294,7 @@ impl View {
     pub(crate) fn with_owners(mut self, changes: impl IntoIterator<Item = (Slot, Owned)>) -> Self {
         let mut has_moved = false;
         for (slot, owned) in changes {
-            has_moved |= self.owned(slot).three != owned.three;
+            has_moved |= self.owned(slot).owner_and_standbys != owned.owner_and_standbys;
             let chunk = slot.index() / CHUNK;
             let at = slot.index() % CHUNK;
             while self.owners.len() <= chunk {

@@ -231,13 +231,13 @@ impl Alerts {
             !is_unmarked_gap && acknowledgements.suppress(&alert)
         };
         for &group in delivery.members.keys() {
-            if !delivery.members(group).all(is_acknowledged) {
+            if !delivery.member_records(group).all(is_acknowledged) {
                 continue;
             }
 
             // A record's flag says that the sink has received the acknowledgement.
             let unsent = delivery
-                .members(group)
+                .member_records(group)
                 .filter(|(_, record)| !record.is_acknowledged);
             alerts.extend(unsent.map(|(id, record)| Alert {
                 id: Arc::clone(id),

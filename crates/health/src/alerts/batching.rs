@@ -55,7 +55,7 @@ impl Waiting {
         let has_failed_again = is_unattempted && self.blocked.contains(&alert.incident());
         let is_outage = record.kind == Kind::Outage;
         let may_wait = is_unattempted && is_outage;
-        let is_reminder = record.times > 0 && record.is_delivered;
+        let is_reminder = record.delivery_count > 0 && record.is_delivered;
 
         match alert.act {
             Act::Begins if has_failed_again => None,
@@ -150,7 +150,7 @@ impl Alerts {
         let mut recoveries = unattempted(Act::Ends);
         let blocked = blocked_incidents(&problems, &recoveries);
 
-        // Only outages wait here, because `collect_warnings` has already held back the warnings.
+        // Only outages wait here, because `hold_back_warnings` has already held back the warnings.
         problems.retain(|alert| alert.record.kind == Kind::Outage);
         recoveries.retain(|alert| alert.record.kind == Kind::Outage);
 

@@ -31,7 +31,7 @@ use base::{Time, Wall};
 use super::due::Due;
 use super::record::{DeliveryRecord, NO_GROUP, Ring};
 use super::retry::Retries;
-use super::sender::{FAILING, Failure, Failures, THROTTLED};
+use super::sender::{FAILING_MARK, Failure, Failures, THROTTLED_MARK};
 use super::warnings::Collection;
 use super::{Act, Kind, Message, Sink};
 
@@ -104,7 +104,7 @@ pub(super) struct Delivery {
     pub(super) has_backlog: bool,
     /// When this node resumes its regular calls to the sink after the sink was unreachable. This applies only
     /// to a dead man's switch, which is an external monitor that expects such calls.
-    pub(super) backlog_until: Time,
+    pub(super) switches_suspended_until: Time,
     /// Since when the recoveries of outages have waited to be batched.
     pub(super) recoveries_waiting_since: Option<Time>,
     /// Since when the warnings of each kind have waited to be batched.
@@ -153,7 +153,7 @@ pub(super) type AlertKey = (Arc<str>, Act, (Kind, Wall, u64));
 
 impl Alert {
     pub(super) fn key(&self) -> AlertKey {
-        let (kind, began, group) = self.record.key();
+        let (kind, began, group) = self.record.identity();
         // A failed attempt to send a `Begins` alert deletes the delivery record, and with it the group id.
         // Leave the group id out of the key, so that the retry has the same key as the first attempt.
         let group = if self.act == Act::Begins {
@@ -262,10 +262,10 @@ impl Delivery {
     pub(super) fn failure_of_sink(&self) -> Option<&Failure> {
         let pause = self.requested_pause.as_ref().map(|pause| &pause.failure);
         pause
-            .filter(|failure| !failure.is_partial)
-            .or(self.failures.get(THROTTLED))
+            .filter(|failure| !failure.spares_sink)
+            .or(self.failures.get(THROTTLED_MARK))
             .or(self.failures.shared_by_all(&self.senders))
-            .or(self.failures.get(FAILING))
+            .or(self.failures.get(FAILING_MARK))
             .or(self.unserved.as_ref())
     }
 
@@ -332,7 +332,10 @@ impl Delivery {
     }
 
     /// The records that keep a group open, with their targets or nodes.
-    pub(super) fn members(&self, group: u64) -> impl Iterator<Item = (&Arc<str>, &DeliveryRecord)> {
+    pub(super) fn member_records(
+        &self,
+        group: u64,
+    ) -> impl Iterator<Item = (&Arc<str>, &DeliveryRecord)> {
         let ids = self.members.get(&group).into_iter().flatten();
         ids.filter_map(move |id| Some((id, self.record_in(group, id)?)))
     }
@@ -343,7 +346,7 @@ impl Delivery {
 
     /// When the sink began to fail, unless this node has delivered a message since.
     pub(super) fn failing_since(&self) -> Option<Wall> {
-        self.failures.since(self.delivered_at)
+        self.failures.failing_since(self.delivered_at)
     }
 
     /// Whether the sink is known to have received an outage alert about `id`.
@@ -369,13 +372,13 @@ impl Delivery {
     /// The stored record that `alert` updates, if there is one.
     pub(super) fn record_of(&self, alert: &Alert) -> Option<&DeliveryRecord> {
         let mut records = self.records(&alert.id).iter();
-        records.find(|record| record.key() == alert.record.key())
+        records.find(|record| record.identity() == alert.record.identity())
     }
 
     /// Inserts a record, or replaces the record with the same key.
     pub(super) fn put_record(&mut self, id: &Arc<str>, record: DeliveryRecord) {
         let all = self.records.entry(Arc::clone(id)).or_default();
-        all.retain(|other| other.key() != record.key());
+        all.retain(|other| other.identity() != record.identity());
         all.reserve_exact(1);
         all.push(record);
     }
@@ -383,7 +386,7 @@ impl Delivery {
     /// Removes the record with the same key as `record`.
     pub(super) fn remove_record(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
         if let Some(all) = self.records.get_mut(id) {
-            all.retain(|other| other.key() != record.key());
+            all.retain(|other| other.identity() != record.identity());
             if all.is_empty() {
                 self.records.remove(id);
             }

@@ -6,15 +6,16 @@
 //! alert's stored *delivery record*, so that neither a restart nor another node begins it again.
 //!
 //! The *sender* is the one node that currently sends to a sink. A *failure* that is stored under a
-//! node's name makes the next node take over. One that is stored under the placeholder [`FAILING`]
-//! is a *mark*, which only shows all nodes and their users that the sink does not work.
+//! node's name makes the next node take over. One that is stored under the placeholder
+//! [`FAILING_MARK`] is a *mark*, which only shows all nodes and their users that the sink does not
+//! work.
 
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
 use super::delivery::{Alert, Batch, Delivery};
-use super::sender::{FAILING, Failure};
+use super::sender::{FAILING_MARK, Failure};
 use super::{Act, Alerts, Sink, after};
 
 /// The seconds until the next attempt, by the number of earlier ones. The last value repeats.
@@ -93,13 +94,13 @@ impl Alerts {
         // Show the sink as failing.
         let since = delivery.failing_since();
         let failure = Failure::of_sink(wall, since.unwrap_or(wall), why);
-        self.set_failure(sink, delivery, now, FAILING.into(), failure);
+        self.set_failure(sink, delivery, now, FAILING_MARK.into(), failure);
 
         // This node has reached the server, so it remains the sender.
         self.clear_own_failure(sink, delivery, now);
     }
 
-    /// Stores the [`FAILING`] mark again if it is missing while one of the due `alerts` is in
+    /// Stores the [`FAILING_MARK`] again if it is missing while one of the due `alerts` is in
     /// doubt. The mark expires, and the delivery of another message clears it too. The sink would
     /// then look healthy, although some recipients may still lack an alert.
     pub(super) fn keep_failing_while_in_doubt(
@@ -109,12 +110,12 @@ impl Alerts {
         alerts: &[Alert],
         now: Time,
     ) {
-        if delivery.failures.get(FAILING).is_none()
+        if delivery.failures.get(FAILING_MARK).is_none()
             && let Some(doubt) = alerts.iter().find_map(Alert::doubt)
         {
             let why = "a notification may have missed some of its recipients";
             let failure = Failure::of_sink(doubt.at, doubt.at, why);
-            self.set_failure(sink, delivery, now, FAILING.into(), failure);
+            self.set_failure(sink, delivery, now, FAILING_MARK.into(), failure);
         }
     }
 

@@ -108,7 +108,7 @@ impl Due {
         Self {
             is_outside_hours: closed_hours.is_some(),
             hours_ended_failing_at: closed_hours
-                .and_then(|hours| hours.last_end(delivery.failures.since(None)?, wall)),
+                .and_then(|hours| hours.last_end(delivery.failures.failing_since(None)?, wall)),
             ..Self::default()
         }
     }
@@ -302,7 +302,7 @@ impl Evaluation<'_> {
         let sent = records
             .iter()
             .filter(|record| record.suffices_for(subject, incident) && !record.is_replaced(records))
-            .max_by_key(|record| (record.is_delivered, record.level, record.at));
+            .max_by_key(|record| (record.is_delivered, record.level, record.sent_at));
         if let Some(sent) = sent {
             return self.record_to_resend(delivery, id, sent, incident);
         }
@@ -460,24 +460,28 @@ impl Evaluation<'_> {
             || (is_worse && self.do_hours_allow(delivery, id, sent))
             || self.is_reminder_due(sent, incident);
         if is_due {
-            // `times` counts the earlier deliveries. Reset it when an unconfirmed outage is
-            // confirmed, so that the message reads as a new alert and not as a reminder.
+            // `delivery_count` counts the earlier deliveries. Reset it when an unconfirmed outage
+            // is confirmed, so that the message reads as a new alert and not as a reminder.
             let is_newly_confirmed = is_worse && incident.kind == Kind::Outage;
             return Some(DeliveryRecord {
                 level: incident.level,
-                times: if is_newly_confirmed { 0 } else { sent.times },
+                delivery_count: if is_newly_confirmed {
+                    0
+                } else {
+                    sent.delivery_count
+                },
                 reached: Vec::new(),
-                is_ending: false,
+                reached_is_for_recovery: false,
                 is_restored: false,
                 ..*sent
             });
         }
 
         // Keep `reached`, so that only the remaining recipients get the message. The partial
-        // delivery has added 1 to `times`, and this delivery will add 1 again. Subtract 1, because
-        // both are the same message.
+        // delivery has added 1 to `delivery_count`, and this delivery will add 1 again. Subtract 1,
+        // because both are the same message.
         sent.is_partly_delivered().then(|| DeliveryRecord {
-            times: sent.times.saturating_sub(1),
+            delivery_count: sent.delivery_count.saturating_sub(1),
             ..sent.clone()
         })
     }
@@ -490,7 +494,7 @@ impl Evaluation<'_> {
         }
         // The sink may have received a recovery after the backup was made, and would then believe
         // that all is well.
-        if sent.is_restored && self.has_lasted(sent.at, RESTORED_AFTER) {
+        if sent.is_restored && self.has_lasted(sent.sent_at, RESTORED_AFTER) {
             return true;
         }
 
@@ -500,7 +504,7 @@ impl Evaluation<'_> {
             && self
                 .sink
                 .remind
-                .is_some_and(|span| self.has_lasted(sent.at, span))
+                .is_some_and(|span| self.has_lasted(sent.sent_at, span))
     }
 
     /// Whether the sink learns of an expired certificate or domain through the target's outage, so

@@ -15,8 +15,8 @@
 //! - The *sender* is the one node that currently sends to a sink. A node that fails to reach the
 //!   sink stores a *failure* under its own name, which makes the next node take over.
 //! - A *mark* is a failure that is stored under a placeholder instead of a node's name, so it does
-//!   not change the sender. [`FAILING`] says that the sink does not work, [`THROTTLED`] that it has
-//!   asked for a pause, and [`REJECTED`] that it does not accept some message.
+//!   not change the sender. [`FAILING_MARK`] says that the sink does not work, [`THROTTLED_MARK`]
+//!   that it has asked for a pause, and [`REJECTED_MARK`] that it does not accept some message.
 //! - A *dead man's switch* is an external monitor that raises an alarm unless nodes call it
 //!   regularly. Each call claims that alerting works.
 //! - A *lossy* link loses many packets, so requests and the writes of peers may be minutes late.
@@ -34,7 +34,7 @@ use super::delivery::{Alert, Delivery};
 use super::due::{Due, Evaluation};
 use super::record::NO_GROUP;
 use super::retry::Retries;
-use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
+use super::sender::{FAILING_MARK, Failure, REJECTED_MARK, THROTTLED_MARK};
 use super::silences::{Query, Suppression};
 use super::{Act, Alerts, DeliveryRecord, Hours, SLICE_EVERY, Sink, after, node_of_fault};
 use crate::defect::Defect;
@@ -130,7 +130,7 @@ impl Alerts {
         let is_unknown_fault = node_of_fault(id).is_some() && !self.subjects.contains_key(id);
         // If the peer's attempt has failed, it has deleted the record, and that deletion may still
         // be on its way. The sink would then get a recovery for an alert that it never saw.
-        let is_never_delivered = records.iter().all(|record| record.times == 0);
+        let is_never_delivered = records.iter().all(|record| record.delivery_count == 0);
         if is_unknown_fault || is_never_delivered {
             LOSSY_MAX
         } else {
@@ -142,8 +142,8 @@ impl Alerts {
     /// failing for at least [`SETTLE`]. The calls would claim that alerting works, which is not
     /// true until the alerts that have piled up are sent.
     ///
-    /// The calls are suspended until `backlog_until`. [`Delivery`] has that field for one sink, and
-    /// [`Alerts`] for all sinks.
+    /// The calls are suspended until `switches_suspended_until`. [`Delivery`] has that field for
+    /// one sink, and [`Alerts`] for all sinks.
     fn suspend_switches_after_failure(
         &mut self,
         sink: &Sink,
@@ -158,24 +158,24 @@ impl Alerts {
         } else if let Some(since) = delivery.avoided_since.take()
             && now.since(since) >= SETTLE
         {
-            delivery.backlog_until = now + BACKLOG;
+            delivery.switches_suspended_until = now + BACKLOG;
         }
 
         // If the sink has recovered after no node could reach it, suspend the calls to every sink.
         // `has_backlog` still says whether it had been failing for long at the previous evaluation.
-        let failure = delivery.failures.get(FAILING);
+        let failure = delivery.failures.get(FAILING_MARK);
         let has_just_recovered = delivery.has_backlog && failure.is_none();
         if has_just_recovered {
-            self.backlog_until = now + BACKLOG;
+            self.switches_suspended_until = now + BACKLOG;
         }
         delivery.has_backlog = failure.is_some_and(|failure| after(failure.at, SETTLE) <= wall);
 
         // Evaluate again when a suspension ends, so that its end is published.
-        if self.backlog_until > now {
-            self.evaluate_at(self.backlog_until);
+        if self.switches_suspended_until > now {
+            self.evaluate_at(self.switches_suspended_until);
         }
-        if delivery.backlog_until > now {
-            self.evaluate_at(delivery.backlog_until);
+        if delivery.switches_suspended_until > now {
+            self.evaluate_at(delivery.switches_suspended_until);
         }
     }
 
@@ -279,7 +279,7 @@ impl Alerts {
         if let Some(next) = groups.arrange(sink, delivery, &self.subjects, &mut due.alerts, wall) {
             self.evaluate_at_wall(now, wall, next);
         }
-        self.collect_warnings(sink, delivery, &mut due.alerts, now);
+        self.hold_back_warnings(sink, delivery, &mut due.alerts, now);
 
         // `arrange` may have scheduled rechecks for some groups. It takes another evaluation to
         // store their times in the records.
@@ -427,22 +427,23 @@ impl Alerts {
     fn clear_failures_when_idle(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         delivery.retries = Retries::default();
         if let Some(pause) = &mut delivery.requested_pause {
-            // Setting `is_partial` stops the sink from counting as failing, but keeps its requested pause.
-            pause.failure.is_partial = true;
+            // Setting `spares_sink` stops the sink from counting as failing, but keeps its
+            // requested pause.
+            pause.failure.spares_sink = true;
         }
 
         // The failure that `defer_to_peers` has stored must stay while the link is lossy. It is
-        // about this node and not about the sink, which is what `is_partial` means.
+        // about this node and not about the sink, which is what `spares_sink` means.
         let is_deferring = delivery
             .failures
             .get(&self.me)
-            .is_some_and(|failure| failure.is_partial)
+            .is_some_and(|failure| failure.spares_sink)
             && self.avoided.is_lossy(sink);
         if !is_deferring {
             self.clear_own_failure(sink, delivery, now);
         }
 
-        for mark in [REJECTED, THROTTLED, FAILING] {
+        for mark in [REJECTED_MARK, THROTTLED_MARK, FAILING_MARK] {
             self.clear_failure(sink, delivery, now, mark.into());
         }
     }

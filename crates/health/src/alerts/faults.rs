@@ -167,7 +167,11 @@ impl Faults {
 
     /// Notes which nodes have an entry but are not members, for example after a rename. Returns
     /// those for which that has been so for [`NEWS_MAX`], whose entries are to be deleted.
-    pub(crate) fn orphans(&mut self, now: Time, is_member: impl Fn(&str) -> bool) -> Vec<Arc<str>> {
+    pub(crate) fn track_orphans(
+        &mut self,
+        now: Time,
+        is_member: impl Fn(&str) -> bool,
+    ) -> Vec<Arc<str>> {
         let since = |node| self.orphans.get(node).copied().unwrap_or(now);
         let unknown = self.entries.keys().filter(|node| !is_member(node));
         self.orphans = unknown

@@ -395,9 +395,9 @@ impl Group {
         subject: &Subject,
         sink_delay: Duration,
     ) -> bool {
-        // `times` counts the deliveries, and is reset when an unconfirmed outage is confirmed. A
-        // confirmation is worth delaying only if those of other members may follow.
-        let is_confirmation = alert.record.times == 0;
+        // `delivery_count` counts the deliveries, and is reset when an unconfirmed outage is
+        // confirmed. A confirmation is worth delaying only if those of other members may follow.
+        let is_confirmation = alert.record.delivery_count == 0;
         let may_wait = alert.is_first || (is_confirmation && self.has_unconfirmed_member);
         if !may_wait {
             return false;

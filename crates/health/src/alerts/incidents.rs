@@ -47,7 +47,7 @@ use base::{Slot, Time, Version, Wall};
 use model::{ProbeKinds, State};
 
 use super::{
-    Able, Absences, Alerts, DeliveryRecord, Faults, Key, LongPauses, Patterns, Plan, Warning,
+    Absences, Alerts, DeliveryRecord, Faults, Key, LongPauses, Patterns, Plan, UsableSinks, Warning,
 };
 use crate::alerts;
 use crate::cluster::{Interruption, PendingWrites};
@@ -137,7 +137,7 @@ pub(crate) struct Incidents {
     /// Members that report that they cannot reach any target.
     isolated: BTreeSet<Arc<str>>,
     /// By node, the sinks that it can send to.
-    announced_sinks: BTreeMap<Arc<str>, Able>,
+    announced_sinks: BTreeMap<Arc<str>, UsableSinks>,
     /// The senders of the sinks must be chosen again.
     have_members_changed: bool,
     /// The failures of the checker itself, such as a full disk.
@@ -202,12 +202,12 @@ impl Incidents {
     }
 
     /// Notes that the list of members has changed, so that the senders are chosen again.
-    pub(crate) const fn members_are_old(&mut self) {
+    pub(crate) const fn members_changed(&mut self) {
         self.have_members_changed = true;
     }
 
     /// Whether any sink is configured.
-    pub(crate) const fn is_watching(&self) -> bool {
+    pub(crate) const fn has_sinks(&self) -> bool {
         self.has_sinks
     }
 
@@ -303,7 +303,7 @@ impl Incidents {
             // a fallback, or this node has a cause to *yield* it, which is to pass it to the next
             // node.
             let may_have_gap =
-                || cx.owned(slot).is_fallback || verdicts.yields().cause(slot).is_some();
+                || cx.owned(slot).is_yielded_by_all || verdicts.yields().cause(slot).is_some();
             if row.state() != State::Up || may_have_gap() || may_be_flapping() {
                 self.touched.push(slot);
             }
@@ -368,7 +368,8 @@ impl Incidents {
         let wall = cx.wall();
         // A config revision that is not applied yet may define a target that is unknown so far, so
         // such a target must not get a recovery.
-        self.alerts.await_targets(cx.cluster.revision.is_pending);
+        self.alerts
+            .set_revision_pending(cx.cluster.revision.is_pending);
         self.alerts.needs_zones = cx.targets.has_zones();
         self.alerts.turn(cx.now, wall, &|| is_any_failing(cx));
     }
@@ -575,7 +576,7 @@ impl Incidents {
             Key::Warnings(target) => self.apply_warnings(cx, target, &values),
             Key::Isolation(node) => update_node_set(&mut self.isolated, node, &values),
             Key::Dropped(node) => update_node_set(&mut self.dropped, node, &values),
-            Key::Able(node) => self.apply_sinks(node, &values),
+            Key::UsableSinks(node) => self.apply_sinks(node, &values),
             Key::Faults(node) => self.apply_faults(cx, node, &values),
             Key::Gaps(node) => self.apply_gaps(cx, node, &values),
             // The record was deleted, so the incident is over. Examining the target again would
@@ -623,12 +624,14 @@ impl Incidents {
 
     /// Applies a node's announcement of the sinks that it can send to.
     fn apply_sinks(&mut self, node: &Arc<str>, values: &[Vec<u8>]) {
-        let announced = values.last().and_then(|bytes| Able::decode(bytes).ok());
+        let announced = values
+            .last()
+            .and_then(|bytes| UsableSinks::decode(bytes).ok());
         match announced {
             Some(able) => self.announced_sinks.insert(Arc::clone(node), able),
             None => self.announced_sinks.remove(node),
         };
-        self.members_are_old();
+        self.members_changed();
     }
 
     /// Reads the entry in which `node` stores when its gaps and absences began. At boot, this node

@@ -26,8 +26,8 @@ use ownership::Member;
 use super::delivery::Alert;
 use super::retry::Retries;
 use super::{
-    Able, Alerts, DeliveryRecord, FLAPS_FOR, Failure, Input, Key, Kind, Plan, SLICE_EVERY, Silence,
-    Subject, sender,
+    Alerts, DeliveryRecord, FLAPS_FOR, Failure, Input, Key, Kind, Plan, SLICE_EVERY, Silence,
+    Subject, UsableSinks, sender,
 };
 use crate::timing::{CATCH_UP, LOSSY_DELAY, SPREAD, STARTUP};
 use crate::uplink::Avoided;
@@ -61,11 +61,11 @@ impl Alerts {
     }
 
     /// Replaces the live members, and chooses each sink's senders among them.
-    fn apply_members(&mut self, now: Time, wall: Wall, members: Vec<(Member, Able)>) {
+    fn apply_members(&mut self, now: Time, wall: Wall, members: Vec<(Member, UsableSinks)>) {
         // A node that has just started does not know yet which alerts are due. Until it does, it
         // must not tell external monitors that alerting works.
         if self.members.is_none() {
-            self.backlog_until = now + STARTUP;
+            self.switches_suspended_until = now + STARTUP;
         }
         self.members = Some(members);
         self.order_senders(wall);
@@ -156,7 +156,11 @@ impl Alerts {
     }
 
     /// The live nodes that satisfy `is_able`, ordered by rendezvous hashing of `key`.
-    pub(super) fn rank_nodes(&self, key: &str, is_able: impl Fn(&Able) -> bool) -> Vec<Arc<str>> {
+    pub(super) fn rank_nodes(
+        &self,
+        key: &str,
+        is_able: impl Fn(&UsableSinks) -> bool,
+    ) -> Vec<Arc<str>> {
         let Some(members) = &self.members else {
             return vec![Arc::clone(&self.me)];
         };
@@ -292,7 +296,7 @@ impl Alerts {
             | Key::Container(_)
             | Key::Isolation(_)
             | Key::Dropped(_)
-            | Key::Able(_)
+            | Key::UsableSinks(_)
             | Key::Faults(_)
             | Key::Gaps(_) => {}
         }
@@ -337,7 +341,7 @@ impl Alerts {
             // Allow the incident `LOSSY_DELAY` to arrive, counted from when the peer sent the
             // alert. However old the record is, wait at least `SPREAD`, the time that a write needs
             // on a good link.
-            let age = Duration::from_millis(wall.0.abs_diff(record.at.0));
+            let age = Duration::from_millis(wall.0.abs_diff(record.sent_at.0));
             let wait = LOSSY_DELAY.saturating_sub(age).max(SPREAD);
             delivery
                 .awaited_incidents

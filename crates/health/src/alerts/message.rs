@@ -142,7 +142,7 @@ impl Alerts {
             began: record.began,
             since: went_down.unwrap_or(record.began),
             is_gap,
-            times: record.times,
+            times: record.delivery_count,
             group: record.group,
             joins_group: alert.is_first && delivery.is_open(record.group),
             shares_ring: !matches!(record.ring, Ring::Own(_)),

@@ -19,8 +19,8 @@
 //! - The *sender* is the one node that currently sends to a sink. A node that fails to reach the
 //!   sink stores a *failure* under its own name, which makes the next node take over.
 //! - A *mark* is a failure that is stored under a placeholder instead of a node's name, so it does
-//!   not change the sender. [`FAILING`] says that the sink does not work, [`THROTTLED`] that it has
-//!   asked for a pause, and [`REJECTED`] that it does not accept some message.
+//!   not change the sender. [`FAILING_MARK`] says that the sink does not work, [`THROTTLED_MARK`]
+//!   that it has asked for a pause, and [`REJECTED_MARK`] that it does not accept some message.
 //! - The *back-off* is the pause of all retries to a sink after a failure.
 
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use base::{Time, Wall};
 use super::delivery::{Alert, Attempt, Batch, Delivery, RequestedPause, add_member};
 use super::record::DeliveryRecord;
 use super::retry::Diagnosis;
-use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
+use super::sender::{FAILING_MARK, Failure, REJECTED_MARK, THROTTLED_MARK};
 use super::{Act, Alerts, Answer, Key, Output, Sink};
 use crate::defect::Defect;
 
@@ -145,9 +145,10 @@ impl Alerts {
         }
     }
 
-    /// Forgets a pause that the sink has requested, if it is over. Then clears the [`THROTTLED`]
-    /// mark, unless the sink has just asked for another pause, or alerts outside `batch` still wait
-    /// for a retry. While the mark is set, no node tells external monitors that alerting works.
+    /// Forgets a pause that the sink has requested, if it is over. Then clears the
+    /// [`THROTTLED_MARK`] mark, unless the sink has just asked for another pause, or alerts outside
+    /// `batch` still wait for a retry. While the mark is set, no node tells external monitors that
+    /// alerting works.
     fn end_throttling(
         &mut self,
         sink: &Sink,
@@ -161,7 +162,7 @@ impl Alerts {
         let is_paused = delivery.requested_pause.is_some() || matches!(answer, Answer::Later(..));
         let has_other_retries = delivery.retries.count() > batch.alerts.len();
         if !is_paused && !has_other_retries {
-            self.clear_failure(sink, delivery, now, THROTTLED.into());
+            self.clear_failure(sink, delivery, now, THROTTLED_MARK.into());
         }
     }
 
@@ -178,12 +179,12 @@ impl Alerts {
         delivery.delivered_at = Some(wall);
         delivery.retries.record_success(&batch.alerts);
 
-        // The `FAILING` mark tells all nodes not to report to external monitors that alerting
+        // The `FAILING_MARK` tells all nodes not to report to external monitors that alerting
         // works. It stays while earlier alerts wait for a retry, unless those are unlikely ever to
         // be delivered.
         let has_more_to_retry = delivery.retries.has_promising_retry();
         if !has_more_to_retry {
-            self.clear_failure(sink, delivery, now, FAILING.into());
+            self.clear_failure(sink, delivery, now, FAILING_MARK.into());
         }
 
         // This node reaches the sink, so it no longer gives way to other senders.
@@ -207,7 +208,7 @@ impl Alerts {
             why: Arc::clone(failed.why).into(),
             times: delivery.retries.failures_in_a_row,
             // If only some messages are at fault, the sink does not count as failing.
-            is_partial: !delivery.retries.is_sink_to_blame(),
+            spares_sink: !delivery.retries.is_sink_to_blame(),
         };
 
         // A pause that only some recipients ask for must not hold up the alerts for the others, so
@@ -223,7 +224,7 @@ impl Alerts {
                 failure: failure.clone(),
             });
             // Store the pause, so that peers also stop reporting to external monitors that alerting works.
-            self.set_failure(sink, delivery, now, THROTTLED.into(), failure);
+            self.set_failure(sink, delivery, now, THROTTLED_MARK.into(), failure);
             return;
         }
 
@@ -238,7 +239,7 @@ impl Alerts {
                 why: format!("{name}: {}", failed.why).into(),
                 ..failure
             };
-            self.set_failure(sink, delivery, now, REJECTED.into(), rejected);
+            self.set_failure(sink, delivery, now, REJECTED_MARK.into(), rejected);
         }
 
         // Store this node's failure, so that another node takes over. Do so even if the sink
@@ -276,12 +277,12 @@ impl Alerts {
             .record_failure(failed.batch, answer, self.defect, now)
     }
 
-    /// Stores the [`FAILING`] mark once every node has failed to reach the sink.
+    /// Stores the [`FAILING_MARK`] once every node has failed to reach the sink.
     fn mark_failing_if_all_failed(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
-        if delivery.failures.get(FAILING).is_none()
+        if delivery.failures.get(FAILING_MARK).is_none()
             && let Some(failure) = delivery.failures.shared_by_all(&delivery.senders).cloned()
         {
-            self.set_failure(sink, delivery, now, FAILING.into(), failure);
+            self.set_failure(sink, delivery, now, FAILING_MARK.into(), failure);
         }
     }
 
@@ -539,7 +540,7 @@ fn record_after_delivery(
         // Keep the record until the other recipients have the recovery too.
         Act::Ends => Some(DeliveryRecord {
             is_delivered: false,
-            is_ending: true,
+            reached_is_for_recovery: true,
             ..record
         }),
         Act::Acknowledges => stored.map(|stored| DeliveryRecord {
@@ -556,8 +557,8 @@ fn record_after_delivery(
             let is_resend = alert.record.is_partly_delivered();
             Some(DeliveryRecord {
                 is_delivered: true,
-                at: if is_resend { record.at } else { wall },
-                times: record.times.saturating_add(1),
+                sent_at: if is_resend { record.sent_at } else { wall },
+                delivery_count: record.delivery_count.saturating_add(1),
                 ..record
             })
         }
@@ -588,7 +589,7 @@ fn mark_group_open(delivery: &mut Delivery, alert: &Alert) {
 
     let was_member = delivery
         .record_of(alert)
-        .is_some_and(|record| record.times > 0);
+        .is_some_and(|record| record.delivery_count > 0);
     if !was_member {
         add_member(&mut delivery.members, &alert.id, &alert.record);
     }

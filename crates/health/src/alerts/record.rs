@@ -75,16 +75,16 @@ pub(crate) struct DeliveryRecord {
     /// The record was restored from a backup, so the sink may have received the recovery since.
     pub(crate) is_restored: bool,
     /// When the incident was last sent.
-    pub(crate) at: Wall,
+    pub(crate) sent_at: Wall,
     /// How often the incident was delivered.
-    pub(crate) times: u16,
+    pub(crate) delivery_count: u16,
     /// Identifies the incident's group by its first message; [`NO_GROUP`] until the incident has
     /// one.
     pub(crate) group: u64,
     /// The recipients that the last message reached; empty unless it missed some.
     pub(crate) reached: Vec<u64>,
     /// The partly delivered message that `reached` describes was a recovery, not an alert.
-    pub(crate) is_ending: bool,
+    pub(crate) reached_is_for_recovery: bool,
     /// Set if the sink could not tell which recipients the last message reached. It counts those
     /// attempts, which are repeated only slowly.
     pub(crate) doubt: Option<Doubt>,
@@ -105,11 +105,11 @@ impl DeliveryRecord {
             level: incident.level,
             is_delivered: false,
             is_restored: false,
-            at,
-            times: 0,
+            sent_at: at,
+            delivery_count: 0,
             group: NO_GROUP,
             reached: Vec::new(),
-            is_ending: false,
+            reached_is_for_recovery: false,
             doubt: None,
             ring: Ring::Own(at),
             is_gap: false,
@@ -117,10 +117,10 @@ impl DeliveryRecord {
         }
     }
 
-    /// Identifies the record among those of one target or node. `group` is part of the key because
+    /// Identifies the record among those of one target or node. `group` is included because
     /// two nodes may have sent one incident in different messages, and each message needs its own
     /// recovery.
-    pub(crate) const fn key(&self) -> (Kind, Wall, u64) {
+    pub(crate) const fn identity(&self) -> (Kind, Wall, u64) {
         (self.kind, self.began, self.group)
     }
 
@@ -229,7 +229,7 @@ impl DeliveryRecord {
     /// the unused key.
     fn spare(&self) -> Option<Self> {
         (self.is_gap && self.is_acknowledged).then(|| Self {
-            at: Wall(self.at.0.saturating_add(1)),
+            sent_at: Wall(self.sent_at.0.saturating_add(1)),
             group: hash64(&self.group.to_le_bytes()).max(1),
             ..self.clone()
         })
@@ -246,14 +246,14 @@ impl DeliveryRecord {
             (true, false) => delivered::YES,
             (true, true) => delivered::BEFORE_RESTORE,
         });
-        w.signed(self.at.0);
-        w.number(u64::from(self.times));
+        w.signed(self.sent_at.0);
+        w.number(u64::from(self.delivery_count));
         w.number(self.group);
 
-        // Write `is_ending`, `reached` and `doubt` last, because older releases ignore trailing
-        // values.
+        // Write `reached_is_for_recovery`, `reached` and `doubt` last, because older releases
+        // ignore trailing values.
         if self.is_partly_delivered() || self.doubt.is_some() {
-            w.number(u64::from(self.is_ending));
+            w.number(u64::from(self.reached_is_for_recovery));
             w.number(self.reached.len() as u64);
             self.reached
                 .iter()
@@ -311,7 +311,7 @@ impl DeliveryRecord {
         let group = r.number()?;
 
         // The remaining values are written only after a partial or doubtful delivery.
-        let is_ending = !r.is_empty() && r.number()? == 1;
+        let reached_is_for_recovery = !r.is_empty() && r.number()? == 1;
         let mut reached = Vec::new();
         if !r.is_empty() {
             let count = r.number()?;
@@ -334,10 +334,10 @@ impl DeliveryRecord {
             level,
             is_delivered: delivery != delivered::NO,
             is_restored: delivery == delivered::BEFORE_RESTORE,
-            at,
-            times,
+            sent_at: at,
+            delivery_count: times,
             group,
-            is_ending,
+            reached_is_for_recovery,
             reached,
             doubt,
             // `decode_ring` replaces these three, unless an older release wrote the record. Its
@@ -384,16 +384,18 @@ impl DeliveryRecord {
     fn absorb(&mut self, other: &Self) {
         self.level = self.level.max(other.level);
         self.is_delivered |= other.is_delivered;
-        if self.reached != other.reached || self.is_ending != other.is_ending {
+        if self.reached != other.reached
+            || self.reached_is_for_recovery != other.reached_is_for_recovery
+        {
             // The values disagree on which recipients were reached, so send to all again.
             self.reached = Vec::new();
-            self.is_ending = false;
+            self.reached_is_for_recovery = false;
             self.is_delivered = false;
         }
 
         self.doubt = self.doubt.max(other.doubt);
-        self.at = self.at.max(other.at);
-        self.times = self.times.max(other.times);
+        self.sent_at = self.sent_at.max(other.sent_at);
+        self.delivery_count = self.delivery_count.max(other.delivery_count);
         self.ring = self.ring.max(other.ring);
         self.is_gap |= other.is_gap;
         self.is_acknowledged |= other.is_acknowledged;
@@ -408,7 +410,10 @@ impl DeliveryRecord {
     pub(crate) fn decode_all<'a>(entries: impl IntoIterator<Item = &'a [u8]>) -> Vec<Self> {
         let mut all: Vec<Self> = Vec::new();
         for decoded in entries.into_iter().flat_map(Self::decode_value) {
-            match all.iter_mut().find(|record| record.key() == decoded.key()) {
+            match all
+                .iter_mut()
+                .find(|record| record.identity() == decoded.identity())
+            {
                 Some(record) => record.absorb(&decoded),
                 None => {
                     // Every node keeps this list for each open incident, and it rarely grows.
@@ -431,11 +436,11 @@ mod tests {
         level: 2,
         is_delivered: false,
         is_restored: false,
-        at: Wall(9),
-        times: 1,
+        sent_at: Wall(9),
+        delivery_count: 1,
         group: 7,
         reached: Vec::new(),
-        is_ending: false,
+        reached_is_for_recovery: false,
         doubt: None,
         ring: Ring::Own(Wall(8)),
         is_gap: false,
@@ -495,7 +500,7 @@ mod tests {
         }
         let read = DeliveryRecord::decode_all([&*old.finish()]);
 
-        let latest = read.iter().max_by_key(|record| record.at).unwrap();
+        let latest = read.iter().max_by_key(|record| record.sent_at).unwrap();
         assert!(latest.is_delivered && latest.group != gap.group);
         assert!(read.iter().any(|record| record.group == gap.group));
     }

@@ -5,8 +5,9 @@
 //! to the back for a while. If all nodes fail, they take turns.
 //!
 //! Three facts about the sink as a whole are stored in the same way, so that all nodes learn of
-//! them. These *marks* use names that no node can have: [`REJECTED`], [`THROTTLED`] and
-//! [`FAILING`]. Those names are in no order of senders, so a mark never changes which node sends.
+//! them. These *marks* use names that no node can have: [`REJECTED_MARK`], [`THROTTLED_MARK`] and
+//! [`FAILING_MARK`]. Those names are in no order of senders, so a mark never changes which node
+//! sends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,20 +21,20 @@ use crate::timing::PASSED_OVER_FOR;
 
 /// The sink's latest rejection of a message is stored like a node's failure, under this placeholder
 /// name.
-pub(super) const REJECTED: &str = "";
+pub(super) const REJECTED_MARK: &str = "";
 /// The placeholder node name under which a pause requested by the sink is stored. Storing the pause
 /// under the sender's own name would make another node take over.
-pub(super) const THROTTLED: &str = " ";
+pub(super) const THROTTLED_MARK: &str = " ";
 /// A failure is stored under this placeholder node name once all nodes have failed to reach a sink.
 /// The sink then stays marked as failing even if a new node joins that has not tried the sink yet.
-pub(super) const FAILING: &str = "  ";
+pub(super) const FAILING_MARK: &str = "  ";
 
 /// The tags of the stored fields.
 mod tag {
     pub(super) const AT: u64 = 1;
     pub(super) const WHY: u64 = 2;
     pub(super) const TIMES: u64 = 3;
-    pub(super) const IS_PARTIAL: u64 = 4;
+    pub(super) const SPARES_SINK: u64 = 4;
     pub(super) const SINCE: u64 = 5;
 }
 
@@ -49,7 +50,7 @@ pub struct Failure {
     /// The number of consecutive failures.
     pub times: u32,
     /// The failure concerns only some messages or one node, so the sink does not count as failing.
-    pub(crate) is_partial: bool,
+    pub(crate) spares_sink: bool,
 }
 
 impl Failure {
@@ -60,14 +61,14 @@ impl Failure {
             since,
             why: why.into(),
             times: 1,
-            is_partial: false,
+            spares_sink: false,
         }
     }
 
     /// A failure that makes one node give way to the others, but does not mark the sink as failing.
     pub(super) fn of_node(at: Wall, since: Wall, why: &str) -> Self {
         Self {
-            is_partial: true,
+            spares_sink: true,
             ..Self::of_sink(at, since, why)
         }
     }
@@ -78,7 +79,7 @@ impl Failure {
         w.field(tag::AT, |w| w.signed(self.at.0));
         w.field_bytes(tag::WHY, self.why.for_node().as_bytes());
         w.field_number(tag::TIMES, u64::from(self.times));
-        w.field_number(tag::IS_PARTIAL, u64::from(self.is_partial));
+        w.field_number(tag::SPARES_SINK, u64::from(self.spares_sink));
         w.field(tag::SINCE, |w| w.signed(self.since.0));
         w.finish()
     }
@@ -90,7 +91,7 @@ impl Failure {
         let mut at = Wall(0);
         let mut why = Private::default();
         let mut times = 1;
-        let mut is_partial = false;
+        let mut spares_sink = false;
         let mut since = None;
 
         while let Some((tag, mut field)) = r.field()? {
@@ -98,7 +99,7 @@ impl Failure {
                 tag::AT => at = Wall(field.signed()?),
                 tag::WHY => why = field.rest_text()?.into(),
                 tag::TIMES => times = field.small("times")?,
-                tag::IS_PARTIAL => is_partial = field.number()? == 1,
+                tag::SPARES_SINK => spares_sink = field.number()? == 1,
                 tag::SINCE => since = Some(Wall(field.signed()?)),
                 _ => {}
             }
@@ -109,7 +110,7 @@ impl Failure {
             since: since.unwrap_or(at),
             why,
             times,
-            is_partial,
+            spares_sink,
         })
     }
 }
@@ -134,11 +135,11 @@ impl Failures {
     /// When the sink began to fail, according to the newest record. A rejected message does not
     /// count. Returns `None` if this node has delivered a message since then, at `delivered_at`,
     /// because the record then describes an earlier failure.
-    pub(super) fn since(&self, delivered_at: Option<Wall>) -> Option<Wall> {
+    pub(super) fn failing_since(&self, delivered_at: Option<Wall>) -> Option<Wall> {
         let newest = self
             .0
             .iter()
-            .filter(|(node, _)| ***node != *REJECTED)
+            .filter(|(node, _)| ***node != *REJECTED_MARK)
             .map(|(_, (failure, _))| failure)
             .max_by_key(|failure| failure.at)?;
         let is_current = delivered_at.is_none_or(|at| newest.since >= at);
@@ -194,7 +195,7 @@ impl Failures {
     /// The failure of the node that currently sends, if all nodes in `order` have failed to reach
     /// the sink.
     pub(super) fn shared_by_all(&self, order: &[Arc<str>]) -> Option<&Failure> {
-        let fails = |node: &Arc<str>| self.get(node).is_some_and(|failure| !failure.is_partial);
+        let fails = |node: &Arc<str>| self.get(node).is_some_and(|failure| !failure.spares_sink);
         let failure = self.get(self.sender(order)?)?;
         order.iter().all(fails).then_some(failure)
     }
@@ -217,7 +218,7 @@ mod tests {
                 since: Wall(7),
                 why: "refused".into(),
                 times: 1,
-                is_partial: turn == 4,
+                spares_sink: turn == 4,
             };
             assert_eq!(Failure::decode(&failure.encode()), Ok(failure.clone()));
             failures.set(&order[turn % 3], Some(failure), Time(turn as u64));

@@ -78,9 +78,11 @@ impl Alerts {
 
     /// The state of one sink, as readers see it.
     fn standing(&self, name: &Arc<str>, delivery: &Delivery) -> Standing {
-        // The calls to a dead man's switch are suspended until `backlog_until`, for this sink or
-        // for all. They resume only once a search for due alerts has begun after that time.
-        let suspended_until = delivery.backlog_until.max(self.backlog_until);
+        // The calls to a dead man's switch are suspended until `switches_suspended_until`, for this
+        // sink or for all. They resume only once a search for due alerts has begun after that time.
+        let suspended_until = delivery
+            .switches_suspended_until
+            .max(self.switches_suspended_until);
         let may_have_backlog = self.evaluated_at < suspended_until;
         // `sink` is `None` if only other nodes can send to it.
         let is_avoided = delivery.sink.as_ref().is_some_and(|sink| {
@@ -94,7 +96,7 @@ impl Alerts {
             name: Arc::clone(name),
             sender: delivery.sender().cloned(),
             failure: delivery.failure_of_sink().cloned(),
-            rejected: delivery.failures.get(sender::REJECTED).cloned(),
+            rejected: delivery.failures.get(sender::REJECTED_MARK).cloned(),
             is_avoided,
         }
     }

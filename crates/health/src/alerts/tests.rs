@@ -570,7 +570,7 @@ fn an_outage_that_both_sides_of_a_partition_have_sent_is_not_sent_again() {
     let record = |began, level| DeliveryRecord {
         level,
         is_delivered: true,
-        times: 1,
+        delivery_count: 1,
         group: 7,
         ..DeliveryRecord::new(&incident(Kind::Outage, Wall(now.0 + began)), now)
     };

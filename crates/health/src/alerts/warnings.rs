@@ -26,7 +26,7 @@ pub(super) type Collection = (Act, Kind);
 impl Alerts {
     /// Removes from `alerts` the warnings and recoveries that still wait for others of their kind.
     /// Notes in `delivery` when each wait began, and schedules an evaluation for its end.
-    pub(super) fn collect_warnings(
+    pub(super) fn hold_back_warnings(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,

@@ -148,8 +148,8 @@ impl Cluster {
     }
 
     /// Records that `node` has given up the ids in `former`, so that those ids stop counting as members.
-    pub(crate) fn gives_up(&mut self, node: NodeId, former: Vec<NodeId>) {
-        self.members.peers.gives_up(node, former);
+    pub(crate) fn set_former_ids(&mut self, node: NodeId, former: Vec<NodeId>) {
+        self.members.peers.set_former_ids(node, former);
         self.needs_recount = true;
     }
 
@@ -462,7 +462,7 @@ impl Cluster {
     }
 
     /// Whether a peer that is now the target's owner or standby was running while this node was down.
-    pub(crate) fn was_covered(&self, slot: Slot) -> bool {
+    pub(crate) fn had_running_peer(&self, slot: Slot) -> bool {
         let owners = self.ownership.owners(slot);
         let mut members = owners.filter_map(|it| {
             self.members

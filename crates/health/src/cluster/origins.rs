@@ -129,7 +129,7 @@ impl Origins {
         match held.and_then(Result::ok) {
             Some(NodeOrigins { found, former, .. }) => {
                 freshness.found.insert(node, found);
-                cluster.gives_up(node, former);
+                cluster.set_former_ids(node, former);
             }
             None => drop(freshness.found.remove(&node)),
         }

@@ -388,7 +388,7 @@ impl Peers {
     }
 
     /// Records the former ids that a node has published.
-    pub(super) fn gives_up(&mut self, node: NodeId, former: Vec<NodeId>) {
+    pub(super) fn set_former_ids(&mut self, node: NodeId, former: Vec<NodeId>) {
         for id in &former {
             self.remembered.remove(id);
         }

@@ -125,13 +125,13 @@ pub(crate) struct AcceptedWatermark {
     pub(crate) except: Vec<u64>,
 }
 
-/// A target's ownership, and the data that determines which watermarks cover the target. `three` holds the
-/// owner and two standbys, as indexes into `ClusterView::names`.
+/// A target's ownership, and the data that determines which watermarks cover the target.
+/// `owner_and_standbys` holds the owner and two standbys, as indexes into `ClusterView::names`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owned {
-    pub(crate) three: [u16; 3],
+    pub(crate) owner_and_standbys: [u16; 3],
     /// No eligible node can probe the target. The owner keeps trying, but its watermarks exclude the target.
-    pub(crate) is_fallback: bool,
+    pub(crate) is_yielded_by_all: bool,
     /// This node counts its ownership changes. `epoch` is the count at which the target last changed its
     /// owner or interval, or got a status written by another node. Watermarks with a lower `epoch` do not
     /// cover the target.
@@ -148,7 +148,7 @@ impl Owned {
     /// Whether a watermark of the owner covers the target. `epoch` and `except` are from
     /// [`AcceptedWatermark`].
     pub(crate) fn is_covered(self, name: &str, epoch: u32, except: &[u64]) -> bool {
-        self.epoch <= epoch && !self.is_fallback && !except.contains(&hash64(name.as_bytes()))
+        self.epoch <= epoch && !self.is_yielded_by_all && !except.contains(&hash64(name.as_bytes()))
     }
 
     /// Records the arrival of a status that the owner wrote before a restart and may have lost.
@@ -165,8 +165,8 @@ pub(crate) const NOBODY: u16 = u16::MAX;
 impl Default for Owned {
     fn default() -> Self {
         Self {
-            three: [NOBODY; 3],
-            is_fallback: false,
+            owner_and_standbys: [NOBODY; 3],
+            is_yielded_by_all: false,
             epoch: 0,
             since: 0,
             carried: Carried::NONE,
@@ -295,7 +295,7 @@ impl ClusterView {
 
     /// Whether a target's owner has stopped responding, so that another node is about to take over.
     pub(crate) fn awaits_takeover(&self, owned: Owned) -> bool {
-        let owner = self.name(owned.three[0]);
+        let owner = self.name(owned.owner_and_standbys[0]);
         owner.is_some_and(|name| {
             self.states_of(name)
                 .all(|state| state != MemberState::Alive)
@@ -342,7 +342,7 @@ impl ClusterView {
         interval: Duration,
         basis: Basis,
     ) -> Option<Dated> {
-        let watermark = self.watermark_of(owned.three[0], interval, basis)?;
+        let watermark = self.watermark_of(owned.owner_and_standbys[0], interval, basis)?;
         let holds = owned.is_covered(name, watermark.epoch, &watermark.except);
         holds.then_some(watermark.at)
     }
@@ -353,7 +353,7 @@ impl ClusterView {
         let at = self
             .covered(owned, name, interval, Basis::Settled)?
             .time()?;
-        let is_mine = self.name(owned.three[0]) == Some(&self.me);
+        let is_mine = self.name(owned.owner_and_standbys[0]) == Some(&self.me);
         let spread = if is_mine {
             Duration::ZERO
         } else {

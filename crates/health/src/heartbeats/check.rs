@@ -241,7 +241,7 @@ impl Heartbeats {
             self.tested_at = cx.now;
             self.effects
                 .push_back(Effect::TestUplink(if is_overdue || has_become_late {
-                    uplink::Input::Suspicion(None, false)
+                    uplink::Input::TestRequested(None, false)
                 } else {
                     uplink::Input::Glance
                 }));

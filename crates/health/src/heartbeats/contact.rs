@@ -111,9 +111,9 @@ impl Heartbeats {
         } else if job.record.last.is_some() {
             // If the job is long overdue, all nodes must have been down, because a running owner would have
             // noticed. The heartbeat may then have been lost, whichever node the job reports to.
-            reports_here || job.overdue(&push, now) > row.pace().0 + CATCH_UP
+            reports_here || job.overdue(&push, now) > row.interval_and_timeout().0 + CATCH_UP
         } else {
-            is_all_new || job.overdue(&push, now) > row.pace().0 + CATCH_UP
+            is_all_new || job.overdue(&push, now) > row.interval_and_timeout().0 + CATCH_UP
         };
 
         let is_planted = Defect::DowntimeBlamesJobs.is_in(cx.defect);

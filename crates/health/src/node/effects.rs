@@ -178,8 +178,8 @@ impl Node {
                 // The owner tells the other nodes that a hold is over through the field `resumed`
                 // of the status. But the target may have been deleted or handed over since its
                 // check failed.
-                Effect::Resume(slot, _) if !self.owns(slot) => {}
-                Effect::Resume(slot, at) => {
+                Effect::SetResumed(slot, _) if !self.owns(slot) => {}
+                Effect::SetResumed(slot, at) => {
                     self.with_verdicts(|verdicts, cx| verdicts.set_resumed(cx, slot, at))
                 }
                 // A maintenance window of a job has ended. The job is `unknown` until its next run.
@@ -265,7 +265,7 @@ impl Node {
 
         // Tell the agent to drop the prepared probe. If the probe is running for another node's vote, it is
         // dropped when that run ends.
-        if !self.verdicts.is_probed_for_others(slot) {
+        if !self.verdicts.has_extra_probe(slot) {
             self.outputs.push_back(Output::Undefine(slot));
         }
     }
@@ -277,8 +277,9 @@ impl Node {
         self.pause_or_resume(slot);
 
         // Two nodes may have written the status concurrently, as in a partition. Only an owner
-        // merges such versions (`collapse`), and the previous owner may have left some unmerged.
-        self.with_verdicts(|verdicts, cx| verdicts.collapse(cx, slot));
+        // merges such versions (`merge_concurrent_statuses`), and the previous owner may have left
+        // some unmerged.
+        self.with_verdicts(|verdicts, cx| verdicts.merge_concurrent_statuses(cx, slot));
         self.verdicts.touch_overall(slot);
 
         // The rest are bugs that tests can plant.
@@ -331,7 +332,7 @@ impl Node {
     /// the target's heartbeats itself, and passes the outcome to the agent.
     pub(super) fn start_probe(&mut self, check: Check) {
         let cx = &mut self.shared.context();
-        let has_sinks = self.incidents.is_watching();
+        let has_sinks = self.incidents.has_sinks();
         let push_outcome = self
             .heartbeats
             .check(cx, &self.verdicts, has_sinks, check.slot);

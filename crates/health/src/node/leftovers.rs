@@ -50,7 +50,7 @@ impl Leftovers {
     pub(super) fn stored(&mut self, kind: &Kind) {
         match kind {
             Kind::Yield(node, _)
-            | Kind::Alerts(Key::Able(node) | Key::Isolation(node) | Key::Gaps(node)) => {
+            | Kind::Alerts(Key::UsableSinks(node) | Key::Isolation(node) | Key::Gaps(node)) => {
                 self.names.entry(Arc::clone(node)).or_default();
             }
             Kind::Origins(node) | Kind::FileChecksums(node) => {
@@ -118,7 +118,7 @@ impl Node {
         // A node that has owned a target, or stood by for one, also has an index in `assignments`,
         // in memory. Track those names too, so that their indexes are released.
         let names = &mut self.leftovers.names;
-        for name in self.shared.freshness.assignments.placed() {
+        for name in self.shared.freshness.assignments.indexed_names() {
             names.entry(Arc::clone(name)).or_default();
         }
 
@@ -152,7 +152,7 @@ impl Node {
                 cluster.write(now, reading_key(id), None);
             }
             let no_former_ids = Vec::new();
-            cluster.gives_up(id, no_former_ids);
+            cluster.set_former_ids(id, no_former_ids);
         }
     }
 }

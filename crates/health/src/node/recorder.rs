@@ -58,7 +58,7 @@ fn resumed_at(node: &Node, row: &Row, now: Wall) -> Wall {
     if !node.is_yielded(row) {
         return now;
     }
-    let (interval, _timeout) = row.pace();
+    let (interval, _timeout) = row.interval_and_timeout();
     Wall(now.0 - i64::try_from(interval.as_millis()).unwrap_or(0))
 }
 

@@ -139,7 +139,7 @@ impl Snapshot {
         for ((owner, interval, basis), update) in updates {
             // A view identifies an owner by the index of its name, and not by its node ID.
             let name = cluster.members().name_of(owner);
-            let key = (freshness.assignments.place(&name), interval, basis);
+            let key = (freshness.assignments.index_of_name(&name), interval, basis);
             let watermark = AcceptedWatermark {
                 at: update.at,
                 epoch: update.epoch,

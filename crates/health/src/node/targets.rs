@@ -87,7 +87,7 @@ impl Node {
         let deletes_orphans = is_standby_of_job || self.owns(slot);
 
         self.heartbeats.define(slot, new);
-        self.incidents.define(slot, new);
+        self.incidents.definition_changed(slot, new);
 
         // A definition's `from` selects the zones that check the target. A change of zones must be
         // applied before the row changes.
@@ -162,8 +162,7 @@ impl Node {
 
     /// Whether the agent holds a prepared probe for this slot.
     fn is_prepared(&self, slot: Slot) -> bool {
-        self.shared.active[slot.index()].role != Role::None
-            || self.verdicts.is_probed_for_others(slot)
+        self.shared.active[slot.index()].role != Role::None || self.verdicts.has_extra_probe(slot)
     }
 
     fn row(&self, slot: Slot) -> &Row {
@@ -235,7 +234,7 @@ impl Node {
         // The store may have rewritten the definition into a new allocation. A row that still
         // points to the old one would keep both in memory.
         let bytes = targets::encode(&mut self.shared.cluster.store, &after);
-        let is_already_shared = self.row(slot).keeps(&bytes);
+        let is_already_shared = self.row(slot).shares_definition(&bytes);
         if has_same_provenance && is_already_shared {
             return;
         }
@@ -265,7 +264,7 @@ impl Node {
     fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
         // The present watermarks will stop covering the target. Save the time of the last check
         // that they prove, or the target would look stale until a new watermark covers it.
-        self.with_scheduler(|scheduler, cx| scheduler.carry_freshness(cx, slot));
+        self.with_scheduler(|scheduler, cx| scheduler.save_last_check_time(cx, slot));
 
         let role = self.shared.active[slot.index()].role;
         self.detach_from_old_definition(slot, role);
@@ -304,13 +303,13 @@ impl Node {
     /// Takes a target that is about to be redefined out of the schedule, the owner's round and any
     /// vote. `role` is this node's role for the target.
     fn detach_from_old_definition(&mut self, slot: Slot, role: Role) {
-        // The schedule and the owner's round both file the target under its old interval. `disown`
-        // takes it out of the round, but this node remains its owner.
+        // The schedule and the owner's round both file the target under its old interval.
+        // `drop_owner_state` takes it out of the round, but this node remains its owner.
         if role != Role::None {
             self.scheduler.unschedule(slot, &self.row(slot).scheduled());
         }
         if role == Role::Owner {
-            self.with_scheduler(|scheduler, cx| scheduler.disown(cx, slot));
+            self.with_scheduler(|scheduler, cx| scheduler.drop_owner_state(cx, slot));
         }
 
         // Discard any votes being collected, because they are about the old definition.
@@ -472,7 +471,7 @@ impl Node {
         }
         // Update the row also if the store has rewritten an equal status into a new allocation. Switching the
         // row to the new allocation frees the old one.
-        if has_changed || !row.keeps_entry(&bytes) {
+        if has_changed || !row.shares_entry(&bytes) {
             self.put_row(row.with_entry((bytes, offset), state));
         }
 
@@ -496,11 +495,11 @@ impl Node {
             self.scheduler.check_dependencies(cx, &self.verdicts, slot);
         }
 
-        // The owner also merges concurrently written statuses (`collapse`), and corrects a status
-        // that disagrees with a pause.
+        // The owner also merges concurrently written statuses (`merge_concurrent_statuses`), and
+        // corrects a status that disagrees with a pause.
         if self.owns(slot) {
             self.scheduler.update_failing(&self.shared.active, slot);
-            self.with_verdicts(|verdicts, cx| verdicts.collapse(cx, slot));
+            self.with_verdicts(|verdicts, cx| verdicts.merge_concurrent_statuses(cx, slot));
             self.pause_or_resume(slot);
         }
     }

@@ -214,7 +214,7 @@ impl Node {
 
         // A target whose check hangs would hold back this node's watermark, and all targets that it
         // covers would look stale. List such targets as exceptions instead.
-        self.with_scheduler(Scheduler::except_hanging);
+        self.with_scheduler(Scheduler::exclude_hanging_targets);
         // Queue the early checks of targets on which a failing or recovered target depends.
         self.with_scheduler(Scheduler::review_dependencies);
 
@@ -317,7 +317,7 @@ impl Node {
         self.origins
             .publish(&mut self.shared.cluster, now, self.config.release);
         self.incidents
-            .publish_sinks(&mut self.shared.context(), self.verdicts.uplink());
+            .publish_sinks_and_isolation(&mut self.shared.context(), self.verdicts.uplink());
         self.apply_effects();
         self.with_scheduler(Scheduler::publish_watermarks);
 
@@ -463,7 +463,7 @@ impl Node {
 
     /// Invalidates everything that is derived from the list of members.
     fn members_changed(&mut self) {
-        self.incidents.members_are_old();
+        self.incidents.members_changed();
         self.shared.targets.members_changed();
         self.snapshot.invalidate_members();
         self.snapshot.invalidate();
@@ -588,7 +588,7 @@ impl Node {
         // The list of members shows how many targets each owns.
         self.snapshot.invalidate_members();
         let slot = change.slot;
-        let was_yielded_by_all = self.shared.staging.owned(slot).is_fallback;
+        let was_yielded_by_all = self.shared.staging.owned(slot).is_yielded_by_all;
         self.with_scheduler(|scheduler, cx| scheduler.assign(cx, change));
         if !self.shared.targets.is_live(slot) {
             return;

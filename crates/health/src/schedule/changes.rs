@@ -146,7 +146,7 @@ impl Scheduler {
 
         // The owner surely knows only a status that it has written itself since its last restart. One that
         // was merely chosen among concurrent writes does not count as its own.
-        let [owner_index, ..] = owned.three;
+        let [owner_index, ..] = owned.owner_and_standbys;
         let is_since_writers_restart = cx.freshness.writes_as(cx.cluster, &entry.by, origin);
         let writer_index = name_index(cx, &entry.by);
         let is_by_owner = writer_index == owner_index && !entry.is_chosen;

@@ -124,7 +124,7 @@ impl Scheduler {
         for slot in self.pace.drain_after_stall(now) {
             let active = &mut checks[slot.index()];
             active.is_queued = false;
-            active.is_overdue = false;
+            active.is_in_due_queue = false;
             if active.interval > SKIP_COSTS_MAX {
                 self.check_soon(checks, slot);
             } else {
@@ -217,7 +217,7 @@ impl Scheduler {
             active.is_queued = false;
             let is_from_due_queue = due.is_some();
             if is_from_due_queue {
-                active.is_overdue = false;
+                active.is_in_due_queue = false;
             }
 
             // The target may also have been deleted, moved or paused in the meantime.
@@ -292,7 +292,7 @@ impl Scheduler {
     /// Queues a due check that the limits hold back. Skips it if the target's previous one is still queued.
     fn queue_due_check(&mut self, active: &mut ActiveCheck, slot: Slot, due: Time) {
         active.is_queued = true;
-        let is_in_due_queue = active.is_overdue;
+        let is_in_due_queue = active.is_in_due_queue;
         if is_in_due_queue {
             self.totals.skipped += 1;
             self.overload.count_skipped();
@@ -301,7 +301,7 @@ impl Scheduler {
 
         // The target may also be in the queue of early checks. That is no substitute, because early
         // checks have the lowest priority and may wait for a long time.
-        active.is_overdue = true;
+        active.is_in_due_queue = true;
         let needed_since = active.last_start + active.interval;
         self.pace.queue_due(slot, due, needed_since);
     }

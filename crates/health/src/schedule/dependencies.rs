@@ -219,7 +219,7 @@ impl Scheduler {
 /// dependency with `fall: 2` is then checked every 40 s. At 10 s, a restart that both targets
 /// normally tolerate would become an outage of the dependency.
 fn pace_for(dependent: &Row, dependency: &Row) -> Duration {
-    let (interval, _) = dependent.pace();
+    let (interval, _) = dependent.interval_and_timeout();
     if dependent.is_outage() {
         return interval;
     }

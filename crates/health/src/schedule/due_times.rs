@@ -345,8 +345,8 @@ impl Ring {
         }
 
         // A jump of the clock is no stall, so the time that it has skipped does not make a check late.
-        let late_since = due.0.max(self.jumped_to);
-        if now.0.saturating_sub(late_since) > tolerance {
+        let overdue_since = due.0.max(self.jumped_to);
+        if now.0.saturating_sub(overdue_since) > tolerance {
             return Some(Next::Missed(self.skip_to(now.0 - tolerance)));
         }
 

@@ -45,7 +45,7 @@ fn due_after(at: NodeTime, row: &Row, interval: Duration) -> NodeTime {
 /// Whether a streak that the target's owner sent `age` ago is its latest: no check has been due since.
 pub(super) fn is_latest_streak(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
     let now = cx.clock.node(cx.now);
-    let (interval, _timeout) = row.pace();
+    let (interval, _timeout) = row.interval_and_timeout();
     let until_next = due_after(now, row, interval).0 - now.0;
     micros(age) + until_next < micros(interval)
 }
@@ -55,7 +55,7 @@ pub(super) fn is_latest_streak(cx: &Context<'_>, row: &Row, age: Duration) -> bo
 /// after an early check at 11:40.
 pub(crate) fn previous_due(cx: &Context<'_>, slot: Slot) -> Wall {
     let row = cx.row(slot);
-    let (interval, _timeout) = row.pace();
+    let (interval, _timeout) = row.interval_and_timeout();
     let last_start = cx.active[slot.index()].last_start;
     let started = cx.clock.node(last_start);
 
@@ -132,7 +132,7 @@ impl Lapse {
         }
 
         let now = cx.clock.node(cx.now);
-        let (interval, timeout) = row.pace();
+        let (interval, timeout) = row.interval_and_timeout();
         let next_due = due_after(now, row, interval);
         let last_due = NodeTime(next_due.0.checked_sub(micros(interval))?);
 

@@ -171,5 +171,5 @@ fn last_check_here(active: &ActiveCheck) -> Option<Dated> {
         return Some(checked);
     }
     let verdict_time = active.rule.verdict_time(active.interval);
-    Some(checked.min(active.passed.get()?.plus(verdict_time)))
+    Some(checked.min(active.passed_or_settled.get()?.plus(verdict_time)))
 }

@@ -5,8 +5,8 @@
 //! same schedule.
 //!
 //! - The *owner* checks a target and writes its status. A *standby* is a node that would take the
-//!   target over. `Owned::three` lists a target's owner and its first two standbys, each as the
-//!   index of its name.
+//!   target over. `Owned::owner_and_standbys` lists a target's owner and its first two standbys,
+//!   each as the index of its name.
 //! - An *active standby* checks the target without writing its status. The first standby becomes
 //!   active as soon as the owner is *suspected* of being dead.
 //! - A node that loses a target is *handing over*. It keeps checking for one interval plus a
@@ -47,7 +47,9 @@ pub(super) struct RoleReview {
 
 /// The number that stands for this node among the owners and standbys in an `Owned` record.
 fn own_index(cx: &mut Context<'_>) -> u16 {
-    cx.freshness.assignments.place(&cx.cluster.members().name)
+    cx.freshness
+        .assignments
+        .index_of_name(&cx.cluster.members().name)
 }
 
 /// Whether this node must check a target at once, because the `former` owner has yielded it. That
@@ -81,7 +83,7 @@ fn is_urgent_after_yield(
     // Waiting for the next due time takes too long if the interval is long. It also does once
     // several nodes have yielded the target: perhaps no node can check it, and each would add an
     // interval to the time until the user learns that.
-    let (interval, _timeout) = row.pace();
+    let (interval, _timeout) = row.interval_and_timeout();
     let yielding_nodes = || yields.nodes(row.name()).count();
     interval > PEER_TIMEOUT || yielding_nodes() > 2
 }
@@ -98,12 +100,12 @@ impl Scheduler {
         let slot = change.slot;
         let former_owner = change.before.first();
 
-        let [owner, first_standby, _] = cx.owned(slot).three;
+        let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
         let me = own_index(cx);
         let may_affect_role = me == owner
             || me == first_standby
             || cx.is_checked_here(slot)
-            || verdicts.must_retry(cx, slot);
+            || verdicts.must_check_despite_yield(cx, slot);
         if !may_affect_role {
             return None;
         }
@@ -135,7 +137,7 @@ impl Scheduler {
         lapse: Option<Lapse>,
     ) {
         let me = own_index(cx);
-        let [owner, first_standby, _] = cx.owned(slot).three;
+        let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
         let should_own = owner == me;
 
         // A node that does not own the target still checks it in two cases. Either it is the first
@@ -143,7 +145,7 @@ impl Scheduler {
         // present owner cannot check it either or is draining.
         let is_owner = |name: &Arc<str>| name_index(cx, name) == owner;
         let stands_in_for_suspect = first_standby == me && self.suspects.iter().any(is_owner);
-        let should_stand_by = stands_in_for_suspect || verdicts.must_retry(cx, slot);
+        let should_stand_by = stands_in_for_suspect || verdicts.must_check_despite_yield(cx, slot);
 
         if !cx.members().is_eligible(cx.zones_of(slot)) {
             // This node is outside the target's zones, so its results do not count, even during a handover.
@@ -177,7 +179,7 @@ impl Scheduler {
         active.owes_streak = active.in_flight || active.is_streak_dirty;
 
         self.set_role(cx, slot, Role::HandingOver, None);
-        self.disown(cx, slot);
+        self.drop_owner_state(cx, slot);
     }
 
     /// Gives this node a role for the target. If the node had no role before, it starts to check the target.
@@ -218,7 +220,7 @@ impl Scheduler {
         // there are no peers, or none of its owner and standbys was running then.
         let has_just_booted = cx.now.since(cx.members().began()) < SILENT_MAX;
         let is_first_role_since_boot = has_just_booted && last_start.is_none();
-        let had_running_peer = || cx.cluster.was_covered(slot);
+        let had_running_peer = || cx.cluster.had_running_peer(slot);
         let was_unattended = cx.is_alone || (is_first_role_since_boot && !had_running_peer());
 
         // The first check runs ahead of the schedule if the target's status is missing or may be
@@ -263,7 +265,7 @@ impl Scheduler {
         let mut last_start = active.last_start;
         match active.role {
             Role::None => return,
-            Role::Owner => self.disown(cx, slot),
+            Role::Owner => self.drop_owner_state(cx, slot),
             Role::ActiveStandby => self.keep_standby_streak(cx, slot),
             // The failures counted here, and the result of a running check, are lost with the role.
             // `Time::ZERO` stands for "never checked", so that this node repeats the check if the
@@ -282,7 +284,7 @@ impl Scheduler {
     }
 
     /// Drops the state that only a target's owner has.
-    pub(crate) fn disown(&mut self, cx: &mut Context<'_>, slot: Slot) {
+    pub(crate) fn drop_owner_state(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.leave_round(cx, cx.row(slot));
         // Delete the saved streak if the target has a new owner. A draining node, which hands over all its
         // targets, keeps the streak instead, because the new owner may be about to stop too.
@@ -367,7 +369,7 @@ impl Scheduler {
 
                 let is_affected = match suspect_index {
                     Some(suspect) => {
-                        let [owner, first_standby, _] = cx.owned(slot).three;
+                        let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
                         owner == suspect && first_standby == me
                     }
                     None => true,

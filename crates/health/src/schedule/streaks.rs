@@ -157,7 +157,7 @@ fn current_onset(cx: &Context<'_>, slot: Slot) -> Option<Onset> {
 
 /// Whether a check has passed on this node that is not known to precede the last pass in another node's `onset`.
 fn may_have_passed_later(cx: &Context<'_>, slot: Slot, onset: Option<Onset>) -> bool {
-    let Some(passed) = cx.active[slot.index()].passed.get() else {
+    let Some(passed) = cx.active[slot.index()].passed_or_settled.get() else {
         return false;
     };
     match (passed.time(), onset) {
@@ -188,7 +188,7 @@ pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
 }
 
 fn interval_of(row: &Row) -> Duration {
-    let (interval, _timeout) = row.pace();
+    let (interval, _timeout) = row.interval_and_timeout();
     interval
 }
 

@@ -9,16 +9,15 @@
 //!   round's start then becomes the *settled* watermark. While that lags, the owner also publishes
 //!   a *progress* watermark, which ignores pending verdicts (`progress.rs`).
 //! - A target is *hanging* if a late round still waits for it. A watermark can list a few targets
-//!   as *exceptions*, which it does not cover, so that they do not make all others stale. `Rounds`
-//!   calls these targets `behind`.
+//!   as *exceptions*, which it does not cover, so that they do not make all others stale.
 //! - Every node keeps a *checksum* of each owner's targets, and accepts a watermark only if the
 //!   owner's checksum matches. The *epoch* counts the changes of all checksums on this node. A
 //!   watermark does not cover a target whose epoch is higher than its own.
 //! - Every node keeps an [`Owned`] record for each target, by *slot* (the target's index). It holds
-//!   the target's epoch, and in `three` the indexes of the names of its owner and first two
-//!   standbys. `is_fallback` means that no node can probe the target. Changes to the record are
-//!   requested with `Effect::Owners`, and are not visible in `cx` until the node applies that
-//!   effect.
+//!   the target's epoch, and in `owner_and_standbys` the indexes of the names of its owner and
+//!   first two standbys. `is_yielded_by_all` means that no node can probe the target. Changes to
+//!   the record are requested with `Effect::Owners`, and are not visible in `cx` until the node
+//!   applies that effect.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,7 +58,7 @@ impl HangingSearch {
         let mut searches = BTreeMap::new();
         let mut search_for = |wanted, late_rounds: Vec<(Duration, Stamp)>| {
             for (interval, round) in late_rounds {
-                let exceptions = rounds.behind(interval);
+                let exceptions = rounds.exceptions(interval);
                 if exceptions.len() < EXCEPTIONS_MAX {
                     let search = Self {
                         round,
@@ -85,20 +84,25 @@ impl HangingSearch {
         active.stamp != self.round
             && (self.wanted == Wanted::AllUnfinished || !active.counters.is_at_rest())
             && active.counters.state != State::Paused
-            && !cx.freshness.rounds.behind(active.interval).contains(&slot)
+            && !cx
+                .freshness
+                .rounds
+                .exceptions(active.interval)
+                .contains(&slot)
             && is_watermarked(cx.row(slot), cx.owned(slot))
     }
 }
 
-/// Whether a target belongs in its owner's watermark. A target that no node can probe (`is_fallback`) is left
-/// out, because it would hold the watermark back, and because older releases assign it no owner.
+/// Whether a target belongs in its owner's watermark. A target that no node can probe
+/// (`is_yielded_by_all`) is left out, because it would hold the watermark back, and because older
+/// releases assign it no owner.
 pub(super) fn is_watermarked(row: &Row, owned: Owned) -> bool {
-    !row.is_paused() && !owned.is_fallback
+    !row.is_paused() && !owned.is_yielded_by_all
 }
 
 /// The number that stands for a node in [`Owned`] records. A new name is given one.
 pub(super) fn name_index(cx: &mut Context<'_>, name: &Arc<str>) -> u16 {
-    cx.freshness.assignments.place(name)
+    cx.freshness.assignments.index_of_name(name)
 }
 
 /// Returns a target's [`Owned`] record, in which `carried` is raised to the time of the last check
@@ -127,14 +131,14 @@ fn with_last_check_time(cx: &Context<'_>, slot: Slot) -> Owned {
 /// Returns the time of the owner's latest watermark of one kind (`basis`) that covers a target. It
 /// comes from the *view*, the snapshot that readers see, or has been received since.
 fn latest_watermark(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Dated> {
-    let (interval, _timeout) = row.pace();
+    let (interval, _timeout) = row.interval_and_timeout();
     let in_view = cx
         .view()
         .cluster()
         .and_then(|cluster_view| cluster_view.covered(owned, row.name(), interval, basis));
 
     // A live owner may have sent a newer one since the view was built.
-    let [owner_index, ..] = owned.three;
+    let [owner_index, ..] = owned.owner_and_standbys;
     let owner_name = cx
         .freshness
         .assignments
@@ -154,8 +158,8 @@ fn latest_watermark(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> 
 /// store in the target's record.
 pub(crate) fn update_checksum(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
     let row = cx.targets.rows().get(slot)?;
-    let [owner_index, ..] = owned.three;
-    let (interval, _timeout) = row.pace();
+    let [owner_index, ..] = owned.owner_and_standbys;
+    let (interval, _timeout) = row.interval_and_timeout();
     // There is one checksum for each owner and interval. A target outside all watermarks is in none.
     let checksum_key = is_watermarked(row, owned).then_some((owner_index, interval));
 
@@ -167,7 +171,7 @@ pub(crate) fn update_checksum(cx: &mut Context<'_>, slot: Slot, owned: Owned) ->
         Some(owner) if !Defect::WatermarkHoldsAtOnce.is_in(cx.defect) => row.foreign_to(owner),
         _ => 0,
     };
-    assignments.count(cx.now, slot, row.name(), checksum_key, foreign_status_hash)
+    assignments.move_to_checksum(cx.now, slot, row.name(), checksum_key, foreign_status_hash)
 }
 
 /// Takes a deleted target out of the checksum of its owner's targets.
@@ -175,13 +179,13 @@ pub(super) fn remove_from_checksum(cx: &mut Context<'_>, row: &Row) {
     let no_checksum = None;
     let no_foreign_status = 0;
     let assignments = &mut cx.freshness.assignments;
-    assignments.count(cx.now, row.slot, row.name(), no_checksum, no_foreign_status);
+    assignments.move_to_checksum(cx.now, row.slot, row.name(), no_checksum, no_foreign_status);
 }
 
 impl Scheduler {
     /// Records a change of a target's owner or standbys in its [`Owned`] record, and moves the
-    /// target to the checksum of its new owner. If this node owns the target and `is_fallback`
-    /// changes, the target also leaves or joins this node's round.
+    /// target to the checksum of its new owner. If this node owns the target and
+    /// `is_yielded_by_all` changes, the target also leaves or joins this node's round.
     pub(crate) fn assign(&mut self, cx: &mut Context<'_>, change: &Change) {
         let slot = change.slot;
 
@@ -197,7 +201,7 @@ impl Scheduler {
 
         // The former owner's watermarks stop covering the target, so keep the check time that they prove.
         let mut owned = cx.owned(slot);
-        let [former_owner, ..] = owned.three;
+        let [former_owner, ..] = owned.owner_and_standbys;
         let [new_owner, ..] = owners;
         if new_owner != former_owner {
             owned = with_last_check_time(cx, slot);
@@ -206,9 +210,9 @@ impl Scheduler {
         // A round must not wait for a target that no node can probe. Only one of the two calls
         // below changes the round: `leave_round` acts if the target belonged in it by the old
         // record, which `cx` still has, and `join_round_as` if it does by the new one.
-        let has_fallback_changed = owned.is_fallback != change.is_fallback;
-        owned.three = owners;
-        owned.is_fallback = change.is_fallback;
+        let has_fallback_changed = owned.is_yielded_by_all != change.is_fallback;
+        owned.owner_and_standbys = owners;
+        owned.is_yielded_by_all = change.is_fallback;
         if has_fallback_changed && cx.owns(slot) {
             self.leave_round(cx, cx.row(slot));
             self.join_round_as(cx, slot, owned);
@@ -221,7 +225,7 @@ impl Scheduler {
     }
 
     /// Saves a target's last check time, as known from watermarks. Call it before redefining the target.
-    pub(crate) fn carry_freshness(&mut self, cx: &Context<'_>, slot: Slot) {
+    pub(crate) fn save_last_check_time(&mut self, cx: &Context<'_>, slot: Slot) {
         let owned = with_last_check_time(cx, slot);
         self.effects.push_back(Effect::Owners(slot, owned));
     }
@@ -277,7 +281,7 @@ impl Scheduler {
     }
 
     /// Lets late watermarks advance by excluding the targets that hold them back. Call this once a second.
-    pub(crate) fn except_hanging(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn exclude_hanging_targets(&mut self, cx: &mut Context<'_>) {
         cx.freshness.rounds.advance_idle(cx.now);
         if !self.hanging.is_running() {
             self.hanging.begin(HangingSearch::searches(cx));
@@ -313,7 +317,7 @@ impl Scheduler {
                 cx.owns(slot) && active.interval == interval && search.includes(cx, slot, active)
             });
             if !slots.is_empty() {
-                cx.freshness.rounds.leave_behind(cx.now, interval, &slots);
+                cx.freshness.rounds.add_exceptions(cx.now, interval, &slots);
             }
         }
     }

@@ -32,7 +32,7 @@ pub(crate) struct ActiveCheck {
     /// The target is in one of the queues of checks, and that check is still wanted.
     pub(crate) is_queued: bool,
     /// The target is in the queue of checks that are due but could not start yet.
-    pub(crate) is_overdue: bool,
+    pub(crate) is_in_due_queue: bool,
     /// The last check started late. If the next check is skipped, that counts as a sign of overload.
     pub(crate) was_late: bool,
     /// Another check of the target became due while a check was in flight.
@@ -60,7 +60,7 @@ pub(crate) struct ActiveCheck {
     /// The start time of the last check that had a result.
     pub(crate) checked: Carried,
     /// The start time of the last check that passed or left no verdict pending.
-    pub(crate) passed: Carried,
+    pub(crate) passed_or_settled: Carried,
 }
 
 impl ActiveCheck {
@@ -74,9 +74,10 @@ impl ActiveCheck {
         self.counters.failures > 0
     }
 
-    /// The value of [`Self::passed`] on this process's clock; `None` if it is unset or precedes the process.
+    /// The value of [`Self::passed_or_settled`] on this process's clock; `None` if it is unset or
+    /// precedes the process.
     pub(crate) fn last_passed(&self) -> Option<Time> {
-        self.passed.get()?.time()
+        self.passed_or_settled.get()?.time()
     }
 
     /// Whether the last check confirmed the target's status and began at most two intervals ago. A target is

@@ -159,18 +159,20 @@ impl Row {
     }
 
     /// Whether the row's definition is the same allocation as `definition`, not merely equal bytes.
-    pub(crate) fn keeps(&self, definition: &Arc<[u8]>) -> bool {
+    pub(crate) fn shares_definition(&self, definition: &Arc<[u8]>) -> bool {
         Arc::ptr_eq(&self.definition, definition)
     }
 
     /// Whether the row's status is the same allocation as `entry`, not merely equal bytes.
-    pub(crate) fn keeps_entry(&self, entry: &Arc<[u8]>) -> bool {
+    pub(crate) fn shares_entry(&self, entry: &Arc<[u8]>) -> bool {
         Arc::ptr_eq(&self.status, entry)
     }
 
     /// Whether `other` is a clone of this row, and not only equal to it.
     pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
-        self.keeps(&other.definition) && self.keeps_entry(&other.status) && self.at == other.at
+        self.shares_definition(&other.definition)
+            && self.shares_entry(&other.status)
+            && self.at == other.at
     }
 
     /// Whether the config file's definition shadows (hides) a definition of the same name from the API.
@@ -277,9 +279,9 @@ impl Row {
         definition::probe_tag_in(&self.definition)
     }
 
-    /// The pace of the target's checks, as `(interval, timeout)`.
+    /// The interval and the timeout of the target's checks.
     #[must_use]
-    pub fn pace(&self) -> (Duration, Duration) {
+    pub fn interval_and_timeout(&self) -> (Duration, Duration) {
         definition::pace_in(&self.definition)
     }
 
@@ -459,7 +461,10 @@ mod tests {
             let row = row(&definition);
             assert_eq!(row.name(), &*definition.name);
             assert_eq!(row.shared_name(), definition.name);
-            assert_eq!(row.pace(), (definition.interval, definition.timeout));
+            assert_eq!(
+                row.interval_and_timeout(),
+                (definition.interval, definition.timeout)
+            );
             assert_eq!(row.group(), definition.group.as_deref());
             assert_eq!(row.probe_tag(), definition.probe.tag());
             assert_eq!(row.is_paused(), definition.paused);
@@ -508,9 +513,9 @@ mod tests {
         let fresh = Status::new(Wall(1));
         let origin = (Source::File, false);
         let row = Row::new(Slot(7), packed(&definition("web")), origin, &fresh, &None);
-        assert!(!row.keeps_entry(&bytes));
+        assert!(!row.shares_entry(&bytes));
         let row = row.with_entry((Arc::clone(&bytes), 4), State::Down);
-        assert!(row.keeps_entry(&bytes));
+        assert!(row.shares_entry(&bytes));
         assert_eq!(row.entry(), entry);
         let origin = (Source::File, true);
         let row = row.with_definition(packed(&definition("web")), origin);

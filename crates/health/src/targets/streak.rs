@@ -49,7 +49,7 @@ impl Counters {
 
     /// Returns the counters for a `down` verdict that is held back until peers confirm it. The deciding
     /// failure is counted, but the state stays unchanged.
-    pub(crate) fn held(mut self, rule: Rule) -> Self {
+    pub(crate) fn with_deciding_failure(mut self, rule: Rule) -> Self {
         self.failures = self.failures.saturating_add(1).max(rule.fall);
         self.window = window(self.window, rule, false);
         self

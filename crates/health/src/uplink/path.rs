@@ -44,7 +44,8 @@ pub(crate) struct Attempt {
 /// Whether a failure counts. Of several paths, the first of these decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Proof {
-    /// A test must decide. Pass `Input::Suspicion`, and evaluate again at each [`Output::Progress`].
+    /// A test must decide. Pass `Input::TestRequested`, and evaluate again at each
+    /// [`Output::TestFinished`].
     Pending,
     /// The failure counts.
     Given,
@@ -239,7 +240,7 @@ impl Path {
             _ => {}
         }
 
-        self.outputs.push(Output::Progress);
+        self.outputs.push(Output::TestFinished);
         has_begun_to_fail
     }
 
@@ -283,7 +284,8 @@ impl Path {
             self.cut_at = first.unwrap_or(now);
             self.level = self.apparent;
             self.counts_from = now;
-            self.outputs.extend([Output::Cut(true), Output::Progress]);
+            self.outputs
+                .extend([Output::Cut(true), Output::TestFinished]);
         }
     }
 
@@ -336,7 +338,7 @@ impl Path {
             is_slow && self.is_in_doubt() && self.responded >= Some(self.counts_from);
         self.proven = Some(at);
         self.restore(now);
-        self.outputs.push(Output::Progress);
+        self.outputs.push(Output::TestFinished);
     }
 
     fn restore(&mut self, now: Time) {

@@ -99,7 +99,7 @@ fn are_down(uplink: &mut Uplink, targets: &[&str], responding: &[&str]) -> bool 
                 since: started,
             };
             uplink.evaluate(now, &attempt, &mut 0);
-            uplink.handle(now, Input::Suspicion(None, false));
+            uplink.handle(now, Input::TestRequested(None, false));
             answer(uplink, now, responding);
             proof = uplink.evaluate(now, &attempt, &mut 0);
         }

@@ -32,7 +32,7 @@ pub(crate) struct Cause {
     pub(crate) detail: Option<Arc<str>>,
     /// How long the target had already been without a result when this cause appeared. The wait
     /// before the alert about the gap is that much shorter.
-    pub(crate) delay: Duration,
+    pub(crate) without_result_for: Duration,
 }
 
 impl Cause {
@@ -52,7 +52,7 @@ impl Cause {
         Self {
             reason,
             detail,
-            delay: Duration::ZERO,
+            without_result_for: Duration::ZERO,
         }
     }
 
@@ -83,7 +83,7 @@ impl Cause {
     }
 
     /// Whether a lost path is the cause: the whole uplink, or the way to one network.
-    pub(crate) const fn is_no_uplink(&self) -> bool {
+    pub(crate) const fn is_lost_path(&self) -> bool {
         self.reason.is_lost_path()
     }
 

@@ -74,11 +74,11 @@ impl Verdicts {
         owners: &[Arc<str>],
         is_reviewing: bool,
     ) {
-        self.late_since.retain(|name, _| owners.contains(name));
+        self.overdue_since.retain(|name, _| owners.contains(name));
         for name in owners {
-            self.late_since.entry(Arc::clone(name)).or_insert(cx.now);
+            self.overdue_since.entry(Arc::clone(name)).or_insert(cx.now);
         }
-        let long_overdue = self.long_overdue_owners(cx);
+        let reviewed_overdue_owners = self.long_overdue_owners(cx);
 
         // The pause before the next review begins when the one requested here has ended, so keep
         // moving its start until then. No alert is sent during a review, and a slow node would
@@ -88,15 +88,15 @@ impl Verdicts {
             self.late_reviewed_at = cx.now;
         }
 
-        // `self.long_overdue` holds the owners as of the last review. If there were none and are
-        // none, lateness has neither begun nor ended a gap.
-        let has_same_owners = self.long_overdue == long_overdue;
-        if has_same_owners && long_overdue.is_empty() {
+        // `self.reviewed_overdue_owners` holds the owners as of the last review. If there were none
+        // and are none, lateness has neither begun nor ended a gap.
+        let has_same_owners = self.reviewed_overdue_owners == reviewed_overdue_owners;
+        if has_same_owners && reviewed_overdue_owners.is_empty() {
             return;
         }
 
         if cx.now.since(self.late_reviewed_at) >= pause_between_reviews(cx, has_same_owners) {
-            self.long_overdue = long_overdue;
+            self.reviewed_overdue_owners = reviewed_overdue_owners;
             self.late_reviewed_at = cx.now;
             self.is_reviewing_late = true;
             self.effects.push_back(Effect::AllGapsChanged);
@@ -107,7 +107,7 @@ impl Verdicts {
     fn long_overdue_owners(&self, cx: &Context<'_>) -> Vec<Arc<str>> {
         // Every watermark is overdue after this node has slept, so count only the time since it woke.
         let woke = cx.continuity.woke();
-        self.late_since
+        self.overdue_since
             .iter()
             .filter(|(_, since)| cx.now.since(woke.max(**since)) >= RESTART)
             .map(|(name, _)| Arc::clone(name))
@@ -117,7 +117,7 @@ impl Verdicts {
     /// Whether the target is stale and its owner's watermarks have been overdue for at least `RESTART`.
     fn is_stale_at_overdue_owner(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let is_owner = |node: &Arc<str>| cx.cluster.ownership.is_owner(slot, node);
-        if !self.long_overdue.iter().any(is_owner) {
+        if !self.reviewed_overdue_owners.iter().any(is_owner) {
             return false;
         }
 
@@ -125,7 +125,7 @@ impl Verdicts {
         // written recently, because a watermark can take two intervals to cover a new target.
         let view = cx.view();
         let row = cx.row(slot);
-        let last_check_age = view.vouched(row).map(|at| at.age(cx.now));
+        let last_check_age = view.last_check_by_watermarks(row).map(|at| at.age(cx.now));
         view.is_stale(row, last_check_age) && view.is_stale_remotely(row, cx.now, || cx.wall())
     }
 
@@ -172,7 +172,7 @@ impl Verdicts {
         let row = cx.row(slot);
         let is_about_current_up = row.state() == State::Up && row.transition() == streak.transition;
         if is_about_current_up && streak.failures > 0 {
-            let (interval, _timeout) = row.pace();
+            let (interval, _timeout) = row.interval_and_timeout();
             let since_first_failure = interval * u32::from(streak.failures - 1);
             self.failing_elsewhere
                 .insert(slot, (cx.now, since_first_failure));
@@ -188,7 +188,7 @@ impl Verdicts {
 
         // The cause may name one lost path, such as "no response from" a private network. If the
         // whole uplink has proved to be lost since then, the alert should say that instead.
-        let describes_lost_path = cause.is_no_uplink() && cause.detail.is_some();
+        let describes_lost_path = cause.is_lost_path() && cause.detail.is_some();
         if describes_lost_path && self.uplink.is_offline() {
             let no_particular_path = None;
             let loss = self.uplink.describe_loss(slot, no_particular_path);
@@ -199,7 +199,7 @@ impl Verdicts {
         // The owner may have seen failures before its results stopped. No verdict came of them, so
         // the user has been without one since the first failure.
         if let Some(failing_for) = self.reported_failure(cx, slot) {
-            cause.delay = cause.delay.max(failing_for);
+            cause.without_result_for = cause.without_result_for.max(failing_for);
         }
         Some(cause)
     }
@@ -207,7 +207,7 @@ impl Verdicts {
     /// Returns how long a target has been failing, according to the peer that owns the target.
     pub(super) fn reported_failure(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let &(reported_at, lasted) = self.failing_elsewhere.get(&slot)?;
-        let (interval, _) = cx.row(slot).pace();
+        let (interval, _) = cx.row(slot).interval_and_timeout();
 
         // Ignore an old report. The target may have passed since then, and that update may have been lost.
         let report_age = cx.now.since(reported_at);

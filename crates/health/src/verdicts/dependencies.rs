@@ -122,7 +122,7 @@ impl Verdicts {
         // failure, to check the dependency and to report the result.
         let time_to_learn =
             dependent.definition.timeout + dependent.definition.interval.min(RECHECK);
-        let (_interval, check_timeout) = check.pace();
+        let (_interval, check_timeout) = check.interval_and_timeout();
         let report_due = after(
             onset.failed_at,
             time_to_learn + check_timeout + REPORT_TAKES,

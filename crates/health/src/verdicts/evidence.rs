@@ -10,7 +10,7 @@
 //! - A *witness* is another host on the same path: a sink (a destination for notifications), a
 //!   peer, a server or another target. A *test* of a path contacts its witnesses.
 //! - The [`Uplink`](crate::uplink::Uplink) is the state machine that runs the tests and knows which
-//!   paths work. An `Input::Suspicion` asks it for a test.
+//!   paths work. An `Input::TestRequested` asks it for a test.
 //! - A [`Symptom`] says how this node's network could have caused a failure: by `Silence` (no
 //!   response at all), a `Stall` (a response, then packet loss), a `Refusal` (by an offline router)
 //!   or in an `Unknown` way. A failure without a symptom, such as a 404, needs no proof.
@@ -219,7 +219,7 @@ impl Verdicts {
 
         // Most checks finish at once and need no test. So the test starts only if the check is
         // still running after `RETRANSMISSION`, which suggests that a packet was lost.
-        let (_interval, timeout) = cx.row(check.slot).pace();
+        let (_interval, timeout) = cx.row(check.slot).interval_and_timeout();
         if has_room_for_test(timeout) {
             let due = cx.now + RETRANSMISSION;
             self.decisive_checks
@@ -231,7 +231,7 @@ impl Verdicts {
     fn request_test(&mut self, now: Time, path: Option<PathId>) {
         let is_urgent = false;
         self.uplink
-            .handle(now, uplink::Input::Suspicion(path, is_urgent));
+            .handle(now, uplink::Input::TestRequested(path, is_urgent));
     }
 
     /// Handles the end of a sleep of this machine. The failures that were waiting for a test are
@@ -504,7 +504,7 @@ impl Verdicts {
             // too.
             let is_frequent = active.interval < RETRANSMISSION;
             let is_urgent = is_frequent || (is_decisive && !is_timeout(probed.result));
-            let suspicion = uplink::Input::Suspicion(path_of(route), is_urgent);
+            let suspicion = uplink::Input::TestRequested(path_of(route), is_urgent);
             self.uplink.handle(cx.now, suspicion);
         }
 
@@ -611,7 +611,7 @@ impl Verdicts {
 
     /// Tests the paths if a member is missing. This node's uplink may be the cause, and a later test would
     /// miss a loss that has ended by then.
-    pub(crate) fn update_witnesses(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn test_paths_if_member_missing(&mut self, cx: &mut Context<'_>) {
         if cx.members().missing().next().is_some() {
             self.request_test(cx.now, None);
         }
@@ -645,7 +645,7 @@ impl Verdicts {
     /// unless the check was inconclusive because another path, the one to the outside, is lost.
     fn deciding_path(&self, cx: &Context<'_>, slot: Slot) -> Option<&Path> {
         let own = self.uplink.get(cx.active[slot.index()].path);
-        let lacked_uplink = self.yields.cause(slot).is_some_and(Cause::is_no_uplink);
+        let lacked_uplink = self.yields.cause(slot).is_some_and(Cause::is_lost_path);
         self.first_cut_path(own).filter(|_| lacked_uplink).or(own)
     }
 
@@ -669,7 +669,7 @@ impl Verdicts {
                     self.contact_witness(cx, contact, address)
                 }
                 // A test has finished.
-                uplink::Output::Progress => self.reevaluate_unproven(cx),
+                uplink::Output::TestFinished => self.reevaluate_unproven(cx),
                 uplink::Output::Cut(true) => self.path_lost(cx),
                 uplink::Output::Cut(false) => self.path_returned(cx),
                 uplink::Output::Paths(paths) => self.report_paths(cx.now, paths),
@@ -793,7 +793,7 @@ impl Verdicts {
         // The checks that still wait may have started after the last test, so request a new one.
         for (path, is_urgent) in tests_needed {
             self.uplink
-                .handle(cx.now, uplink::Input::Suspicion(path, is_urgent));
+                .handle(cx.now, uplink::Input::TestRequested(path, is_urgent));
         }
     }
 }

@@ -92,7 +92,7 @@ struct Settings {
 impl Settings {
     /// The longest time that a zone with a live node needs for a verdict. The overall status waits this long.
     fn verdict_time(self, row: &Row) -> Duration {
-        let (interval, timeout) = row.pace();
+        let (interval, timeout) = row.interval_and_timeout();
         RESTART.max(interval * (u32::from(self.checks_per_verdict) + 1) + timeout)
     }
 }
@@ -391,7 +391,7 @@ impl Verdicts {
     ) -> ZoneState<'a> {
         // While a zone has no live node, its check is *masked*: shown as `unknown`. The rules need
         // the state that the zone last saw, which is in the real row behind the mask.
-        let real_row = cx.masked(check.slot).unwrap_or(check);
+        let real_row = cx.row_behind_mask(check.slot).unwrap_or(check);
         let state = real_row.state();
         let failure = (state != State::Up).then(|| real_row.status());
         let reason = failure
@@ -462,7 +462,7 @@ impl Verdicts {
         // target `down` at once, the notification would name only that zone. So wait briefly while
         // some zone still sees the target up.
         let is_up_somewhere = zones.iter().any(|zone| zone.saw_recently(State::Up));
-        let (_interval, timeout) = cx.row(slot).pace();
+        let (_interval, timeout) = cx.row(slot).interval_and_timeout();
         let delay_max = GATHER.min(timeout + SPREAD);
         let awaits_other_zones = is_going_down && is_up_somewhere && delayed_for < delay_max;
         if awaits_other_zones && !Defect::FirstZoneDecides.is_in(cx.defect) {

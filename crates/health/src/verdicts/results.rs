@@ -87,7 +87,7 @@ impl Verdicts {
     fn count_pass(&mut self, cx: &mut Context<'_>, slot: Slot, detail: Option<Arc<str>>) {
         let active = &mut cx.active[slot.index()];
         active.has_passed = true;
-        active.passed.raise(Dated::of(active.last_start));
+        active.passed_or_settled.raise(Dated::of(active.last_start));
 
         // Only a node that has seen a target fail may end its outage, because the target may be
         // failing only from other nodes. So `has_failed` stays set until the target is up again.
@@ -188,7 +188,7 @@ impl Verdicts {
     fn wait_for_heartbeat(&mut self, cx: &mut Context<'_>, slot: Slot) {
         // If the gap was due to this node's lost network, and that is back, heartbeats can arrive
         // again.
-        let lacked_uplink = self.yields.cause(slot).is_some_and(Cause::is_no_uplink);
+        let lacked_uplink = self.yields.cause(slot).is_some_and(Cause::is_lost_path);
         if lacked_uplink && !self.uplink.is_lost() {
             self.end_gap(cx, slot);
         }
@@ -286,10 +286,11 @@ impl Verdicts {
         match active.role {
             Role::None => {}
             // Counting has already moved the counters to the new state. A standby never writes a
-            // status, so that must be undone. For a `down`, `held` keeps the old state with a full
-            // streak of failures, so that one more failure suffices if this node becomes the owner.
+            // status, so that must be undone. For a `down`, `with_deciding_failure` keeps the old
+            // state with a full streak of failures, so that one more failure suffices if this node
+            // becomes the owner.
             Role::ActiveStandby => match new_state {
-                Some(State::Down) => active.counters = before.held(active.rule),
+                Some(State::Down) => active.counters = before.with_deciding_failure(active.rule),
                 Some(_) => active.counters = before,
                 None => {}
             },
@@ -315,9 +316,10 @@ impl Verdicts {
     ) {
         if state == State::Down && self.needs_votes(cx, slot) {
             // Counting has already moved the counters to `down`, but the state must not change
-            // before the votes are in. `held` returns the old state with a full streak of failures.
+            // before the votes are in. `with_deciding_failure` returns the old state with a full
+            // streak of failures.
             let active = &mut cx.active[slot.index()];
-            active.counters = before.held(active.rule);
+            active.counters = before.with_deciding_failure(active.rule);
             self.effects.push_back(Effect::CountersChanged(slot));
             self.request_votes(cx, slot, why);
         } else {
@@ -376,8 +378,7 @@ impl Verdicts {
         let check_rounds = &mut cx.freshness.rounds;
         active.stamp = check_rounds.rested(cx.now, slot, active.interval, began, active.stamp);
 
-        // Despite its name, `passed` also covers a failure that leaves no verdict pending.
-        active.passed.raise(Dated::of(began));
+        active.passed_or_settled.raise(Dated::of(began));
     }
 
     /// Whether this node may tell its peers that the stored status of a target is fresh. It must own the

@@ -188,7 +188,7 @@ impl Verdicts {
     /// the same winner among them. This writes the winner again, which replaces the others and
     /// counts as no new transition. It also logs that, and ends the outages of the losers in the
     /// journal if the winner is no outage.
-    pub(crate) fn collapse(&mut self, cx: &mut Context<'_>, slot: Slot) {
+    pub(crate) fn merge_concurrent_statuses(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let name = cx.row(slot).shared_name();
         let (Some(winner), concurrent_writes) = cx.cluster.held_status(&name) else {
             return;

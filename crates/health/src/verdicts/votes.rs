@@ -578,7 +578,7 @@ impl Verdicts {
         self.effects.push_back(Effect::CountersReset(slot));
 
         // The voters can check the target, so this node's earlier inconclusive checks are no gap.
-        let had_inconclusive_checks = self.yields.remove(slot);
+        let had_inconclusive_checks = self.yields.forget_inconclusive(slot);
         if had_inconclusive_checks {
             self.effects.push_back(Effect::GapChanged(slot));
         }

@@ -12,7 +12,7 @@
 //!
 //! A yield never stops the checks. If every eligible node has yielded, the first one still owns the
 //! target. The others keep checking it as *standbys*, which write no status, until one of them gets
-//! a conclusive result ([`Verdicts::must_retry`]).
+//! a conclusive result ([`Verdicts::must_check_despite_yield`]).
 //!
 //! A target for which no node gets a result has a *gap*, which `coverage.rs` derives from the state
 //! in this file. In a large cluster, it takes long until every node has yielded. A [`Relay`]
@@ -82,7 +82,7 @@ struct Relay {
 impl Relay {
     /// How long the target has had no result: the time before the first yield, plus the time since.
     fn without_result_for(&self, now: Time) -> Duration {
-        self.cause.delay + now.since(self.began)
+        self.cause.without_result_for + now.since(self.began)
     }
 }
 
@@ -126,7 +126,7 @@ impl Yields {
     ///
     /// `cause` is `None` if the present owner shows no sign of a gap. The target has one anyway if
     /// it has been passed on for long enough, and gets the cause of the first yield. In either
-    /// case, the `delay` (the time without a result) is raised to cover all the owners so far.
+    /// case, `without_result_for` is raised to cover all the owners so far.
     pub(super) fn cause_with_relay(
         &self,
         now: Time,
@@ -141,7 +141,7 @@ impl Yields {
             None if relay.is_gap => relay.cause.clone(),
             None => return None,
         };
-        cause.delay = cause.delay.max(relay.without_result_for(now));
+        cause.without_result_for = cause.without_result_for.max(relay.without_result_for(now));
         Some(cause)
     }
 
@@ -171,13 +171,13 @@ impl Yields {
     pub(crate) fn lack_uplink(&self) -> bool {
         self.inconclusive
             .values()
-            .any(|(_, cause)| cause.is_no_uplink())
+            .any(|(_, cause)| cause.is_lost_path())
     }
 
     /// Forgets the inconclusive checks of a target, with the retry that the first of them has
     /// scheduled and any verdict as a standby. Returns whether there were any such checks. The
     /// target's yields stay.
-    pub(super) fn remove(&mut self, slot: Slot) -> bool {
+    pub(super) fn forget_inconclusive(&mut self, slot: Slot) -> bool {
         self.standby_verdicts.remove(&slot);
         let inconclusive = self.inconclusive.remove(&slot);
         if let Some((since, _)) = inconclusive {
@@ -251,7 +251,7 @@ fn encode_cause(cause: &Cause, had_results: bool) -> Vec<u8> {
     w.bytes(cause.reason.description().as_bytes());
     w.bytes(cause.detail.as_deref().unwrap_or_default().as_bytes());
     if had_results {
-        w.number(cause.delay.as_secs());
+        w.number(cause.without_result_for.as_secs());
     }
     w.finish()
 }
@@ -347,7 +347,10 @@ impl Verdicts {
         if let Some(delay) = delay {
             relays.entry(slot).or_insert(Relay {
                 began: now,
-                cause: Cause { delay, ..cause },
+                cause: Cause {
+                    without_result_for: delay,
+                    ..cause
+                },
                 until: now,
                 is_gap: false,
             });
@@ -378,7 +381,8 @@ impl Verdicts {
         }
 
         // The member may now own targets that this node has yielded. This node may have kept
-        // checking them for lack of an able owner (`must_retry`), so have that decided again.
+        // checking them for lack of an able owner (`must_check_despite_yield`), so have that
+        // decided again.
         let yielded_here = self.yields.own.keys();
         for slot in yielded_here.filter_map(|target| cx.slot_of(target)) {
             if cx.cluster.ownership.is_owner(slot, name) {
@@ -390,7 +394,7 @@ impl Verdicts {
     /// Whether this node must keep checking a target that it has yielded, because the owner cannot
     /// be relied on: it has yielded the target too, or is *draining* (giving up its targets). A
     /// node that is still joining, or is isolated, counts as draining.
-    pub(crate) fn must_retry(&self, cx: &Context<'_>, slot: Slot) -> bool {
+    pub(crate) fn must_check_despite_yield(&self, cx: &Context<'_>, slot: Slot) -> bool {
         // Most nodes have yielded nothing, and then need not read the target's name.
         let own_yields = &self.yields.own;
         let has_yielded = !own_yields.is_empty() && own_yields.contains_key(cx.row(slot).name());
@@ -460,10 +464,10 @@ impl Verdicts {
         // a result. At most `fall - 1` can be of that kind, since one more makes a verdict.
         let active = &cx.active[slot.index()];
         let failures = active.counters.failures.min(active.rule.fall - 1);
-        cause.delay = active.interval * u32::from(failures);
+        cause.without_result_for = active.interval * u32::from(failures);
 
         // If the network is the cause, the uplink can say which part of it is lost.
-        if cause.is_no_uplink() {
+        if cause.is_lost_path() {
             let loss = self.uplink.describe_loss(slot, active.path);
             cause.reason = loss.reason.into();
             cause.detail = loss.detail;
@@ -477,7 +481,7 @@ impl Verdicts {
     fn record_inconclusive(&mut self, cx: &Context<'_>, slot: Slot, mut cause: Cause) -> Time {
         let since = if let Some((since, previous)) = self.yields.inconclusive.get(&slot) {
             // The delay is the time without a result before `since`, so later checks do not change it.
-            cause.delay = previous.delay;
+            cause.without_result_for = previous.without_result_for;
             *since
         } else {
             // This is the first such check, so a gap may begin. Try again soon, unless the next check is
@@ -589,7 +593,7 @@ impl Verdicts {
         self.end_yield_if_able(cx, slot);
 
         let had_relay = self.yields.end_relay(slot);
-        let was_inconclusive = self.yields.remove(slot);
+        let was_inconclusive = self.yields.forget_inconclusive(slot);
         if had_relay || was_inconclusive {
             self.effects.push_back(Effect::GapChanged(slot));
         }
@@ -603,7 +607,7 @@ impl Verdicts {
         }
         let name = cx.row(slot).shared_name();
         let why = self.yields.own.get(&name).map(|own| own.why);
-        if why == Some(YieldReason::CannotProbe) || self.must_retry(cx, slot) {
+        if why == Some(YieldReason::CannotProbe) || self.must_check_despite_yield(cx, slot) {
             self.take_back_target(cx, &name);
         }
     }
@@ -624,7 +628,7 @@ impl Verdicts {
         self.yields.own.insert(name, Yield { until, why });
 
         // The value is empty if no inconclusive check has caused the yield, as when this node was outvoted.
-        let had_results = cx.active[slot.index()].passed.get().is_some();
+        let had_results = cx.active[slot.index()].passed_or_settled.get().is_some();
         let value = match self.yields.cause(slot) {
             Some(cause) => encode_cause(cause, had_results),
             None => Vec::new(),
@@ -687,11 +691,12 @@ impl Verdicts {
     }
 
     /// Takes back the targets whose yields `selects` picks, except for those that this node [must
-    /// retry](Self::must_retry). It checks these anyway, and takes them back when it has a result.
+    /// retry](Self::must_check_despite_yield). It checks these anyway, and takes them back when it
+    /// has a result.
     fn take_back_where(&mut self, cx: &mut Context<'_>, selects: impl Fn(Yield) -> bool) {
         let is_retried = |name: &str| {
             cx.known(name)
-                .is_some_and(|entry| self.must_retry(cx, entry.slot))
+                .is_some_and(|entry| self.must_check_despite_yield(cx, entry.slot))
         };
         let yielded = self.yields.own.iter();
         let ended = yielded.filter(|(name, own)| selects(**own) && !is_retried(name));

@@ -122,7 +122,7 @@ impl<'a> Recency<'a> {
     /// recovery. A restart forgets the checks, so the end of the previous process then stands in.
     fn unchecked_since(&self, row: &Row) -> Wall {
         let wall = self.observer.wall();
-        let (interval, _) = row.pace();
+        let (interval, _) = row.interval_and_timeout();
         let due = self.confirmed_ago(row).map(|age| {
             let millis = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
             let due = after(Wall(wall.0.saturating_sub(millis)), interval);
@@ -146,7 +146,10 @@ impl<'a> Recency<'a> {
             .observer
             .last_pass(row.slot)
             .map(|at| self.now.since(at));
-        let reported = self.view.vouched(row).map(|at| at.age(self.now));
+        let reported = self
+            .view
+            .last_check_by_watermarks(row)
+            .map(|at| at.age(self.now));
         own.into_iter().chain(reported).min()
     }
 
@@ -184,7 +187,7 @@ impl<'a> Recency<'a> {
                 .filter(|it| it.was_current && self.trusts_last_run)
         };
         self.is_checked_here(row) && is_recent(self.own_result(row).map(|at| self.now.since(at)))
-            || is_recent(view.vouched(row).map(|at| at.age(self.now)))
+            || is_recent(view.last_check_by_watermarks(row).map(|at| at.age(self.now)))
             // A recent status means that the target has just been checked or defined.
             || is_recent(Some(age(row.since())))
             || is_recent(last_run().map(|it| age(it.until)))
@@ -208,11 +211,11 @@ impl<'a> Recency<'a> {
 
 impl View {
     /// When the target was last checked, according to the watermarks of its current or previous owner.
-    pub(crate) fn vouched(&self, row: &Row) -> Option<Dated> {
+    pub(crate) fn last_check_by_watermarks(&self, row: &Row) -> Option<Dated> {
         let owned = self.owned(row.slot);
         let covered = |basis| {
             self.cluster()?
-                .covered(owned, row.name(), row.pace().0, basis)
+                .covered(owned, row.name(), row.interval_and_timeout().0, basis)
         };
         let mut settled = covered(Basis::Settled);
         if self.cluster().is_some_and(|it| it.awaits_takeover(owned)) {

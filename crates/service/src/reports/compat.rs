@@ -198,7 +198,7 @@ impl<'a> Conversion<'a> {
     ) -> Result<Vec<(Span, Summary)>, Error> {
         let incidents = self.incidents_of(row, read_at);
         let checked_at = row.status().recent.first().map(|transition| transition.at);
-        let lag_ms = 2 * row.pace().0.as_millis() as i64;
+        let lag_ms = 2 * row.interval_and_timeout().0.as_millis() as i64;
         let started = self.handle.clock().wall_at(Time::ZERO);
 
         let recorded = Recorded {

@@ -66,7 +66,7 @@ impl Evaluation<'_> {
 
                 // An incident keeps its group open only if the sink is known to have received its
                 // alert. If a retry succeeds later, that reopens the group.
-                let was_ever_delivered = record.times > 0;
+                let was_ever_delivered = record.delivery_count > 0;
                 if was_ever_delivered {
                     let most_severe = open_kind.map_or(record.kind, |kind| kind.min(record.kind));
                     *open_kind = Some(most_severe);
@@ -89,8 +89,9 @@ impl Evaluation<'_> {
     fn push_recovery(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
         let mut record = record.clone();
         // `reached` lists the recipients that can be skipped, because they have the last message.
-        // If that was the alert and not this recovery (`is_ending`), they need the recovery too.
-        if !record.is_ending {
+        // If that was the alert and not this recovery (`reached_is_for_recovery`), they need the
+        // recovery too.
+        if !record.reached_is_for_recovery {
             record.reached.clear();
         }
         self.push(id, Act::Ends, record);

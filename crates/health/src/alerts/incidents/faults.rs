@@ -49,7 +49,7 @@ impl Incidents {
     fn write_faults(&mut self, cx: &mut Context<'_>) {
         let me = Arc::clone(&cx.members().name);
         let is_member = |name: &str| *name == *me || cx.members().knows(name);
-        let mut orphans = self.faults.orphans(cx.now, is_member);
+        let mut orphans = self.faults.track_orphans(cx.now, is_member);
         // Every node notes how long those entries have been orphaned, but only the live member
         // whose name sorts first deletes them.
         orphans.retain(|_| cx.cluster.is_first());

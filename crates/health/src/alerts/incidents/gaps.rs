@@ -129,7 +129,7 @@ impl Waits {
             JOB_GAP_GRACE / 2
         } else if is_domain {
             DOMAIN_GAP_GRACE / 2
-        } else if cause.is_no_uplink() {
+        } else if cause.is_lost_path() {
             // A lost uplink gets the same short wait as a job, instead of the `GAP_GRACE` of a lost
             // zone, because all targets become reachable at the same time when an uplink returns.
             JOB_GAP_GRACE
@@ -207,7 +207,11 @@ impl Gaps {
         // The target may have been without a result for `cause.delay` already, which counts towards
         // the wait. This is a second estimate of when the gap is due, not a further discount: the
         // earlier of the two applies.
-        let sooner = now + waits.full.saturating_sub(cause.delay).max(waits.least);
+        let sooner = now
+            + waits
+                .full
+                .saturating_sub(cause.without_result_for)
+                .max(waits.least);
         if let Stage::Young { due } = gap.stage
             && sooner < due
         {

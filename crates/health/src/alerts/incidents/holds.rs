@@ -57,7 +57,7 @@ pub(crate) enum Effect {
     /// Check the target ahead of its schedule.
     CheckSoon(Slot),
     /// Set `resumed` in the target's status.
-    Resume(Slot, Option<Wall>),
+    SetResumed(Slot, Option<Wall>),
     /// Make a job `unknown` until its first run after the maintenance window that ended at this time.
     Excuse(Slot, Wall),
 }
@@ -265,7 +265,7 @@ impl Holds {
             self.work_done += MATCHES_PER_TARGET;
             // A target whose zones have no live node is shown as `unknown`, so prefer its stored
             // row. A target that has been removed has neither.
-            let stored_row = cx.masked(slot);
+            let stored_row = cx.row_behind_mask(slot);
             if let Some(row) = stored_row.or_else(|| cx.targets.rows().get(slot)) {
                 self.examine(cx, sources, &row.open(), probes);
             }

@@ -25,7 +25,7 @@ use base::{Duration, NodeId, Wall};
 use super::Incidents;
 use super::absences::{Why, name_in_id};
 use super::gaps::{Gaps, unseen_member_key};
-use crate::alerts::{self, Able, Key, Subject};
+use crate::alerts::{self, Key, Subject, UsableSinks};
 use crate::context::Context;
 use crate::timing::RESTART;
 use crate::uplink::Uplink;
@@ -233,9 +233,10 @@ impl Incidents {
         !self.alerts.nodes_with_incidents().is_empty()
     }
 
-    /// Deletes what [`Self::publish_sinks`] has written on a node that is no longer a member.
+    /// Deletes what [`Self::publish_sinks_and_isolation`] has written on a node that is no longer a
+    /// member.
     pub(crate) fn delete_announcements_of(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
-        for key in [Key::Able, Key::Isolation].map(|key| key(Arc::clone(name))) {
+        for key in [Key::UsableSinks, Key::Isolation].map(|key| key(Arc::clone(name))) {
             if cx.cluster.store.get(&key.to_bytes()).is_some() {
                 self.write_entry(cx, key, None);
             }
@@ -290,7 +291,7 @@ impl Incidents {
     /// Writes two store entries about this node, each only if it has changed: the sinks that it can
     /// send to, and whether it is isolated. Peers need the first to choose who sends alerts, and
     /// the second to raise an alert about this node. Called once a second.
-    pub(crate) fn publish_sinks(&mut self, cx: &mut Context<'_>, uplink: &Uplink) {
+    pub(crate) fn publish_sinks_and_isolation(&mut self, cx: &mut Context<'_>, uplink: &Uplink) {
         let cluster = &*cx.cluster;
         let me = Arc::clone(&cx.members().name);
         if !cluster.members().is_ready() {
@@ -300,14 +301,14 @@ impl Incidents {
         // The incarnation grows with each restart, so peers can tell a list from an earlier
         // process.
         let incarnation = cluster.members().membership.me().incarnation.0;
-        let able = Able::new(incarnation, self.alerts.sinks());
+        let able = UsableSinks::new(incarnation, self.alerts.sinks());
         let is_outdated = match self.announced_sinks.get(&me) {
             Some(published) => !published.is_current(&able),
             // A node without sinks publishes nothing, unless it has an entry to correct.
             None => self.has_sinks,
         };
         if is_outdated {
-            self.write_entry(cx, Key::Able(Arc::clone(&me)), Some(able.encode()));
+            self.write_entry(cx, Key::UsableSinks(Arc::clone(&me)), Some(able.encode()));
         }
 
         // A node is isolated if no target responds to it, while its peers keep reaching them.

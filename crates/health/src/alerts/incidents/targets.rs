@@ -43,7 +43,8 @@ impl Incidents {
     /// gaps and absences, requests early checks, and touches the targets whose waits are over.
     /// Called once a second.
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
-        self.alerts.await_targets(cx.cluster.revision.is_pending);
+        self.alerts
+            .set_revision_pending(cx.cluster.revision.is_pending);
         self.touched.extend(self.gaps.promote_due(cx.now));
 
         self.update_zone_losses(cx.now);
@@ -266,7 +267,7 @@ impl Incidents {
         let is_report_a_gap = waited >= limit && (is_owner_flapping || keeps_gap_open);
 
         let with_time_waited = |cause: Cause| Cause {
-            delay: waited.max(cause.delay),
+            without_result_for: waited.max(cause.without_result_for),
             ..cause
         };
         if is_report_a_gap {
@@ -497,7 +498,7 @@ impl Incidents {
         let is_old = after(began, OLD_NEWS) < wall || began > after(wall, CLOCK_AHEAD);
 
         // The last check lacked the uplink, which has returned since.
-        let is_reconnected = cause.is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
+        let is_reconnected = cause.is_some_and(Cause::is_lost_path) && !verdicts.uplink().is_lost();
 
         // The state machine treats a gap as a kind of outage, so exclude that.
         let is_known = self.alerts.has_outage(row.name()) && !self.alerts.has_gap(row.name());
@@ -535,11 +536,11 @@ impl Incidents {
         let wall = cx.wall();
         let last_change = last_real_change(row);
         self.findings
-            .record_start(slot, wall, last_change, cause.delay);
+            .record_start(slot, wall, last_change, cause.without_result_for);
 
         // A new gap may take over the start of one from before this node's restart. If a check has
         // passed on this node, the gap is a different one, and starts now.
-        let has_passed_here = cx.active[slot.index()].passed.get().is_some();
+        let has_passed_here = cx.active[slot.index()].passed_or_settled.get().is_some();
         let earliest_start = if has_passed_here { wall } else { last_change };
         let incident_start =
             self.gaps
@@ -547,7 +548,7 @@ impl Incidents {
 
         // If the cause has just gone, the next check may end the gap, so its alert waits for that
         // check.
-        let uplink_returned = cx.continuity.reconnected().filter(|_| cause.is_no_uplink());
+        let uplink_returned = cx.continuity.reconnected().filter(|_| cause.is_lost_path());
         let zone_returned = self.gaps.zone_returned_at(slot);
         match incident_start {
             Some(since) => Gap::Lasting {

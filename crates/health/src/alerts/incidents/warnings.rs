@@ -182,7 +182,7 @@ fn with_asset_name(
 
 impl Incidents {
     /// Notes a slot's new definition, or its removal.
-    pub(crate) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
+    pub(crate) fn definition_changed(&mut self, slot: Slot, definition: Option<&Definition>) {
         self.thresholds.define(slot, definition);
         self.dependents.define(slot, definition);
     }

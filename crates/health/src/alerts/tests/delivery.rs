@@ -284,7 +284,7 @@ fn a_sink_that_no_node_can_send_to_is_reported_as_failing() {
     assert_eq!(harness.failure_flags(), (true, false));
     harness.handle(Input::Members(vec![(
         Member::new("b"),
-        Able::new(0, ["chat"].into_iter()),
+        UsableSinks::new(0, ["chat"].into_iter()),
     )]));
     harness.seconds(1);
     assert_eq!(harness.failure_flags(), (false, false));
@@ -296,7 +296,10 @@ fn other_nodes_see_that_a_sink_is_throttled() {
         let mut peer = Harness::new();
         peer.entries = sender.entries.clone();
         peer.boot();
-        let sender = (Member::new("b"), Able::new(0, ["oncall"].into_iter()));
+        let sender = (
+            Member::new("b"),
+            UsableSinks::new(0, ["oncall"].into_iter()),
+        );
         peer.handle(Input::Members(vec![sender]));
         peer.seconds(1);
         peer.failure_flags().0
@@ -360,7 +363,7 @@ fn an_outage_record_that_arrives_before_the_down_status_causes_no_false_recovery
     let mut records = DeliveryRecord::decode_all([harness.entries[&key].as_slice()]);
     records.push(DeliveryRecord {
         is_delivered: true,
-        times: 1,
+        delivery_count: 1,
         ..DeliveryRecord::new(&outage, harness.wall())
     });
     let entries = vec![DeliveryRecord::encode_all(&records)];

@@ -52,7 +52,7 @@ const NONE: Class = (NOBODY, 0);
 
 impl Assignments {
     /// Interns a member's name and returns its index.
-    pub(crate) fn place(&mut self, name: &Arc<str>) -> u16 {
+    pub(crate) fn index_of_name(&mut self, name: &Arc<str>) -> u16 {
         if let Some(&member_index) = self.member_indexes.get(name) {
             return member_index;
         }
@@ -71,7 +71,7 @@ impl Assignments {
     }
 
     /// The names that have an index.
-    pub(crate) fn placed(&self) -> impl Iterator<Item = &Arc<str>> {
+    pub(crate) fn indexed_names(&self) -> impl Iterator<Item = &Arc<str>> {
         self.member_indexes.keys()
     }
 
@@ -96,7 +96,7 @@ impl Assignments {
     /// Moves the target in `slot` to the checksum that `of` selects by owner index and interval. `None` means
     /// that the target has no owner. `foreign` is the hash of the target's status, or 0 if the owner wrote
     /// that status. Returns the new value of the change counter `epoch` if anything changed.
-    pub(crate) fn count(
+    pub(crate) fn move_to_checksum(
         &mut self,
         now: Time,
         slot: Slot,
@@ -220,8 +220,8 @@ mod tests {
 
     fn with_two_members() -> (Assignments, u16, u16) {
         let mut assignments = Assignments::default();
-        let a = assignments.place(&"a".into());
-        let b = assignments.place(&"b".into());
+        let a = assignments.index_of_name(&"a".into());
+        let b = assignments.index_of_name(&"b".into());
         (assignments, a, b)
     }
 
@@ -231,8 +231,8 @@ mod tests {
             let mut rng = Rng::new(seed);
             let (mut mine, a, b) = with_two_members();
             let mut theirs = Assignments::default();
-            let their_b = theirs.place(&"b".into());
-            let their_a = theirs.place(&"a".into());
+            let their_b = theirs.index_of_name(&"b".into());
+            let their_a = theirs.index_of_name(&"a".into());
             for _ in 0..200 {
                 let slot = u32::try_from(rng.below(20)).unwrap();
                 let interval = SECOND * u32::try_from(1 + rng.below(2)).unwrap();
@@ -242,8 +242,8 @@ mod tests {
                 let here = of.map(|(is_a, i)| (member_index(is_a, a, b), i));
                 let there = of.map(|(is_a, i)| (member_index(is_a, their_a, their_b), i));
                 let now = Time(rng.below(1_000));
-                mine.count(now, Slot(slot), &name, here, 0);
-                theirs.count(now, Slot(19 - slot), &name, there, 0);
+                mine.move_to_checksum(now, Slot(slot), &name, here, 0);
+                theirs.move_to_checksum(now, Slot(19 - slot), &name, there, 0);
             }
             for (owner, interval) in [("a", SECOND), ("b", SECOND), ("a", SECOND * 2)] {
                 let mine = mine.of(owner, interval);
@@ -256,9 +256,9 @@ mod tests {
     #[test]
     fn looking_up_a_recent_checksum_returns_the_epoch_in_which_it_was_set() {
         let (mut assignments, a, _) = with_two_members();
-        let first = assignments.count(Time(1), Slot(0), "t0", Some((a, SECOND)), 0);
+        let first = assignments.move_to_checksum(Time(1), Slot(0), "t0", Some((a, SECOND)), 0);
         let (_, before) = assignments.of("a", SECOND);
-        let second = assignments.count(Time(2), Slot(1), "t1", Some((a, SECOND)), 0);
+        let second = assignments.move_to_checksum(Time(2), Slot(1), "t1", Some((a, SECOND)), 0);
         let (count, after) = assignments.of("a", SECOND);
         assert_eq!(count, 2);
         assert_eq!(assignments.epoch("a", SECOND, before), first);
@@ -267,7 +267,7 @@ mod tests {
         assert_eq!(assignments.epoch("a", SECOND, 77), None);
         assert_eq!(assignments.epoch("b", SECOND, before), None);
         assert_eq!(
-            assignments.count(Time(3), Slot(1), "t1", Some((a, SECOND)), 0),
+            assignments.move_to_checksum(Time(3), Slot(1), "t1", Some((a, SECOND)), 0),
             None
         );
     }
@@ -275,13 +275,13 @@ mod tests {
     #[test]
     fn a_target_that_changes_owner_or_interval_is_removed_from_its_previous_checksum() {
         let (mut assignments, a, b) = with_two_members();
-        assignments.count(Time(1), Slot(0), "t0", Some((a, SECOND)), 0);
-        assignments.count(Time(2), Slot(0), "t0", Some((b, SECOND)), 0);
+        assignments.move_to_checksum(Time(1), Slot(0), "t0", Some((a, SECOND)), 0);
+        assignments.move_to_checksum(Time(2), Slot(0), "t0", Some((b, SECOND)), 0);
         assert_eq!(assignments.of("a", SECOND), (0, 0));
         assert_eq!(assignments.of("b", SECOND).0, 1);
-        assignments.count(Time(3), Slot(0), "t0", Some((b, SECOND * 2)), 0);
+        assignments.move_to_checksum(Time(3), Slot(0), "t0", Some((b, SECOND * 2)), 0);
         assert_eq!(assignments.of("b", SECOND), (0, 0));
-        assignments.count(Time(4), Slot(0), "t0", None, 0);
+        assignments.move_to_checksum(Time(4), Slot(0), "t0", None, 0);
         assert_eq!(assignments.of("b", SECOND * 2), (0, 0));
     }
 
@@ -296,7 +296,7 @@ mod tests {
                 let foreign = if rng.chance(50) { 0 } else { 1 + rng.below(3) };
                 let of = (!rng.chance(10)).then_some((if rng.chance(50) { a } else { b }, SECOND));
                 let name = format!("t{slot}");
-                let epoch = mine.count(Time(n), Slot(slot), &name, of, foreign);
+                let epoch = mine.move_to_checksum(Time(n), Slot(slot), &name, of, foreign);
                 let now = of.map(|of| (of, foreign));
                 let before = last.insert(slot, now).flatten();
                 assert_eq!(epoch.is_some(), before != now, "seed {seed}");
@@ -305,7 +305,7 @@ mod tests {
             let (mut theirs, ..) = with_two_members();
             for (slot, now) in &last {
                 let (of, foreign) = now.map_or((None, 0), |(of, foreign)| (Some(of), foreign));
-                theirs.count(Time(0), Slot(*slot), &format!("t{slot}"), of, foreign);
+                theirs.move_to_checksum(Time(0), Slot(*slot), &format!("t{slot}"), of, foreign);
             }
             for owner in ["a", "b"] {
                 let mine = mine.of(owner, SECOND);
@@ -320,25 +320,31 @@ mod tests {
     #[test]
     fn only_recent_checksums_are_kept() {
         let (mut assignments, a, _) = with_two_members();
-        assignments.count(Time(0), Slot(0), "t0", Some((a, SECOND)), 0);
+        assignments.move_to_checksum(Time(0), Slot(0), "t0", Some((a, SECOND)), 0);
         let (_, first) = assignments.of("a", SECOND);
         for n in 1..=40 {
-            assignments.count(
+            assignments.move_to_checksum(
                 Time(n),
                 Slot(1),
                 "t1",
                 (n % 2 == 1).then_some((a, SECOND)),
                 0,
             );
-            assignments.count(Time(n), Slot(2), &format!("u{n}"), Some((a, SECOND)), 0);
-            assignments.count(Time(n), Slot(2), &format!("u{n}"), None, 0);
+            assignments.move_to_checksum(Time(n), Slot(2), &format!("u{n}"), Some((a, SECOND)), 0);
+            assignments.move_to_checksum(Time(n), Slot(2), &format!("u{n}"), None, 0);
         }
         assert!(
             assignments.epoch("a", SECOND, first).is_some(),
             "the checksum has returned to this value"
         );
         for n in 0..20 {
-            assignments.count(Time(50 + n), Slot(10 + n as u32), "v", Some((a, SECOND)), 0);
+            assignments.move_to_checksum(
+                Time(50 + n),
+                Slot(10 + n as u32),
+                "v",
+                Some((a, SECOND)),
+                0,
+            );
         }
         assert_eq!(assignments.epoch("a", SECOND, first), None);
         let assignment = assignments.assignments.values().next().unwrap();

@@ -24,13 +24,14 @@ struct Class {
     /// When the latest target was added.
     joined: Time,
     total: usize,
-    /// The number of targets that this round still waits for. Those in `behind` are not counted.
+    /// The number of targets that this round still waits for. Those in `exceptions` are not
+    /// counted.
     remaining: usize,
     /// The start of the last completed round.
     watermark: Option<Time>,
     /// The targets that the watermark does not cover, called its *exceptions*. Since the watermark's time,
     /// these targets have had no check, or only checks that left a verdict pending.
-    behind: BTreeSet<Slot>,
+    exceptions: BTreeSet<Slot>,
 }
 
 /// The watermark rounds of all intervals.
@@ -49,11 +50,11 @@ impl Rounds {
             total: 0,
             remaining: 0,
             watermark: None,
-            behind: BTreeSet::new(),
+            exceptions: BTreeSet::new(),
         });
         class.joined = now;
         // The current watermark says nothing about a new target, so list the target as an exception.
-        if class.behind.insert(slot) {
+        if class.exceptions.insert(slot) {
             class.total += 1;
         }
     }
@@ -64,7 +65,7 @@ impl Rounds {
             return;
         };
         class.total -= 1;
-        if !class.behind.remove(&slot) && stamp.0 != class.round {
+        if !class.exceptions.remove(&slot) && stamp.0 != class.round {
             class.remaining -= 1;
         }
         if class.total == 0 {
@@ -89,14 +90,14 @@ impl Rounds {
         };
 
         let in_round = began >= class.began;
-        let is_behind = class.behind.contains(&slot);
+        let is_behind = class.exceptions.contains(&slot);
         let done = Stamp(class.round);
         if is_behind {
             // If this check started before the watermark's time, the watermark cannot cover the target yet.
             if class.watermark.is_some_and(|watermark| began < watermark) {
                 return stamp;
             }
-            class.behind.remove(&slot);
+            class.exceptions.remove(&slot);
             if !in_round {
                 // The check started after the watermark's time but before this round, so this round must wait
                 // for another check of the target.
@@ -139,11 +140,12 @@ impl Rounds {
             .collect()
     }
 
-    /// Advances the watermark of each idle interval, which is one whose targets are all excluded (`behind`).
-    /// Such an interval never completes a round, so without this call peers would consider this node late.
+    /// Advances the watermark of each idle interval, which is one whose targets are all excluded
+    /// (`exceptions`). Such an interval never completes a round, so without this call peers would
+    /// consider this node late.
     pub(crate) fn advance_idle(&mut self, now: Time) {
         for (interval, class) in &mut self.classes {
-            let is_idle = class.behind.len() == class.total && class.total <= EXCEPTIONS_MAX;
+            let is_idle = class.exceptions.len() == class.total && class.total <= EXCEPTIONS_MAX;
             if is_idle && now.since(class.began) > *interval {
                 (class.watermark, class.began) = (Some(class.began), now);
             }
@@ -151,22 +153,24 @@ impl Rounds {
     }
 
     /// The targets that the watermark of this interval does not cover.
-    pub(crate) fn behind(&self, interval: Duration) -> &BTreeSet<Slot> {
+    pub(crate) fn exceptions(&self, interval: Duration) -> &BTreeSet<Slot> {
         static NONE: BTreeSet<Slot> = BTreeSet::new();
-        self.classes.get(&interval).map_or(&NONE, |it| &it.behind)
+        self.classes
+            .get(&interval)
+            .map_or(&NONE, |it| &it.exceptions)
     }
 
     /// Excludes these targets from the watermark, so that the round can end without them. Does nothing if the
     /// watermark would have too many exceptions.
-    pub(crate) fn leave_behind(&mut self, now: Time, interval: Duration, slots: &[Slot]) {
+    pub(crate) fn add_exceptions(&mut self, now: Time, interval: Duration, slots: &[Slot]) {
         let Some(class) = self.classes.get_mut(&interval) else {
             return;
         };
-        if class.behind.len() + slots.len() > EXCEPTIONS_MAX {
+        if class.exceptions.len() + slots.len() > EXCEPTIONS_MAX {
             return;
         }
         for &slot in slots {
-            if class.behind.insert(slot) {
+            if class.exceptions.insert(slot) {
                 class.remaining -= 1;
             }
         }
@@ -177,10 +181,10 @@ impl Rounds {
     pub(crate) fn watermarks(
         &self,
     ) -> impl Iterator<Item = (Duration, Time, usize, &BTreeSet<Slot>)> {
-        let few = |class: &&Class| class.behind.len() <= EXCEPTIONS_MAX;
+        let few = |class: &&Class| class.exceptions.len() <= EXCEPTIONS_MAX;
         let covered = self.classes.iter().filter(move |(_, class)| few(class));
         covered.filter_map(|(interval, class)| {
-            Some((*interval, class.watermark?, class.total, &class.behind))
+            Some((*interval, class.watermark?, class.total, &class.exceptions))
         })
     }
 
@@ -192,8 +196,8 @@ impl Rounds {
             let age_max = Self::age_max(**interval);
             // A target that this node has just taken over is covered only by the previous owner's watermark.
             // That watermark is about to expire, so the interval counts as lagging.
-            let omits_new = !class.behind.is_empty() && now.since(class.joined) <= age_max;
-            class.behind.len() > EXCEPTIONS_MAX || now.since(at) > age_max || omits_new
+            let omits_new = !class.exceptions.is_empty() && now.since(class.joined) <= age_max;
+            class.exceptions.len() > EXCEPTIONS_MAX || now.since(at) > age_max || omits_new
         };
         let lagging = self.classes.iter().filter(lags);
         lagging.map(|(interval, class)| (*interval, class.total))
@@ -207,14 +211,14 @@ impl Rounds {
 
 impl Class {
     fn complete(&mut self, now: Time) {
-        let few = self.behind.len() <= EXCEPTIONS_MAX && self.behind.len() < self.total;
+        let few = self.exceptions.len() <= EXCEPTIONS_MAX && self.exceptions.len() < self.total;
         if self.remaining > 0 || !few {
             return;
         }
         self.watermark = Some(self.began);
         self.began = now;
         self.round = self.round.wrapping_add(1).max(1);
-        self.remaining = self.total - self.behind.len();
+        self.remaining = self.total - self.exceptions.len();
     }
 }
 
@@ -230,8 +234,8 @@ mod tests {
     }
 
     fn watermark(rounds: &Rounds) -> Option<(Time, usize)> {
-        let (_, watermark, _, behind) = rounds.watermarks().next()?;
-        Some((watermark, behind.len()))
+        let (_, watermark, _, exceptions) = rounds.watermarks().next()?;
+        Some((watermark, exceptions.len()))
     }
 
     #[test]
@@ -242,12 +246,12 @@ mod tests {
         assert_eq!(watermark(&rounds), None);
         let a = rounds.rested(at(100), Slot(0), SECOND, at(90), Stamp(0));
         let b = rounds.rested(at(600), Slot(1), SECOND, at(590), Stamp(0));
-        let (first, behind) = watermark(&rounds).expect("both are done");
-        assert!(first <= at(90) && behind <= 1);
+        let (first, exceptions) = watermark(&rounds).expect("both are done");
+        assert!(first <= at(90) && exceptions <= 1);
         let a = rounds.rested(at(1_100), Slot(0), SECOND, at(1_090), a);
         rounds.rested(at(1_600), Slot(1), SECOND, at(1_590), b);
-        let (second, behind) = watermark(&rounds).expect("both are done again");
-        assert!(second > first && second <= at(1_090) && behind == 0);
+        let (second, exceptions) = watermark(&rounds).expect("both are done again");
+        assert!(second > first && second <= at(1_090) && exceptions == 0);
         // A check that started before the round does not count for it.
         let before = watermark(&rounds);
         rounds.rested(at(1_700), Slot(0), SECOND, at(1_000), a);
@@ -287,16 +291,18 @@ mod tests {
                                 .filter(|(_, (stamp, _))| *stamp != round)
                                 .map(|(slot, _)| *slot)
                                 .collect();
-                            let behind = rounds.behind(interval);
-                            let fresh: Vec<Slot> =
-                                hang.into_iter().filter(|s| !behind.contains(s)).collect();
-                            rounds.leave_behind(now, interval, &fresh);
+                            let exceptions = rounds.exceptions(interval);
+                            let fresh: Vec<Slot> = hang
+                                .into_iter()
+                                .filter(|s| !exceptions.contains(s))
+                                .collect();
+                            rounds.add_exceptions(now, interval, &fresh);
                         }
                     }
                 }
-                for (_, watermark, _, behind) in rounds.watermarks() {
+                for (_, watermark, _, exceptions) in rounds.watermarks() {
                     for (slot, (_, last)) in &slots {
-                        let held = behind.contains(slot) || *last >= Some(watermark);
+                        let held = exceptions.contains(slot) || *last >= Some(watermark);
                         assert!(held, "seed {seed}: {slot:?} {last:?} {watermark:?}");
                     }
                 }

@@ -29,7 +29,7 @@ pub(crate) enum Key {
     Container(Arc<str>),
     Isolation(Arc<str>),
     Dropped(Arc<str>),
-    Able(Arc<str>),
+    UsableSinks(Arc<str>),
     Faults(Arc<str>),
     Gaps(Arc<str>),
 }
@@ -47,7 +47,7 @@ impl Key {
             Self::Container(target) => (b'c', target.as_bytes().to_vec()),
             Self::Isolation(node) => (b'b', node.as_bytes().to_vec()),
             Self::Dropped(node) => (b'd', node.as_bytes().to_vec()),
-            Self::Able(node) => (b'k', node.as_bytes().to_vec()),
+            Self::UsableSinks(node) => (b'k', node.as_bytes().to_vec()),
             Self::Gaps(node) => (b'g', node.as_bytes().to_vec()),
             Self::Faults(node) => (b'f', node.as_bytes().to_vec()),
         };
@@ -72,7 +72,7 @@ impl Key {
             b'c' => Some(Self::Container(text.into())),
             b'b' => Some(Self::Isolation(text.into())),
             b'd' => Some(Self::Dropped(text.into())),
-            b'k' => Some(Self::Able(text.into())),
+            b'k' => Some(Self::UsableSinks(text.into())),
             b'g' => Some(Self::Gaps(text.into())),
             b'f' => Some(Self::Faults(text.into())),
             _ => None,
@@ -98,7 +98,7 @@ mod tests {
             Key::Container(a()),
             Key::Isolation(a()),
             Key::Dropped(a()),
-            Key::Able(b()),
+            Key::UsableSinks(b()),
             Key::Faults(a()),
             Key::Gaps(a()),
         ];

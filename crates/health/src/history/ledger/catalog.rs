@@ -32,7 +32,7 @@ fn activity(row: &Row) -> Activity {
 }
 
 fn pace_ms(row: &Row) -> u32 {
-    let (interval, timeout) = row.pace();
+    let (interval, timeout) = row.interval_and_timeout();
     u32::try_from((interval + timeout).as_millis()).unwrap_or(u32::MAX)
 }
 

@@ -106,7 +106,7 @@ fn the_name_of_a_forgotten_node_is_dropped_and_can_return() {
     for at in 0..2 {
         assert_eq!(keys(&cluster, at, "n2"), [""; 0], "n{at}");
         let assignments = &cluster.node(at).shared.freshness.assignments;
-        assert_eq!(assignments.placed().count(), 2);
+        assert_eq!(assignments.indexed_names().count(), 2);
     }
     cluster.boot(2);
     cluster.run(120);

@@ -11,11 +11,11 @@ fn duplicates(cluster: &TestCluster, at: usize) -> Vec<String> {
     let mut duplicates = Vec::new();
     for (_, row) in node.shared.targets.rows().iter() {
         let definition = store.share(&definition_key(row.source, row.name()));
-        if !definition.is_some_and(|(bytes, _)| row.keeps(&bytes)) {
+        if !definition.is_some_and(|(bytes, _)| row.shares_definition(&bytes)) {
             duplicates.push(format!("the definition of {}", row.name()));
         }
         let status = store.share(&status_key(row.name()));
-        if !status.is_some_and(|(bytes, _)| row.keeps_entry(&bytes)) {
+        if !status.is_some_and(|(bytes, _)| row.shares_entry(&bytes)) {
             duplicates.push(format!("the status of {}", row.name()));
         }
     }

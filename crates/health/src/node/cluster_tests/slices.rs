@@ -29,8 +29,12 @@ fn sliced_scans_keep_healthy_targets_fresh_while_other_targets_await_a_verdict()
             let cluster_view = view.cluster().unwrap();
             for name in (failing..400).map(|i| format!("t{i}")) {
                 let row = view.get(&name).unwrap();
-                let covered =
-                    cluster_view.covered(view.owned(row.slot), &name, row.pace().0, basis);
+                let covered = cluster_view.covered(
+                    view.owned(row.slot),
+                    &name,
+                    row.interval_and_timeout().0,
+                    basis,
+                );
                 let age = covered.map(|at| at.age(cluster.now()));
                 assert!(!view.is_stale(row, age), "{failing}: {name} on n{at}");
             }

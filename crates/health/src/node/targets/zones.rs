@@ -104,7 +104,7 @@ impl Node {
             // Apply the change of members to target ownership before the zones are recomputed.
             self.apply_cluster_effects();
             // If a member is missing, test whether this node's own network is the cause.
-            self.with_verdicts(|verdicts, cx| verdicts.update_witnesses(cx));
+            self.with_verdicts(|verdicts, cx| verdicts.test_paths_if_member_missing(cx));
             self.shared.targets.update_zones(&self.shared.cluster);
         }
         if self.shared.targets.is_reviewing_zones() {

@@ -209,7 +209,7 @@ impl Verdicts {
         settings: Settings,
         observed_for: Duration,
     ) -> bool {
-        let (interval, timeout) = cx.row(slot).pace();
+        let (interval, timeout) = cx.row(slot).interval_and_timeout();
 
         // At the start of a full outage, the other zones need time to fail too. The time so far is
         // measured in two ways, and the longer one counts: `observed_for` restarts when the owner

@@ -237,11 +237,11 @@ impl Verdicts {
         self.start_extra_probe(cx, Requester::this_node(cx.members().me), slot);
     }
 
-    /// Starts one probe of a target outside the schedule. [`Self::take_confirmation`] handles its
-    /// result.
+    /// Starts one probe of a target outside the schedule. [`Self::handle_extra_probe_result`]
+    /// handles its result.
     fn start_extra_probe(&mut self, cx: &mut Context<'_>, requester: Requester, slot: Slot) {
         // The agent needs the target's definition first, unless it is already probing the target.
-        let is_prepared = cx.is_checked_here(slot) || self.is_probed_for_others(slot);
+        let is_prepared = cx.is_checked_here(slot) || self.has_extra_probe(slot);
         if !is_prepared {
             let row = cx.row(slot);
             self.effects
@@ -261,7 +261,7 @@ impl Verdicts {
     }
 
     /// Whether an extra probe of the target is running, for a peer or for this node itself.
-    pub(crate) fn is_probed_for_others(&self, slot: Slot) -> bool {
+    pub(crate) fn has_extra_probe(&self, slot: Slot) -> bool {
         self.confirmation_probes.running_for(slot).next().is_some()
     }
 
@@ -314,7 +314,11 @@ impl Verdicts {
     /// Handles the result of an extra probe: records what it shows about this node's network, and
     /// sends it as a vote if a peer has requested it. Returns `false`, and does nothing, if
     /// `probed` is the result of any other probe.
-    pub(crate) fn take_confirmation(&mut self, cx: &mut Context<'_>, probed: &Probed) -> bool {
+    pub(crate) fn handle_extra_probe_result(
+        &mut self,
+        cx: &mut Context<'_>,
+        probed: &Probed,
+    ) -> bool {
         let slot = probed.slot;
         let key = (slot, probed.ticket);
         let Some(requester) = self.confirmation_probes.running.remove(&key) else {
@@ -329,7 +333,7 @@ impl Verdicts {
         }
 
         // Let the agent drop the target's definition, unless regular checks or other votes still need it.
-        let is_still_needed = cx.is_checked_here(slot) || self.is_probed_for_others(slot);
+        let is_still_needed = cx.is_checked_here(slot) || self.has_extra_probe(slot);
         if cx.is_live(slot) && !is_still_needed {
             self.effects.push_back(Effect::Undefine(slot));
         }

@@ -59,7 +59,7 @@ impl Counters {
     fn count(&mut self, (view, me): Shown<'_>, row: &Row, flags: Flags, step: isize) {
         if flags.has(Flags::TARGET) {
             self.count_state(row.group(), flags, step);
-            let owner = view.owned(row.slot).three[0];
+            let owner = view.owned(row.slot).owner_and_standbys[0];
             shift(self.by_owner.entry(owner).or_default(), step);
         } else {
             let owner = match view.cluster_view() {

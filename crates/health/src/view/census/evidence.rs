@@ -83,11 +83,14 @@ struct Class {
 
 impl Class {
     fn covers(&self, owned: Owned, name: u16) -> bool {
-        let Some(Some(watermark)) = self.watermarks.get(usize::from(owned.three[0])) else {
+        let Some(Some(watermark)) = self
+            .watermarks
+            .get(usize::from(owned.owner_and_standbys[0]))
+        else {
             return false;
         };
         owned.epoch <= watermark.epoch
-            && !owned.is_fallback
+            && !owned.is_yielded_by_all
             && watermark.except.iter().all(|hash| *hash as u16 != name)
     }
 }
@@ -121,7 +124,7 @@ impl Evidence {
             State::Paused => (u32::MAX, NO_CLASS),
             State::Unknown if is_unchecked() => (0, NO_CLASS),
             State::Unknown | State::Up | State::Down => {
-                let pace = row.pace();
+                let pace = row.interval_and_timeout();
                 // Overestimate the status's age, so that a stale row never counts as recent. Add two `DRIFT`s
                 // because the wall clock may move in either direction, and one for rounding.
                 let age = context.age(row.since()) + DRIFT * 3;

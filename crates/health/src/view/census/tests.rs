@@ -177,8 +177,8 @@ fn change_row(node: &mut TestNode, rng: &mut Rng) {
 
 fn change_owner(node: &mut TestNode, rng: &mut Rng) {
     let mut owned = Owned {
-        three: [rng.below(4) as u16, rng.below(4) as u16, 2],
-        is_fallback: rng.chance(10),
+        owner_and_standbys: [rng.below(4) as u16, rng.below(4) as u16, 2],
+        is_yielded_by_all: rng.chance(10),
         epoch: rng.below(3) as u32,
         ..Owned::default()
     };
@@ -315,7 +315,7 @@ fn numbered(n: u32, state: State) -> (Slot, Option<Row>) {
 
 fn spread_over_three_nodes(node: &mut TestNode) {
     let owned = |n| Owned {
-        three: [(n % 3) as u16; 3],
+        owner_and_standbys: [(n % 3) as u16; 3],
         ..Owned::default()
     };
     node.set_owners((0..TARGETS).map(|n| (Slot(n), owned(n))));

@@ -164,7 +164,8 @@ impl Holds {
         if let Some(hold) = self.holds.get_mut(&slot) {
             hold.is_confirmed = true;
             if cx.owns(slot) {
-                self.effects.push_back(Effect::Resume(slot, Some(hold.end)));
+                self.effects
+                    .push_back(Effect::SetResumed(slot, Some(hold.end)));
             }
         }
     }
@@ -249,7 +250,7 @@ impl Holds {
         let verdicts = sources.verdicts;
         let row = cx.row(slot);
 
-        let (_, timeout) = row.pace();
+        let (_, timeout) = row.interval_and_timeout();
         let is_result_overdue = cx.now.since(since) >= RETRY_AFTER + timeout;
         if is_result_overdue {
             // Without an outage, the hold is for a gap. The gap has outlasted the time for one more
@@ -331,7 +332,7 @@ impl Holds {
         let has_succeeded = !runs.has_failed;
         if has_succeeded && row.state() == State::Up {
             match status.resumed {
-                Some(_) if cx.owns(slot) => self.effects.push_back(Effect::Resume(slot, None)),
+                Some(_) if cx.owns(slot) => self.effects.push_back(Effect::SetResumed(slot, None)),
                 Some(_) => self.release(slot),
                 None => self.end_hold(slot),
             }
@@ -360,7 +361,8 @@ impl Holds {
         if needs_excuse {
             self.effects.push_back(Effect::Excuse(slot, hold.end));
         } else if lacks_end {
-            self.effects.push_back(Effect::Resume(slot, Some(hold.end)));
+            self.effects
+                .push_back(Effect::SetResumed(slot, Some(hold.end)));
         }
     }
 }

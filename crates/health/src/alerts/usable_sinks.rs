@@ -26,7 +26,7 @@ mod tag {
 
 /// A node's store entry that lists the sinks that it can send to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Able {
+pub(crate) struct UsableSinks {
     /// The node's membership incarnation number when it wrote this entry.
     incarnation: u64,
     /// The hashes of the sinks' names.
@@ -36,7 +36,7 @@ pub(crate) struct Able {
     pub(crate) supports_gaps: bool,
 }
 
-impl Able {
+impl UsableSinks {
     pub(crate) fn new<'a>(incarnation: u64, sinks: impl Iterator<Item = &'a str>) -> Self {
         let sinks = sinks.map(|name| hash64(name.as_bytes())).collect();
         Self {
@@ -98,17 +98,17 @@ mod tests {
 
     #[test]
     fn an_entry_is_valid_only_for_the_process_that_wrote_it() {
-        let able = Able::new(5_000, ["chat", "pager"].into_iter());
-        assert_eq!(Able::decode(&able.encode()), Ok(able.clone()));
+        let able = UsableSinks::new(5_000, ["chat", "pager"].into_iter());
+        assert_eq!(UsableSinks::decode(&able.encode()), Ok(able.clone()));
         assert!(able.has_sink("chat") && !able.has_sink("mail"));
         let matches =
             [4_999, 5_000, 5_999, 6_000].map(|incarnation| able.is_from_process(incarnation));
         assert_eq!(matches, [false, true, true, false]);
-        let later = |incarnation| Able {
+        let later = |incarnation| UsableSinks {
             incarnation,
             ..able.clone()
         };
         assert!(able.is_current(&later(5_100)) && !able.is_current(&later(5_900)));
-        assert!(!able.is_current(&Able::new(5_000, std::iter::empty())));
+        assert!(!able.is_current(&UsableSinks::new(5_000, std::iter::empty())));
     }
 }
