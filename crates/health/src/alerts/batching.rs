@@ -49,7 +49,7 @@ struct Waiting {
 
 impl Waiting {
     /// The priority of the message for `alert`, or `None` if the alert is held back. An alert that
-    /// some node has attempted to send is never held back.
+    /// is known to have been attempted is never held back.
     fn priority_unless_held(&self, alert: &Alert, is_unattempted: bool) -> Option<Priority> {
         let record = &alert.record;
         let has_failed_again = is_unattempted && self.blocked.contains(&alert.incident());

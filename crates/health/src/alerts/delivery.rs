@@ -296,7 +296,7 @@ impl Delivery {
                 .is_some_and(|count| *count > 0)
     }
 
-    /// Counts, for each group, the recoveries in `due` that no node has attempted to send, and
+    /// Counts, for each group, the recoveries in `due` that no node is known to have attempted, and
     /// stores the counts in [`Self::unsent_recoveries`].
     pub(super) fn recount_unsent_recoveries(&mut self, due: &[Alert]) {
         let in_flight: BTreeSet<AlertKey> = self

@@ -149,7 +149,7 @@ impl Alerts {
 
     /// Starts an attempt to send `batch`: notes the start for the retries and the batching, stores
     /// the delivery records of new incidents, and builds the message. [`Self::send_ready_messages`]
-    /// hands the message over once those records are durable.
+    /// hands the message over once those records are durable, or after [`SAFE_AFTER`].
     fn start_attempt(
         &mut self,
         sink: &Sink,

@@ -432,7 +432,7 @@ impl Alerts {
         }
 
         // The failure that `defer_to_peers` has stored must stay while the link is lossy. It is
-        // about this node and not about the sink, which is what `is_partial` means.
+        // about this node and not about the sink, so it has `is_partial` set.
         let is_deferring = delivery
             .failures
             .get(&self.me)

@@ -375,8 +375,8 @@ impl Alerts {
         self.dispatch_at(now + SLICE_EVERY);
     }
 
-    /// Records that the write with this number is durable. A message is sent only after its
-    /// delivery records are. If this was the last write that one has waited for, schedules its
+    /// Records that the write with this number is durable. A message waits a limited time for
+    /// its delivery records. If this was the last write that one has waited for, schedules its
     /// sending.
     fn confirm_write(&mut self, now: Time, write: u64) {
         let attempts = self

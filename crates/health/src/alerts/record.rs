@@ -31,8 +31,8 @@ const SPARE_TAG: u64 = 3;
 mod delivered {
     pub(super) const NO: u64 = 0;
     pub(super) const YES: u64 = 1;
-    /// Delivered, according to a record that was restored from a backup. Older releases read this
-    /// as not delivered, and resend the alert at once.
+    /// Delivered, according to a record that was restored from a backup. Release 0.1.0 reads this
+    /// as not delivered, and resends the alert at once.
     pub(super) const BEFORE_RESTORE: u64 = 2;
 }
 
@@ -250,8 +250,8 @@ impl DeliveryRecord {
         w.number(u64::from(self.times));
         w.number(self.group);
 
-        // Write `is_ending`, `reached` and `doubt` last, because older releases ignore trailing
-        // values.
+        // Write `is_ending`, `reached` and `doubt` last, because each release ignores trailing
+        // values that it does not know.
         if self.is_partly_delivered() || self.doubt.is_some() {
             w.number(u64::from(self.is_ending));
             w.number(self.reached.len() as u64);
@@ -380,7 +380,7 @@ impl DeliveryRecord {
     }
 
     /// Merges a record of the same incident and group, which another node has written concurrently,
-    /// into this one. Each value keeps the greater of the two, except for the recipients.
+    /// into this one. Most values keep the greater of the two, but `is_restored` is not merged.
     fn absorb(&mut self, other: &Self) {
         self.level = self.level.max(other.level);
         self.is_delivered |= other.is_delivered;

@@ -9,7 +9,8 @@
 //! - An *alert* is one notification about one incident, and a *batch* is the alerts of one message.
 //! - The *back-off* is the pause of all retries to a sink after a failure. First attempts ignore
 //!   it.
-//! - An alert is *suspect* once the sink has accepted another message since the alert first failed.
+//! - An alert is *suspect* once the sink has accepted another message since the alert first failed,
+//!   or once its own message has reached only some recipients.
 //! - A message is `Rejected` if the sink does not accept it, `Partial` if it has reached only some
 //!   recipients, and `Lost` if its result is unknown.
 //! - A *group* is the incidents that were first sent in one message (`Ring::Own`), and those that
@@ -200,7 +201,7 @@ impl Retries {
     }
 
     /// Ends the back-off, because a message has got through. If messages have just been failing,
-    /// their alerts become suspect, and are retried at once.
+    /// their alerts become suspect. Those that were not suspect before are retried at once.
     pub(super) fn note_sink_works(&mut self) {
         self.not_before = Time::ZERO;
         if self.failures_in_a_row == 0 {

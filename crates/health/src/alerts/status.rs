@@ -5,7 +5,7 @@
 //! The status also controls the calls to a *dead man's switch*. That is an external monitor which
 //! raises an alarm unless it is regularly told that alerting works. The calls stop while this node
 //! cannot reach it, and while there may be a *backlog*: alerts that have piled up during a failure
-//! or a restart, and have not been sent yet.
+//! or a restart, and have not been sent yet. They also stop while any sink is failing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
