@@ -433,7 +433,7 @@ impl Alerts {
         }
 
         // The failure that `defer_to_peers` has stored must stay while the link is lossy. It is
-        // about this node and not about the sink, which is what `spares_sink` means.
+        // about this node and not about the sink, so it has `spares_sink` set.
         let is_deferring = delivery
             .failures
             .get(&self.me)
