@@ -578,7 +578,7 @@ impl Incidents {
             Key::Able(node) => self.apply_sinks(node, &values),
             Key::Faults(node) => self.apply_faults(cx, node, &values),
             Key::Gaps(node) => self.apply_gaps(cx, node, &values),
-            // The record was deleted, so the incident is over. Examining the target again would
+            // The record was deleted, usually after a recovery. Examining the target again would
             // only serve to remove it from `relocated`. Skip that if possible, because a mass
             // recovery deletes thousands of records at once.
             Key::Delivery(..) if values.is_empty() && self.relocated.is_empty() => {}

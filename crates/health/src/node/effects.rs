@@ -175,7 +175,7 @@ impl Node {
             match effect {
                 Effect::Changed(slot) => self.incidents.touch(slot),
                 Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
-                // The owner tells the other nodes that a hold is over through the field `resumed`
+                // The owner tells the other nodes the state of a hold through the field `resumed`
                 // of the status. But the target may have been deleted or handed over since its
                 // check failed.
                 Effect::Resume(slot, _) if !self.owns(slot) => {}

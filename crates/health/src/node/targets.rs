@@ -305,7 +305,8 @@ impl Node {
     /// vote. `role` is this node's role for the target.
     fn detach_from_old_definition(&mut self, slot: Slot, role: Role) {
         // The schedule and the owner's round both file the target under its old interval. `disown`
-        // takes it out of the round, but this node remains its owner.
+        // takes it out of the round, and drops the owner's other state, such as the saved streak.
+        // This node remains its owner.
         if role != Role::None {
             self.scheduler.unschedule(slot, &self.row(slot).scheduled());
         }

@@ -152,7 +152,7 @@ fn during_outage(
     let is_recovering = has_passed && now < until + rise_time;
     let may_wait = now < until || is_recovering;
 
-    // An outage is news only at its first examination. After that, the running wait shows that it
+    // An outage is usually news only at its first examination. Later, a running wait shows that it
     // is still in doubt.
     let was_waiting = watch.until.is_some();
     let is_doubted = outage.is_old && (outage.is_news || was_waiting) && !facts.is_confirmed;

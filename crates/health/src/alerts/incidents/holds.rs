@@ -2,8 +2,8 @@
 //!
 //! For example, a server is down during its maintenance window, and is back just before the window
 //! ends. Its status still says `down`, but that failure says nothing about the time after the
-//! window. So its alert is put on *hold*, and the target is checked at once. Only a new failure
-//! releases the alert.
+//! window. So its alert is put on *hold*, and the target is checked at once. A new failure
+//! releases the alert. The wait for it is limited, in case no check has a result.
 //!
 //! An *end* is any event that causes such a hold:
 //!

@@ -538,9 +538,9 @@ impl Incidents {
             .record_start(slot, wall, last_change, cause.delay);
 
         // A new gap may take over the start of one from before this node's restart. If a check has
-        // passed on this node, the gap is a different one, and starts now.
-        let has_passed_here = cx.active[slot.index()].passed.get().is_some();
-        let earliest_start = if has_passed_here { wall } else { last_change };
+        // had a result on this node, the gap is a different one, and starts now.
+        let has_had_result = cx.active[slot.index()].passed.get().is_some();
+        let earliest_start = if has_had_result { wall } else { last_change };
         let incident_start =
             self.gaps
                 .open_or_update(cx.now, wall, slot, earliest_start, &row.definition, cause);
