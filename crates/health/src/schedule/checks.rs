@@ -399,7 +399,7 @@ impl Scheduler {
         }
 
         // `admit` counted the owed check as skipped when it became due. It gets another chance now,
-        // so undo that count. If `admit` skips it again below, it counts it again.
+        // so undo that count. If `admit` skips it again below, it may count it again.
         self.totals.skipped -= 1;
         if is_too_late {
             self.check_soon(cx.active, slot);

@@ -110,7 +110,7 @@ fn with_last_check_time(cx: &Context<'_>, slot: Slot) -> Owned {
         return owned;
     };
 
-    // A settled watermark is older than the last check by up to an interval, or by more while a
+    // A settled watermark is older than the last check by about an interval, or by more while a
     // verdict is pending. To estimate the time of the last check, add the time that a verdict
     // takes. A progress watermark waits for no verdict, and needs no such correction.
     let settled = latest_watermark(cx, owned, row, Basis::Settled);

@@ -195,7 +195,7 @@ impl Verdicts {
             return;
         }
 
-        // In a two-node cluster, the owner declares `down` alone if its peer does not vote in time.
+        // In a two-node cluster, the owner declares `down` alone if its peer has fallen silent.
         // The peer's opinion could overturn that, so it is asked for in a new round instead.
         let was_declared_alone = entry.sole_voter().is_some();
         if was_declared_alone {

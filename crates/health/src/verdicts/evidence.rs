@@ -267,7 +267,7 @@ impl Verdicts {
     /// for a test.
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
         let slot = probed.slot;
-        // A failure is inconclusive from the start if this process was stalled during the probe.
+        // A failure is inconclusive from the start if this process stalled for most of the timeout.
         let result = streak::evaluate(&probed);
 
         // Find the route of the check: its path, and the host on that path.

@@ -140,7 +140,8 @@ fn estimate_onset(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: 
     let active = &cx.active[slot.index()];
 
     // This check is not counted yet, so any failures in the counters are from before a takeover or
-    // a restart. Their times are unknown. Assume that they were one interval apart, and move both
+    // a restart, or have led to an unconfirmed outage, whose status has taken their onset.
+    // Their times are unknown here. Assume that they were one interval apart, and move both
     // the first failure and the check before it back by that much.
     let interval_millis = i64::try_from(active.interval.as_millis()).expect("at most a day");
     let streak_millis = interval_millis * i64::from(active.counters.failures);

@@ -9,8 +9,8 @@
 //! A result also shows that the target can be checked, which matters in three ways:
 //!
 //! - A node whose checks are *inconclusive* (neither pass nor fail) *yields* the target to the next
-//!   node. It keeps trying as a *standby*, which checks a target but never writes its status, and
-//!   takes the target back when it gets results again. `self.yields` tracks the inconclusive
+//!   node. If all yield it, the non-owners keep trying as *standbys*, which write no status. A
+//!   node takes the target back when it gets results again. `self.yields` tracks the inconclusive
 //!   checks.
 //! - If no node gets a result, the target has a *gap*, which raises an alert of its own.
 //! - A node sends its peers *watermarks*, which say "I have checked all my targets of this interval
@@ -155,7 +155,7 @@ impl Verdicts {
         active.confirms_status = confirms_status;
 
         // This node may have yielded the target, and now see it fail as a standby. Taking it back
-        // at once would interrupt the current owner, which is about to reach the same verdict. So
+        // at once would interrupt the current owner, which may be about to reach that verdict. So
         // the first verdict is only recorded, and the target is taken back at the second.
         let is_standby_verdict = new_state.is_some() && !cx.owns(slot);
         let is_repeated_verdict = is_standby_verdict && self.yields.record_standby_verdict(slot);
@@ -356,8 +356,8 @@ impl Verdicts {
 
     /// Includes a target's last check in this node's watermarks. There are two kinds:
     ///
-    /// - The *progress* watermark says only that the checks are running. Every call advances it.
-    /// - The *settled* watermark also says that the stored statuses are fresh. A call advances it
+    /// - The *progress* watermark says only that the checks are running. Every call counts for it.
+    /// - The *settled* watermark also says that the stored statuses are fresh. A call counts for it
     ///   only if no verdict is pending.
     pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
         // The progress watermark is derived from the `checked` times of all targets.

@@ -76,7 +76,7 @@ struct Panel {
 impl Panel {
     /// Chooses the voters for a round: the first live peers in the order in which they would own
     /// the target. `previous` is the overdue round that the new one replaces. The voters that have
-    /// ignored it are chosen last.
+    /// sent nothing since it began are chosen last, as are suspected members.
     fn choose(
         cluster: &Cluster,
         definition: &Definition,
@@ -161,7 +161,7 @@ impl Verdicts {
         let panel = Panel::choose(cx.cluster, &definition, electorate, previous);
 
         // A job may send its heartbeat to any node, so a voter that has not answered yet may be the
-        // one that has received it. Wait until that voter has either answered or been found dead.
+        // one that has received it. Wait until that voter has answered or been found missing.
         // Otherwise the user would be alerted about a job that has run.
         let is_missed_heartbeat = why.reason.is_missed();
         let wait = if is_missed_heartbeat && !panel.voters.is_empty() {
