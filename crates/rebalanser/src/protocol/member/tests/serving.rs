@@ -86,7 +86,9 @@ fn work_that_has_given_up_keeps_its_resource_but_does_not_serve_it() {
 
     cluster.request(0, Request::Unserved(name.into(), token));
     cluster.advance(SECOND * 60);
-    assert_eq!((served(&cluster), cluster.starts()), (0, 1));
+    assert_eq!(served(&cluster), 0);
+    assert_eq!(cluster.counts(), [1]);
+    assert_eq!(cluster.starts(), 0, "the work was restarted");
 }
 
 #[test]
