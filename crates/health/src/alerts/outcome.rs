@@ -146,7 +146,7 @@ impl Alerts {
     }
 
     /// Forgets a pause that the sink has requested, if it is over. Then clears the
-    /// [`THROTTLED_MARK`] mark, unless the sink has just asked for another pause, or alerts outside
+    /// [`THROTTLED_MARK`], unless the sink has just asked for another pause, or alerts outside
     /// `batch` still wait for a retry. While the mark is set, no node tells external monitors that
     /// alerting works.
     fn end_throttling(
