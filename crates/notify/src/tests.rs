@@ -21,8 +21,8 @@ use config_reader::decode::Decoder;
 use config_reader::error::ConfigError;
 use config_reader::yaml::Reader;
 use jiff::tz::TimeZone;
-use model::State;
-use model::alerting::{Act, Answer, End, Kind, Message, Subject};
+use model::alerting::{Act, AlertReason, Answer, End, Kind, Message, Subject};
+use model::{Reason, State};
 use net::http_client::HttpClient;
 use serde_json::{Value, json};
 use testkit::fixtures::{
@@ -75,7 +75,8 @@ pub(crate) fn send(keys: &str) -> Answer {
 
 /// A message about one outage.
 fn outage() -> Message {
-    let subject = Subject::example("web", State::Down, "refused");
+    let mut subject = Subject::example("web", State::Down, "refused");
+    subject.typed_reason = AlertReason::Status(Reason::Refused);
     let item = samples::item(subject, Kind::Outage, None);
     samples::message("s", Act::Begins, vec![item])
 }

@@ -66,15 +66,19 @@ fn wait_checks(node: &Node, daemon: &Daemon, name: &str, count: usize) {
 #[test]
 fn two_variables_monitor_a_host_and_the_targets_outlast_a_new_host_name() {
     let daemon = Daemon::start("docker");
-    daemon.set("web", recorded("running"));
+    let running = recorded("running");
+    daemon.set("web", running.clone());
     let socket = format!("ROUNDSMAN_DOCKER={}", daemon.socket());
     let mut node = Node::prepare(&["env", &socket, "ROUNDSMAN_DOCKER_SD=true"], &[], FAST);
     node.boot();
     node.create("own", r#"{"docker":"web","interval":"200ms","fall":1}"#);
     wait_targets(&node, &["docker/web up", "own up"]);
 
+    // The same run ends. If it vanished without an event, the host would seem to have rebooted.
     node.stop();
-    daemon.set("web", recorded("oom"));
+    let mut killed = recorded("oom").with_id(running.details["Id"].as_str().unwrap());
+    killed.details["State"]["StartedAt"] = running.details["State"]["StartedAt"].clone();
+    daemon.set("web", killed);
     daemon.add_events("web", "oom");
     node.set_identity("name: 3f2a9c1b7d4e");
     node.boot();
@@ -88,7 +92,7 @@ fn two_variables_monitor_a_host_and_the_targets_outlast_a_new_host_name() {
     });
     node.stop();
 
-    assert!(recorded("running").details.to_string().contains("hunter2"));
+    assert!(running.details.to_string().contains("hunter2"));
     let found = std::process::Command::new("grep")
         .args(["-r", "hunter2"])
         .arg(node.directory.path())

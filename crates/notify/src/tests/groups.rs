@@ -1,7 +1,7 @@
 //! Messages about several targets, and about flapping ones.
 
-use model::alerting::{AlertReason, Fault, Flapping, Item};
-use model::{Definition, Onset, Phase, ProbeKinds, ProbeSpec, Reason, Status};
+use model::alerting::{Fault, Flapping, Item};
+use model::{Definition, Onset, Phase, ProbeKinds, ProbeSpec, Status};
 
 use super::services::sent;
 use super::*;

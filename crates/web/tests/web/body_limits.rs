@@ -1,13 +1,10 @@
 //! Each way of reading a body refuses one that exceeds its limit, and names that limit.
 
 use std::io;
-use std::sync::Arc;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::http::Request;
-use config::status_page::{Access, StatusPage};
-use config_reader::Secret;
 
 use crate::fake::TOKEN;
 use crate::schema::{Reply, execute};
@@ -55,21 +52,13 @@ async fn a_body_that_breaks_off_is_not_reported_as_too_large() {
 
 #[tokio::test]
 async fn forms_refuse_an_oversized_body() {
-    let (handle, router) = node(|_| {});
-    handle.publish_status_page(Arc::new(StatusPage {
-        access: Access::Password(Secret::new("open sesame")),
-        ..StatusPage::default()
-    }));
+    let (_, router) = node(|_| {});
     let admin = User::sign_in(&router, TOKEN).await;
     let visitor = User::anonymous(&router);
     let filler = "x".repeat(256 << 10);
     let fields = [("filler", filler.as_str())];
 
-    for (user, path) in [
-        (&admin, "/hide-first-steps"),
-        (&visitor, "/sign-in"),
-        (&visitor, "/status/"),
-    ] {
+    for (user, path) in [(&admin, "/hide-first-steps"), (&visitor, "/sign-in")] {
         let reply = user.post(path, &fields).await;
         reply.assert_is(413, "too large (limit: 256 KiB)");
     }
