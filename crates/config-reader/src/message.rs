@@ -14,7 +14,7 @@ use std::ops::{Deref, Range};
 /// is named inside the braces, such as `{limit}`, always becomes plain text.
 ///
 /// ```
-/// use config_reader::{message, term};
+/// use roundsman_config_reader::{message, term};
 ///
 /// let limit = "24h";
 /// let message = message!("{} must be at most {limit}", term::key("grace"));
