@@ -118,8 +118,9 @@ pub struct Driver {
     auto_reload: Option<AutoReload>,
     dispatcher: Dispatcher,
     sections: Sections,
-    /// When upcoming maintenance windows are computed again.
-    next_plan_at: Time,
+    /// When the alerting plan, with its upcoming maintenance windows, is computed again. `None`
+    /// until the node has its first plan.
+    next_plan_at: Option<Time>,
     /// The settings that the node started with, and that only a restart changes.
     restart_settings: RestartSettings,
     shortage: Shortage,
@@ -138,8 +139,8 @@ pub struct Driver {
     /// Another reload was requested during a read, which may have missed the change.
     must_read_again: bool,
     self_check: SelfCheck,
-    /// When the node is next given the wall clock, and the periodic reports run.
-    next_wall_clock_at: Time,
+    /// When [`Self::run_periodic_tasks`] is next due.
+    next_periodic_tasks_at: Time,
     /// When a member that is too old may be logged again.
     next_too_new_log_at: Time,
     /// The latest batch that was passed to the disk.
@@ -196,6 +197,8 @@ const DRAIN: Duration = Duration::from_secs(6);
 impl Driver {
     /// Runs until [`Message::Stop`] or an [`ExitReason`], then flushes pending writes.
     pub fn run(mut self, messages: &Receiver<Message>) -> Option<ExitReason> {
+        // The length of a turn sets the time budget of the next batch of messages, so that long
+        // turns cannot crowd out the messages.
         let mut turn_time = Duration::ZERO;
         loop {
             let flow = self.handle_messages(messages, turn_time);
@@ -268,8 +271,8 @@ impl Driver {
 
         let now = self.handle.clock().now();
         let wake_at = match self.node.deadline() {
-            Some(node_deadline) => node_deadline.min(self.next_wall_clock_at),
-            None => self.next_wall_clock_at,
+            Some(node_deadline) => node_deadline.min(self.next_periodic_tasks_at),
+            None => self.next_periodic_tasks_at,
         };
         // Sleep at least one tick, so that due checks start in groups.
         wake_at.since(now).max(TICK)
@@ -277,7 +280,10 @@ impl Driver {
 
     /// Performs all work that is due. This runs after each batch of messages.
     fn turn(&mut self) {
+        // Failure detection comes first, because the other steps may take long.
         self.handle_urgent_packets();
+
+        // Tell the node which of its writes have reached the disk.
         self.confirm_writes();
 
         // Tell the liveness monitor that the event loop runs, but only once the boot is complete.
@@ -288,20 +294,27 @@ impl Driver {
                 .turn(self.handle.clock().now());
         }
 
+        // Bring the node up to date: with the heartbeats of `push` targets, the wall clock and the
+        // faults, and by removing the built-in target once it is no longer needed.
         self.feed_heartbeats();
-        if self.handle.clock().now() >= self.next_wall_clock_at {
+        if self.handle.clock().now() >= self.next_periodic_tasks_at {
             self.run_periodic_tasks();
         }
         self.retire_self_check();
 
         // Let the node act on its timers, which starts the checks that are due.
         self.feed(Input::Tick);
+
+        // Advance changes of the config: hurry the disk if a load waits for it, and apply the
+        // sections that have changed.
         self.expedite_load();
         self.apply_sections();
 
+        // Run the checks that were started. A local result may start more, so submit them last.
         self.handle_local_results();
         self.submit_probes();
 
+        // Watch the disk, and record what this turn has changed.
         self.detect_hung_disk();
         self.update_metrics();
         self.update_history();

@@ -19,7 +19,9 @@ const LOOK_UP_EVERY: Duration = Duration::from_mins(10);
 /// Why the alerting plan is computed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PlanCause {
+    /// The config has changed. That may have repaired a failing sink, so the node retries at once.
     NewConfig,
+    /// Only time has passed, so failing sinks keep their backoff.
     Refresh,
 }
 
@@ -30,12 +32,14 @@ impl Driver {
         let is_unchanged = *self.dispatcher.alerting() == alerting
             && self.sections.sinks_elsewhere == sinks_elsewhere;
         self.sections.sinks_elsewhere = sinks_elsewhere;
-        // The node needs a first plan even if the config has no sinks.
-        let has_plan = self.next_plan_at != base::Time::ZERO;
-        if is_unchanged && has_plan {
+        // The node learns of sinks and windows through a *plan*, and needs a first one even if the
+        // config has no sinks.
+        let has_sent_plan = self.next_plan_at.is_some();
+        if is_unchanged && has_sent_plan {
             return;
         }
 
+        // Tell the meters which sinks exist, so that their counters are exported from now on.
         let sink_names = alerting
             .sinks
             .iter()
@@ -59,14 +63,16 @@ impl Driver {
     }
 
     /// Computes the alerting plan, which lists the sinks and the current and upcoming maintenance
-    /// windows, and passes it to the node.
+    /// windows. Publishes the windows, passes the plan to the node, and schedules its refresh.
     fn update_alerting_plan(&mut self, cause: PlanCause) {
-        let is_new = cause == PlanCause::NewConfig;
-        self.next_plan_at = self.handle.clock().now() + LOOK_UP_EVERY;
+        self.next_plan_at = Some(self.handle.clock().now() + LOOK_UP_EVERY);
+
+        // A new config may have repaired a failing sink, so its plan makes the node retry at once.
+        let resets_backoffs = cause == PlanCause::NewConfig;
         let mut plan = self
             .dispatcher
             .alerting()
-            .plan(self.handle.clock().wall(), is_new);
+            .plan(self.handle.clock().wall(), resets_backoffs);
         plan.elsewhere.clone_from(&self.sections.sinks_elsewhere);
 
         // Publish the windows now. The node would do so only when it next evaluates its alerts,
@@ -75,15 +81,18 @@ impl Driver {
         let windows = plan.windows.iter().cloned().map(Arc::new);
         Arc::make_mut(&mut alert_status.quiet).windows = windows.collect();
         self.handle.publish_alert_status(Arc::new(alert_status));
+        // The history needs them too, to mark the checks that run during maintenance.
+        self.cache_next_window_start();
 
-        self.find_next_window();
         self.feed(Input::Alerting(plan.into()));
     }
 
     /// Refreshes the plan, because recurring windows change while the config does not.
     pub(super) fn refresh_windows_if_due(&mut self) {
         let has_windows = !self.dispatcher.alerting().windows.is_empty();
-        if has_windows && self.handle.clock().now() >= self.next_plan_at {
+        let now = self.handle.clock().now();
+        let is_due = self.next_plan_at.is_none_or(|due_at| now >= due_at);
+        if has_windows && is_due {
             self.update_alerting_plan(PlanCause::Refresh);
         }
     }

@@ -53,6 +53,8 @@ impl AutoReload {
         let loaded = inputs.record(load);
 
         let mut watch = self.watch();
+        // Watch the files of this read, and learn whether they have stopped changing. If they have
+        // not, and this reload is automatic, the watch also schedules another attempt.
         let are_files_settled = watch.follow(&inputs, is_automatic);
         if is_automatic && !are_files_settled {
             return None;

@@ -87,8 +87,9 @@ impl Load {
                 add_targets(&mut entry, diff, view_before.as_deref(), view);
 
                 if entry.changes.is_empty() {
-                    // The file may still be new, if another node has applied it first. Store its
-                    // fingerprint, so that the next start does not report it as a change.
+                    // An edited file changes nothing if the cluster already has its contents from
+                    // another node's file. Store the new fingerprint as the "version" of the latest
+                    // entry, so that the next start does not report the edit as a change.
                     handle.queue_version(subject, &fingerprint);
                     return;
                 }

@@ -19,16 +19,7 @@ impl Driver {
             let start_delay = finished.started.since(finished.check.due);
             self.handle.meters().lag.observe(start_delay);
 
-            // A target that is already down needs no further excerpts of its responses. This flag
-            // makes its next check look up whether it is down.
-            let has_failed_with_response =
-                matches!(finished.outcome.result, CheckResult::Failed(_))
-                    && finished.outcome.http_status.is_some();
-            if has_failed_with_response
-                && let Some(defined) = self.defined.get_mut(finished.check.slot)
-            {
-                defined.may_be_down = true;
-            }
+            self.note_failed_response(&finished);
 
             let input = Input::Probed(finding(&mut finished));
             // The node gets only the finding; `record_judged_result` needs the timings too.
@@ -36,6 +27,21 @@ impl Driver {
             self.feed(input);
         }
         self.current_result = None;
+    }
+
+    /// Marks a target as possibly down if its check has failed with an HTTP response.
+    ///
+    /// The result of such a check carries an excerpt of the response, which is needed only until
+    /// the target is down. The mark makes the next check look up whether it can skip the excerpt.
+    fn note_failed_response(&mut self, finished: &Finished) {
+        let has_failed = matches!(finished.outcome.result, CheckResult::Failed(_));
+        let has_response = finished.outcome.http_status.is_some();
+        if has_failed
+            && has_response
+            && let Some(defined) = self.defined.get_mut(finished.check.slot)
+        {
+            defined.may_be_down = true;
+        }
     }
 }
 

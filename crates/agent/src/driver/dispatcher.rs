@@ -260,14 +260,16 @@ impl Worker {
         let worker = Arc::clone(self);
         let started = std::time::Instant::now();
         dispatch(delivery, timeout, move |answer| {
-            // `Lost` means that the message may or may not have arrived. In two cases, more is
-            // known.
+            // `Lost` means that the message may or may not have arrived. Two such cases call for
+            // another kind of retry.
             let answer = match answer {
                 // Nothing was sent, so the message has certainly not arrived.
                 Answer::Lost(why) if !client.may_have_sent() => Answer::Refused(why),
-                // Some of the recipients may have been reached before the timeout.
+                // The timeout may have struck partway through the recipients, and each retry would
+                // be a duplicate for those before it. `Doubtful` makes the node retry slowly.
                 Answer::Lost(why) if has_many_recipients && started.elapsed() >= timeout => {
-                    Answer::Doubtful(Vec::new(), why)
+                    let surely_reached = Vec::new();
+                    Answer::Doubtful(surely_reached, why)
                 }
                 other => other,
             };

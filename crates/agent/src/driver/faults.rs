@@ -55,7 +55,7 @@ impl Driver {
         if let Some(errors) = self.discovery_errors() {
             self.report_fault(Fault::Discovery, &errors);
         }
-        if let Some(errors) = self.secret_errors() {
+        if let Some(errors) = self.poll_secret_test() {
             self.report_fault(Fault::Secret, &errors);
         }
     }
@@ -95,14 +95,19 @@ impl Driver {
             .then(|| "cannot write the history file; new history is kept in memory".to_owned())
     }
 
-    /// Returns the errors of the discovery lists that this node is responsible for, or that no node
-    /// can read. Returns `None` if there are no errors so far, but a list has not been tried yet.
+    /// Returns the errors of the discovery lists that no node can read, or that this node is
+    /// responsible for.
+    ///
+    /// Returns `None` if there are no errors so far, but this node has not tried all its lists yet.
     fn discovery_errors(&self) -> Option<Vec<String>> {
         let applied = self.handle.applied();
         let items = applied.items();
         let lists = applied.lists();
-        let tried_lists = applied.list_errors();
+        // This has an entry for each list that this node has tried. The entry holds an error only
+        // if the list has failed, and this node is responsible for it.
+        let last_result_by_list = applied.list_errors();
 
+        // First, the lists that no node can read.
         let mut errors_by_list = BTreeMap::new();
         for ((section, name), availability) in items.iter() {
             let is_unreadable_everywhere = **section == *DISCOVER && availability.nodes.is_empty();
@@ -110,7 +115,9 @@ impl Driver {
                 errors_by_list.insert(name, error.for_node());
             }
         }
-        for (name, error) in tried_lists.iter() {
+
+        // Then those that this node is responsible for. For a list in both groups, this error wins.
+        for (name, error) in last_result_by_list.iter() {
             if let Some(error) = error.as_deref() {
                 errors_by_list.insert(name, error);
             }
@@ -119,7 +126,7 @@ impl Driver {
         let are_all_tried = lists
             .usable
             .iter()
-            .all(|list| tried_lists.contains_key(&list.name));
+            .all(|list| last_result_by_list.contains_key(&list.name));
         if errors_by_list.is_empty() && !are_all_tried {
             return None;
         }
@@ -131,8 +138,9 @@ impl Driver {
 
     /// Tests periodically, on a separate thread, whether the secret files in use can still be read.
     /// Returns the errors of a test that has just finished, and `None` while there is no new
-    /// result.
-    fn secret_errors(&mut self) -> Option<Vec<String>> {
+    /// result. A test whose thread panics or cannot start has no result, and the next one runs when
+    /// it is due.
+    fn poll_secret_test(&mut self) -> Option<Vec<String>> {
         let now = self.handle.clock().now();
         if let Some(finished) = self.faults.secret_test.take_if(|test| test.is_finished()) {
             return finished.join().ok();

@@ -52,16 +52,20 @@ impl Driver {
             // A standalone node has nobody to give targets to.
             return true;
         };
-        let mut live = cluster_view
-            .members
-            .iter()
-            .filter(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
+        let live_members = || {
+            let members = cluster_view.members.iter();
+            members
+                .filter(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect))
+        };
+        let is_this_node = |member: &MemberView| member.name == self.handle.identity().name;
 
-        // Once the view shows this node as draining, it keeps only the targets that no other node
-        // can take, as in a one-node zone. If all live members are draining, none can take any.
-        let is_this_node_draining =
-            |member: &MemberView| member.name == self.handle.identity().name && member.is_draining;
-        live.clone().any(is_this_node_draining) || live.all(|member| member.is_draining)
+        // A view that shows this node as draining has already reassigned its targets, except for
+        // those that no other node can take, as in a one-node zone.
+        let has_given_targets_away =
+            live_members().any(|member| is_this_node(member) && member.is_draining);
+        // This decides only if the view does not list this node as live.
+        let nobody_can_take_targets = live_members().all(|member| member.is_draining);
+        has_given_targets_away || nobody_can_take_targets
     }
 
     /// During a shutdown, leaves the cluster once peers have the history or [`DRAIN`] has passed.
@@ -124,7 +128,8 @@ impl Driver {
         self.leave_once_handed_over();
     }
 
-    pub(super) fn find_next_window(&mut self) {
+    /// Stores when the current or next maintenance window begins, for [`Self::record_check`].
+    pub(super) fn cache_next_window_start(&mut self) {
         let wall = self.handle.clock().wall();
         let alert_status = self.handle.alert_status();
         let windows = alert_status
@@ -135,7 +140,8 @@ impl Driver {
         self.history.next_window = windows.map(|window| window.from).min();
     }
 
-    /// Passes the collected results to the history thread, once a second or when there are many.
+    /// Flushes the collected results once a second, when there are many, or when a shutdown demands
+    /// it. The history's upkeep, which need not run in every turn, follows the same schedule.
     fn flush_history_if_due(&mut self) {
         let now = self.handle.clock().now();
         let has_interval_passed = now.since(self.history.flushed_at) >= FLUSH_INTERVAL;
@@ -145,15 +151,22 @@ impl Driver {
         if !is_due {
             return;
         }
-
         self.history.flushed_at = now;
         self.history.must_flush = false;
-        self.find_next_window();
+
+        // Upkeep: a maintenance window may have ended, and incidents may have grown too old.
+        self.cache_next_window_start();
         self.expire_incidents();
 
-        // The history thread refuses the results if its queue is full.
+        self.flush_history();
+    }
+
+    /// Passes the collected notes to the history thread, which refuses them if its queue is full.
+    fn flush_history(&mut self) {
         let notes = self.history.recorder.take();
         if let Err(refused) = self.handle.history().note(notes) {
+            // The check results are dropped. The recorder takes back only the notes that add or
+            // remove a target, without which that target's history would be wrong.
             self.handle.meters().history_dropped.add(1);
             self.history.recorder.put_back(refused);
         }

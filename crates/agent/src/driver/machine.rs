@@ -5,7 +5,8 @@ use health::Input;
 
 use super::Driver;
 
-const WALL_CLOCK_EVERY: Duration = Duration::from_secs(1);
+/// How often the periodic tasks run, which include telling the node the wall-clock time.
+const PERIODIC_TASKS_EVERY: Duration = Duration::from_secs(1);
 /// How often the interfaces are read. A machine can move to another network.
 const SUBNETS_EVERY: Duration = Duration::from_secs(10);
 
@@ -20,10 +21,10 @@ impl Driver {
     }
 
     /// Tells the node the wall-clock time, and refreshes the maintenance windows and the subnets if
-    /// they are due.
+    /// they are due. As the last of the periodic tasks, this also schedules their next run.
     pub(super) fn update_wall_clock(&mut self) {
         let wall = self.handle.clock().wall();
-        self.next_wall_clock_at = self.handle.clock().now() + WALL_CLOCK_EVERY;
+        self.next_periodic_tasks_at = self.handle.clock().now() + PERIODIC_TASKS_EVERY;
         self.feed(Input::WallClock(wall));
         self.refresh_windows_if_due();
         if self.handle.clock().now() >= self.next_subnets_at {

@@ -15,16 +15,17 @@ impl Driver {
     /// Publishes warnings about the targets and items of config files that lack a secret, and for
     /// which the API's versions therefore stay in effect. Logs the warnings that are new.
     pub(super) fn report_missing_secrets(&self) {
-        let mut names = Warnings::default();
-        for target in self.node.targets_set_aside() {
-            names.add("targets", target.title());
+        // `Warnings` groups the names by kind, and formats each group as a line.
+        let mut names_by_kind = Warnings::default();
+        let targets_lacking_secret = self.node.targets_set_aside();
+        for target in targets_lacking_secret {
+            names_by_kind.add("targets", target.title());
         }
-        for (section, name) in self.sections.yielding(&self.handle.items()) {
-            names.add(plural(section), name);
+        for (section, name) in self.sections.items_lacking_secret(&self.handle.items()) {
+            names_by_kind.add(plural(section), name);
         }
 
-        // There is one warning for each kind of item, which lists their names.
-        let warnings = Vec::from_iter(names.lines().map(|list| warning(&list)));
+        let warnings = Vec::from_iter(names_by_kind.lines().map(|line| warning(&line)));
         let applied = self.handle.applied();
         let already_logged = applied.replace_missing_secrets(Arc::new(warnings.clone()));
         for warning in &warnings {
@@ -43,10 +44,10 @@ fn plural(section: &str) -> &'static str {
     }
 }
 
-/// `list` has the kind of the items, followed by their names.
-fn warning(list: &str) -> Private {
+/// `line` has the kind of the items, followed by their names.
+fn warning(line: &str) -> Private {
     let text = format!(
-        "the config file lacks the secrets of these {list}; the versions that were saved through the \
+        "the config file lacks the secrets of these {line}; the versions that were saved through the \
          web UI or the API stay in effect; to use the file's, set their ROUNDSMAN_SECRET_* variables \
          and restart, or write the secrets into the file"
     );

@@ -106,7 +106,9 @@ impl Driver {
             .get_mut(check.slot)
             .expect("the node defines a slot before it checks it");
 
-        let down_with = defined.down_reason(self.node.view());
+        // If the target is already down, the worker takes no excerpt of a response that fails for
+        // the same reason.
+        let down_reason = defined.down_reason(self.node.view());
         let timeout = Duration::from_micros(defined.timeout_micros);
 
         match &defined.compiled {
@@ -124,7 +126,7 @@ impl Driver {
                     check,
                     timeout,
                     prepared,
-                    down_with,
+                    down_with: down_reason,
                     watch,
                 });
             }
@@ -291,25 +293,34 @@ impl Driver {
     }
 }
 
+/// The source that decides how far a target is trusted. With [`Source::File`] it may read files,
+/// and is not subject to `api.allow_targets`.
+///
+/// Discovery stores its targets as the API does, but their probes normally come from the config
+/// file, so they count as the file's. A probe from an annotation or a container label does not.
+fn effective_source(definition: &Definition, stored_source: Source) -> Source {
+    // API clients cannot forge the label that marks a target as discovered.
+    let is_discovered = crate::handle::found_by(definition).is_some();
+    let has_probe_from_file = is_discovered && !discovery::config::is_restricted(definition);
+    if has_probe_from_file {
+        Source::File
+    } else {
+        stored_source
+    }
+}
+
 impl Defined {
     /// Describes a target that is not compiled yet.
     fn new(definition: &Definition, source: Source) -> Self {
-        // Discovery stores its targets as the API does. Their probes normally come from the config
-        // file, so they are trusted like its own. API clients cannot forge the label that marks a
-        // target as discovered. A probe from an annotation or a container label is not trusted.
-        let is_discovered = crate::handle::found_by(definition).is_some();
-        let has_probe_from_file = is_discovered && !discovery::config::is_restricted(definition);
-        let source = if has_probe_from_file {
-            Source::File
-        } else {
-            source
-        };
+        let source = effective_source(definition, source);
+        // An API target depends on `api.allow_targets`, which a reload can change.
+        let depends_on_environment = source == Source::Api || probes::reads_outside(definition);
 
         Self {
             encoded: health::encode_definition(definition).into(),
             timeout_micros: u64::try_from(definition.timeout.as_micros()).unwrap_or(u64::MAX),
             wire_version: definition.wire_version(),
-            depends_on_environment: source == Source::Api || probes::reads_outside(definition),
+            depends_on_environment,
             // Targets created through the API are not allowed to read files.
             reads_files: source == Source::File && probes::Probe::of(definition).reads_files(),
             source,

@@ -37,7 +37,7 @@ pub(super) struct PendingLoad {
     /// The clients that wait for its diff.
     clients: Vec<ReloadReply>,
     /// What the change log needs to describe it, if it is logged.
-    logged: Option<Load>,
+    load_to_log: Option<Load>,
 }
 
 /// One read of the config file, which runs on its own thread.
@@ -126,11 +126,15 @@ fn encode(mut config: Config) -> Box<(Config, File)> {
 impl Driver {
     /// Reads the config file on a separate thread, so that a large file delays no check. If a read
     /// is already running, another one follows it.
+    ///
+    /// Each cause but one puts the file into effect. [`Cause::Wanted`] is only a read, for a node
+    /// that needs its targets again.
     pub(super) fn reload(&mut self, cause: Cause) {
         if is_reload(cause) {
             // Tell the service manager that a reload has begun.
             self.handle.supervisor().reloads();
         }
+        // Requests that share one read are served with the strongest of their causes.
         let merged_cause = strongest(self.reload_cause, cause);
         self.reload_cause = Some(merged_cause);
 
@@ -142,7 +146,7 @@ impl Driver {
 
         match self.config_path.clone() {
             Some(path) => self.start_reading(path, merged_cause),
-            None => self.reload_without_file(cause),
+            None => self.reload_without_file(merged_cause),
         }
     }
 
@@ -162,13 +166,14 @@ impl Driver {
     /// Starts the thread that reads the file and responds with [`Message::Reloaded`].
     fn start_reading(&mut self, path: PathBuf, cause: Cause) {
         let spawn_error = file_error(&path, "cannot start a thread");
+        // A read through `AutoReload` marks the changes of the files as seen. The read for
+        // `Cause::Wanted` applies no changes, so it must leave them for a reload to find.
+        let auto_reload = self.auto_reload.clone().filter(|_| is_reload(cause));
         let file_read = FileRead {
             path,
             loader: Arc::clone(&self.loader),
             handle: Arc::clone(&self.handle),
-            // Only a reload may mark a change of the files as seen, or that change would never be
-            // applied.
-            auto_reload: self.auto_reload.clone().filter(|_| is_reload(cause)),
+            auto_reload,
             cause,
         };
 
@@ -177,12 +182,29 @@ impl Driver {
         let reader = std::thread::Builder::new().name("reload".into());
         if let Err(error) = reader.spawn(read) {
             tracing::error!(event = "config_reload_failed", %error, "cannot start a thread to reload the config");
-            self.is_reading_file = false;
-            self.has_reload_failed = true;
-            self.handle.meters().reload_ok.set(0);
-            self.handle.supervisor().has_reloaded();
-            self.report_load(&[spawn_error]);
+            self.abandon_read(spawn_error);
         }
+    }
+
+    /// Ends a read that could not start. Whatever its cause, it counts as a failed reload.
+    fn abandon_read(&mut self, error: ConfigError) {
+        self.is_reading_file = false;
+        self.has_reload_failed = true;
+        self.handle.meters().reload_ok.set(0);
+        self.report_reload_finished();
+        self.report_load(&[error]);
+    }
+
+    /// Tells the service manager that the reload is over. It waits for this after every reload,
+    /// whether that was applied, rejected or postponed.
+    fn report_reload_finished(&self) {
+        self.handle.supervisor().has_reloaded();
+    }
+
+    /// Starts another read for the cause that is still in `reload_cause`.
+    fn read_again(&mut self) {
+        // `reload` keeps the stronger of the two causes, and `Wanted` is the weakest.
+        self.reload(Cause::Wanted);
     }
 
     /// Applies or rejects the config that a read has returned. `outcome` is `None` if the file was
@@ -194,15 +216,15 @@ impl Driver {
     ) {
         self.is_reading_file = false;
         if std::mem::take(&mut self.must_read_again) {
-            // Discard this read, which may have missed a change. `Wanted` is the weakest cause, so
-            // the next read keeps the pending one.
-            self.reload(Cause::Wanted);
+            // Another request arrived during this read, which may have missed its change.
+            self.read_again();
             return;
         }
 
         let cause = self.reload_cause.take().unwrap_or_default();
         let Some(outcome) = outcome else {
-            self.handle.supervisor().has_reloaded();
+            // The reload is postponed, and the service manager must not wait for it.
+            self.report_reload_finished();
             return;
         };
         if !is_reload(cause) {
@@ -211,7 +233,7 @@ impl Driver {
             // reported.
             if let Ok(read) = outcome {
                 let (_config, file) = *read;
-                self.begin_load(File { cause, ..file }, Vec::new(), None);
+                self.begin_unrequested_load(File { cause, ..file });
             }
             return;
         }
@@ -227,19 +249,28 @@ impl Driver {
         }
     }
 
-    /// Puts a valid config into effect. `by` is the author of the reload.
-    fn apply_config(&mut self, config: Config, file: File, secret_files: SecretFiles, by: String) {
-        // The change log compares with the config in effect, so this must precede any change.
-        let logged = Load::reload(&self.handle, by);
+    /// Puts a valid config into effect. `config` has the settings and the resolved sections for the
+    /// driver, and `node_input` has the parts for the node, such as the encoded targets.
+    fn apply_config(
+        &mut self,
+        config: Config,
+        node_input: File,
+        secret_files: SecretFiles,
+        author: String,
+    ) {
+        // The change log compares the config before and after, so capture it before any change.
+        let load_to_log = Load::reload(&self.handle, author);
         self.faults.secret_files = secret_files;
         // Reporting no errors ends the fault of an earlier failed reload.
         self.report_load(&[]);
         self.warn_about_restart_settings(&config);
 
-        let settings = Settings::of(&config);
+        // This only stores the file's sections, which are applied at the end.
         self.load_sections(LocalFile::of(&config));
+
+        let settings = Settings::of(&config);
         self.rekey(config.cluster.keyring);
-        // Without a file, `config` has only built-in values, so the settings from the start stay.
+        // Without a config path, `config` has only built-in values, so the settings stay.
         if self.config_path.is_some() {
             self.handle.publish_settings(Arc::new(settings));
             self.target_guard = guard(&self.handle);
@@ -249,7 +280,9 @@ impl Driver {
 
         // The node applies the targets in slices, and the clients wait until it has finished.
         let clients = std::mem::take(&mut self.reload_clients);
-        self.begin_load(file, clients, Some(logged));
+        self.begin_load(node_input, clients, Some(load_to_log));
+
+        // The node decides which sections are in effect, so it had to get the file first.
         self.apply_sections();
     }
 
@@ -266,26 +299,34 @@ impl Driver {
         );
 
         self.handle.meters().reload_ok.set(0);
-        self.handle.supervisor().has_reloaded();
+        self.report_reload_finished();
         self.report_load(errors);
         for reply in self.reload_clients.drain(..) {
             let _ = reply.send(Err(errors.to_vec()));
         }
     }
 
-    /// Passes a file to the node. `clients` get its diff once it is in effect.
+    /// Begins a load for which no client waits, and which the change log omits.
+    pub(super) fn begin_unrequested_load(&mut self, file: File) {
+        self.begin_load(file, Vec::new(), None);
+    }
+
+    /// Passes a file to the node. Once it is in effect, `clients` get its diff, and `load_to_log`
+    /// is added to the change log.
     pub(super) fn begin_load(
         &mut self,
         file: File,
         clients: Vec<ReloadReply>,
-        logged: Option<Load>,
+        load_to_log: Option<Load>,
     ) {
         let count = file.targets.as_ref().map_or(0, health::Targets::count);
         self.handle
             .liveness_monitor()
             .extend_deadline(self.handle.clock().now(), count);
-        self.pending_loads
-            .push_back(PendingLoad { clients, logged });
+        self.pending_loads.push_back(PendingLoad {
+            clients,
+            load_to_log,
+        });
         self.feed(Input::Load(file));
     }
 
@@ -299,6 +340,7 @@ impl Driver {
     /// Reports, in the log and as a metric, the changed settings that take effect only after a
     /// restart.
     fn warn_about_restart_settings(&self, config: &Config) {
+        // Without a config path, `config` has only built-in values, which nobody has changed.
         if self.config_path.is_none() {
             return;
         }
@@ -333,7 +375,11 @@ impl Driver {
 
     /// Reports the oldest pending load, which the node has now applied.
     pub(super) fn handle_loaded(&mut self, mut diff: Diff) {
-        let PendingLoad { clients, logged } = self.pending_loads.pop_front().unwrap_or_default();
+        // `begin_load` has queued an entry for each load, so the default is only a safeguard.
+        let PendingLoad {
+            clients,
+            load_to_log,
+        } = self.pending_loads.pop_front().unwrap_or_default();
 
         let count = self.node.targets_missing();
         if count > 0 {
@@ -350,9 +396,10 @@ impl Driver {
         diff.sections = self.sections.changes();
 
         let meters = self.handle.meters();
+        // The metric shows the latest reload, which may have been rejected while this load ran.
         meters.reload_ok.set(u64::from(!self.has_reload_failed));
         if self.pending_loads.is_empty() {
-            self.handle.supervisor().has_reloaded();
+            self.report_reload_finished();
         }
         let unix_seconds = self.handle.clock().wall().0 / 1_000;
         meters
@@ -360,13 +407,15 @@ impl Driver {
             .set(u64::try_from(unix_seconds).unwrap_or(0));
 
         log_diff(&diff);
-        self.finish_load(diff, clients, logged);
+        self.finish_load(diff, clients, load_to_log);
     }
 
     /// Warns about unchecked targets, writes the change log and answers the clients of a load. The
     /// cost of these steps grows with the number of targets, so a large load uses a separate
     /// thread.
-    fn finish_load(&self, diff: Diff, clients: Vec<ReloadReply>, logged: Option<Load>) {
+    ///
+    /// `load_to_log` is `None` unless the load is the start or a reload.
+    fn finish_load(&self, diff: Diff, clients: Vec<ReloadReply>, load_to_log: Option<Load>) {
         let handle = Arc::clone(&self.handle);
         let sections = self.sections.current();
         let view = Arc::clone(self.node.view());
@@ -378,7 +427,7 @@ impl Driver {
             if let Some(zone) = standalone_zone {
                 warn_about_other_zones(&view, &zone);
             }
-            if let Some(load) = logged {
+            if let Some(load) = load_to_log {
                 load.log(&handle, &diff, &view, &sections);
             }
             for client in clients {

@@ -151,6 +151,8 @@ impl Driver {
     }
 
     /// Sends the node's answer to the client that waits for this request, if there is one.
+    ///
+    /// While the disk fails, the client gets no answer, whatever it has requested.
     pub(super) fn answer_client(&mut self, request: Request, answer: Answer) {
         // Update the metric first, so that it already shows a failure when the client notices it.
         let is_failing = self.disk.state().is_failing.load(Relaxed);
@@ -159,8 +161,8 @@ impl Driver {
             .store_failing
             .set(u64::from(is_failing));
         if is_failing {
-            // The write may not be on disk. Dropping the reply signals to the client that it is
-            // unconfirmed.
+            // If the request was a write, it may not be on disk. Dropping the reply signals to the
+            // client that it is unconfirmed.
             self.waiting_clients.remove(&request);
             return;
         }
@@ -170,7 +172,7 @@ impl Driver {
             Some(Reply::Delete(reply)) => send_outcome(reply, DeleteOutcome::of(answer)),
             Some(Reply::Pause(reply)) => drop(reply.send(Ok(answer))),
             Some(Reply::Other(reply)) => drop(reply.send(answer)),
-            // Statistics arrive in an output of their own.
+            // A request for statistics never gets here: the node responds with another output.
             Some(Reply::OwnerStats(_)) | None => {}
         }
     }

@@ -167,7 +167,9 @@ impl Sections {
         let before = items(self.current.get(&name));
         let after = items(section.as_ref());
         if before != after {
-            let changes = Changes::between(before, after, after);
+            // `between` also lists how `after` differs from a file, which is of no interest here.
+            let in_file = after;
+            let changes = Changes::between(before, after, in_file);
             tracing::info!(
                 event = "config_section_applied",
                 section = &*name,
@@ -179,8 +181,8 @@ impl Sections {
             self.next_resolve_at = Time::ZERO;
         }
 
-        // Pending items are not in effect, but pending status pages must be resolved too; see
-        // `pages.rs`.
+        // Pending items, of other nodes' files, are not in effect. They are resolved all the same,
+        // because the password of a pending status page already protects that page.
         let pending_before = self.current.get(&name).map(|old| &old.pending);
         let pending_after = section.as_ref().map(|new| &new.pending);
         if pending_before != pending_after {
@@ -236,8 +238,8 @@ impl Sections {
             .yields((section, item), &self.current, stored)
     }
 
-    /// The sections and names of the items that yield.
-    pub(super) fn yielding(&self, stored: &ApiItems) -> Vec<(&str, &str)> {
+    /// The sections and names of the items that lack a secret, and therefore yield to the API's.
+    pub(super) fn items_lacking_secret(&self, stored: &ApiItems) -> Vec<(&str, &str)> {
         self.items_in_effect()
             .filter(|(section, _, item)| self.yields_to_api(section, item, stored))
             .map(|(section, _, item)| (&**section, &*item.name))
@@ -250,7 +252,7 @@ impl Sections {
     }
 
     /// Collects the results of the thread that resolves foreign items, and starts it again when it
-    /// is due.
+    /// is due. A thread that has panicked leaves the previous results in place until the next run.
     fn poll_resolver(&mut self, now: Time) {
         let finished = self.resolver.take_if(|thread| thread.is_finished());
         if let Some((results, files)) = finished.and_then(|thread| thread.join().ok()) {
@@ -267,6 +269,7 @@ impl Sections {
 
         let foreign = self.foreign_items();
         if foreign.is_empty() {
+            // No item uses these results any more, so nothing has to be applied again.
             self.foreign_files.clear();
             self.foreign_results.clear();
             return;
@@ -280,6 +283,15 @@ impl Sections {
             Err(error) => {
                 tracing::error!(event = "config_section_failed", %error, "cannot start a thread to apply the cluster's config")
             }
+        }
+    }
+
+    /// Takes note of the lists that discovery fails to read, which count as unusable on this node.
+    fn poll_unreadable_lists(&mut self, handle: &NodeHandle) {
+        let applied = handle.applied();
+        if self.unreadable_lists != *applied.unreadable() {
+            self.unreadable_lists.clone_from(&applied.unreadable());
+            self.is_changed = true;
         }
     }
 
@@ -309,6 +321,9 @@ impl Sections {
     }
 
     /// Decides what this node does with each item in effect: use it, or leave it to other nodes.
+    /// The items are those of the files and the API, and a discovery list for each container daemon
+    /// if containers are discovered.
+    ///
     /// Returns `None` until all items are resolved. `is_member` says whether this node belongs to a
     /// cluster.
     fn assign(&self, handle: &NodeHandle, is_member: bool) -> Option<Assignment> {
@@ -324,6 +339,7 @@ impl Sections {
         let mut assignment = Assignment::default();
         let api_items = handle.items();
         for (section_name, section, item) in self.items_in_effect() {
+            // The exception: a file's item that lacks a secret yields to the API's of that name.
             if self.yields_to_api(section_name, item, &api_items) {
                 continue;
             }
@@ -342,6 +358,8 @@ impl Sections {
             let defaults = settings.defaults.clone().unwrap_or_else(Defaults::built_in);
             assignment.add_daemons(&machine, &defaults);
         }
+
+        // Tell discovery that its lists now reflect the config, and which lists exist on any node.
         assignment.lists.is_applied = true;
         assignment.lists.all = self.all_list_names();
         Some(assignment)
@@ -373,12 +391,15 @@ impl Sections {
             is_for_other_nodes: false,
         };
 
-        match self.version_to_use(resolved, &availability.nodes).cloned() {
+        // This is `None` if this node has no version of the item that it can use.
+        let usable_version = self.version_to_use(resolved, &availability.nodes).cloned();
+        match usable_version {
             Some(Resolved::Sink(sink)) => assignment.alerting.sinks.push(*sink),
             Some(Resolved::Window(window)) => assignment.alerting.windows.push(*window),
             Some(Resolved::List(list)) => match list_for_node(*list, machine, zone) {
                 Ok(list) => {
-                    // The list stays in use after a failed read, so that discovery tries it again.
+                    // The list has resolved, so its only possible error is that of a failed read.
+                    // It stays in use even then, so that discovery tries it again.
                     availability.error = self.unreadable_lists.get(&name).cloned().map(Into::into);
                     assignment.lists.usable.push(list);
                 }
@@ -402,20 +423,22 @@ impl Sections {
     /// Returns the version of an item that this node uses, if any. `able_nodes` are the nodes that
     /// can use the item.
     ///
-    /// For a sink that this node cannot resolve, its own file's version is better than no alert.
-    /// That version is skipped only if the cluster has replaced this node's file, and some node can
-    /// use the current one.
+    /// This is normally the cluster's version. If that is a sink which this node cannot resolve,
+    /// the local version, in this node's file, is better than no alert. The local version is
+    /// superseded only if the cluster has replaced this node's file, and some node can use the
+    /// cluster's version.
     fn version_to_use<'a>(
         &'a self,
         resolved: &ResolvedItem<'a>,
         able_nodes: &[Arc<str>],
     ) -> Option<&'a Resolved> {
-        if let Ok(version) = resolved.result {
-            return Some(version);
+        if let Ok(cluster_version) = resolved.result {
+            return Some(cluster_version);
         }
 
-        let is_superseded = resolved.section.is_file_replaced && !able_nodes.is_empty();
-        if resolved.is_sink() && !is_superseded {
+        let is_local_version_superseded =
+            resolved.section.is_file_replaced && !able_nodes.is_empty();
+        if resolved.is_sink() && !is_local_version_superseded {
             self.local.item(ALERTS, &resolved.item.name)
         } else {
             None
@@ -521,33 +544,37 @@ impl Driver {
     /// Puts changes of the sections into effect: publishes the config and the status pages, and
     /// passes sinks, windows and lists on to alerting and discovery. Runs in every turn.
     pub(super) fn apply_sections(&mut self) {
+        self.publish_running_if_changed();
+
+        // Resolved secrets and failed reads also mark the sections as changed. They affect what
+        // this node does with the items, but not the config that was published above.
+        self.sections.poll_resolver(self.handle.clock().now());
+        self.sections.poll_unreadable_lists(&self.handle);
+        let is_changed = std::mem::take(&mut self.sections.is_changed);
+
+        if is_changed {
+            self.sections.publish_pages(&self.handle);
+        }
+        // A deleted page leaves its incident notices behind. Their withdrawal may have had to wait
+        // in an earlier turn, so try it even if nothing has changed.
+        self.withdraw_notices();
+        if !is_changed {
+            return;
+        }
+
+        let Some(assignment) = self.sections.assign(&self.handle, self.is_clustered()) else {
+            // Some items are not resolved yet. Their results will mark the sections as changed.
+            return;
+        };
+        self.apply_assignment(assignment);
+    }
+
+    /// Publishes the running config if its sections or its targets have changed.
+    fn publish_running_if_changed(&self) {
         // `targets_written` is a hash of the config text that defined the targets.
         let published_hash = self.handle.applied().running().targets_written;
         if self.sections.is_changed || published_hash != self.node.targets_written() {
             self.publish_running();
-        }
-
-        let sections = &mut self.sections;
-        let applied = self.handle.applied();
-        sections.poll_resolver(self.handle.clock().now());
-        // A list that discovery fails to read counts as unusable on this node.
-        if sections.unreadable_lists != *applied.unreadable() {
-            sections.unreadable_lists.clone_from(&applied.unreadable());
-            sections.is_changed = true;
-        }
-
-        let is_changed = std::mem::take(&mut sections.is_changed);
-        if is_changed {
-            sections.publish_pages(&self.handle);
-        }
-        self.withdraw_notices();
-
-        // If some items are not resolved yet, the resolver's results mark the sections as changed
-        // again.
-        if is_changed
-            && let Some(assignment) = self.sections.assign(&self.handle, self.is_clustered())
-        {
-            self.apply_assignment(assignment);
         }
     }
 
@@ -560,11 +587,14 @@ impl Driver {
             log_availability(source, section, name, before, after);
         }
         applied.publish_items(Arc::new(assignment.items));
+        // Publishing the lists restarts discovery, so do it only if they have changed.
         if **applied.lists() != assignment.lists {
             applied.publish_lists(Arc::new(assignment.lists));
         }
 
         self.apply_alerting(assignment.alerting, assignment.sinks_elsewhere);
+        // A status page can notify sinks of its notices. Record when each such subscription began,
+        // which separates the notices that are news to the sink from the older ones.
         self.handle.note_subscriptions();
         // The node tells its peers which items it cannot use.
         self.feed(Input::Unusable(assignment.unusable));
@@ -594,13 +624,15 @@ fn log_availability(
     // The error of an item that is meant for other nodes is expected, and is not logged.
     let previous_error = before.and_then(|before| before.error);
     if !after.is_for_other_nodes && previous_error != after.error {
+        // Whoever reads the log may see what an admin sees, such as the path of the config file.
+        let is_admin = true;
         match after.error.as_ref().map(health::Private::for_log) {
             Some(error) => tracing::warn!(
                 event = "config_item_skipped",
                 section,
                 name,
                 error,
-                remedy = source.instructions(true),
+                remedy = source.instructions(is_admin),
                 "this node cannot use a config item and leaves it to other nodes"
             ),
             None => tracing::info!(

@@ -94,7 +94,7 @@ impl Driver {
             auto_reload: parts.auto_reload,
             dispatcher: parts.dispatcher,
             sections: Sections::default(),
-            next_plan_at: Time::ZERO,
+            next_plan_at: None,
             restart_settings: parts.fixed,
             shortage: Shortage::new(parts.capacity),
             dropped_at_limit: origins::DroppedMessages::default(),
@@ -106,7 +106,7 @@ impl Driver {
             reload_cause: None,
             must_read_again: false,
             self_check,
-            next_wall_clock_at: Time::ZERO,
+            next_periodic_tasks_at: Time::ZERO,
             next_too_new_log_at: Time::ZERO,
             last_batch: Batch(0),
             initial_load_batch: Batch(0),
@@ -128,14 +128,18 @@ impl Driver {
         driver.feed(Input::Restored(records));
         driver.report_unreadable_records();
 
+        // Restoring and loading may each take long, so let failure detection catch up between them.
         driver.handle_urgent_packets();
 
         // Load the config.
         driver.load_sections(parts.local);
-        // If the restored records include a target, the built-in one is retired, and an empty file
-        // is loaded.
-        let file = driver.self_check.retire(&driver.handle).unwrap_or(file);
-        driver.begin_load(file, Vec::new(), Some(changes::Load::Start));
+        // Without a config file, `file` may have a built-in target with which the node checks
+        // itself. If the restored records have made that target unnecessary, an empty file removes
+        // it.
+        let empty_file_if_retired = driver.self_check.retire(&driver.handle);
+        let file = empty_file_if_retired.unwrap_or(file);
+        let no_clients = Vec::new();
+        driver.begin_load(file, no_clients, Some(changes::Load::Start));
         driver.initial_load_batch = driver.last_batch;
         driver.apply_sections();
         // The config has loaded without errors, which ends any such fault of the previous process.

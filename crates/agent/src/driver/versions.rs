@@ -26,6 +26,12 @@ impl Driver {
         compat::require(self.node.view(), Feature::Pauses, "pausing").err()
     }
 
+    /// An error message if a pause exists, and a member ignores it.
+    fn existing_pauses_too_new(&self) -> Option<Message> {
+        let has_pauses = self.node.view().pauses().iter().next().is_some();
+        self.pauses_too_new().filter(|_| has_pauses)
+    }
+
     fn sinks_too_new(&self) -> Option<Message> {
         let running = self.handle.applied().running();
         let sinks = &running.sections.get(ALERTS)?.items;
@@ -34,18 +40,19 @@ impl Driver {
 
     /// Logs an error if the cluster uses a feature that a member with an older release lacks. Edits
     /// and reloads refuse such features, but they can still exist after a downgrade, or come from
-    /// the file at startup.
+    /// the file at startup. After an error, `log_too_new` suspends this for [`LOG_EVERY`].
     pub(super) fn report_too_new(&mut self) {
-        if self.handle.clock().now() < self.next_too_new_log_at || !self.has_older_member() {
+        let may_log = self.handle.clock().now() >= self.next_too_new_log_at;
+        if !may_log || !self.has_older_member() {
             return;
         }
 
-        let has_pauses = self.node.view().pauses().iter().next().is_some();
         let error = self
-            .targets_too_new(&self.most_demanding_targets())
+            .targets_too_new(&self.sample_targets())
             .or_else(|| self.sinks_too_new())
-            .or_else(|| self.pauses_too_new().filter(|_| has_pauses));
+            .or_else(|| self.existing_pauses_too_new());
         if let Some(error) = error {
+            // Each of these errors ends with the advice to upgrade, to which "until then" refers.
             self.log_too_new(&format!(
                 "{error}; until then, alerts may be missing or false"
             ));
@@ -58,25 +65,31 @@ impl Driver {
         older.next().is_some()
     }
 
-    /// Picks the targets that are most likely to be too new, so that not all need to be decoded.
-    fn most_demanding_targets(&self) -> Vec<Arc<Definition>> {
-        // A target that is restricted to some zones may have only older members there, so that no
-        // node checks it.
-        let restricted = self
-            .node
-            .view()
-            .rows(None)
-            .find(|row| row.locations().is_some());
-        let restricted = restricted.map(health::Row::definition);
+    /// Picks at most two targets that are likely to be too new, so that not all need to be decoded.
+    /// This is a sample, which can miss a target that is too new.
+    fn sample_targets(&self) -> Vec<Arc<Definition>> {
+        // A target whose `from` restricts it to some zones may have only older members there, so
+        // that no node checks it. The first such target stands for all, because a member that lacks
+        // `from` can decode none of them.
+        let start_after = None;
+        let mut all_targets = self.node.view().rows(start_after);
+        let first_with_from = all_targets
+            .find(|row| row.locations().is_some())
+            .map(health::Row::definition);
 
+        // Of the targets that this node checks, the one that needs the newest wire version.
         let newest_checked_here = self
             .defined
             .values()
             .max_by_key(|target| target.wire_version);
         let newest_checked_here = newest_checked_here.map(|target| Arc::new(target.definition()));
-        restricted.into_iter().chain(newest_checked_here).collect()
+        first_with_from
+            .into_iter()
+            .chain(newest_checked_here)
+            .collect()
     }
 
+    /// Logs `error`, unless one was logged within the last [`LOG_EVERY`].
     pub(super) fn log_too_new(&mut self, error: &str) {
         let now = self.handle.clock().now();
         if now >= self.next_too_new_log_at {

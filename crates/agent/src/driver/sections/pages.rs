@@ -21,7 +21,7 @@ const SECTIONS: [&str; 2] = [STATUS_PAGE, STATUS_PAGES];
 
 /// One definition of a page.
 struct Version {
-    /// The page, or its stand-in if this node has not resolved it.
+    /// The page, or an unavailable one in its place if this node has not resolved it.
     page: Arc<StatusPage>,
     has_password: bool,
     /// Whether the result of resolving the page is still outstanding.
@@ -62,7 +62,9 @@ impl Sections {
 
     /// Returns the versions that may yet take effect: those in this node's file, and the pending
     /// ones of other nodes. This node's own come first, so that it uses its own password.
-    fn other_versions(&self, api_items: &ApiItems) -> Vec<Version> {
+    ///
+    /// A version in this node's file is included even if it is in effect already.
+    fn upcoming_versions(&self, api_items: &ApiItems) -> Vec<Version> {
         let mut candidates: Vec<(&str, &Item)> = Vec::new();
         for section in SECTIONS {
             // This node's file no longer counts once the cluster has replaced this section of it.
@@ -79,8 +81,11 @@ impl Sections {
             self.pending_pages()
                 .map(|(section, _, item)| (&**section, item)),
         );
+        // A version that lacks a secret does not take effect if the API has a page of that name.
         candidates.retain(|(section, item)| !self.yields_to_api(section, item, api_items));
 
+        // A pending version may be identical to one in this node's file, and then counts as its
+        // own.
         let is_foreign = |item: &Item| !self.local.resolved.contains_key(&item.id());
         candidates.sort_by_cached_key(|(_, item)| is_foreign(item));
         candidates
@@ -105,35 +110,36 @@ impl Sections {
     /// Publishes the status pages of the config files and the API. This does not wait until all
     /// pages are resolved, because a new password or host must apply at once.
     pub(super) fn publish_pages(&mut self, handle: &NodeHandle) {
-        let published = handle.pages();
+        let served_so_far = handle.pages();
         let from_api = api_pages(handle);
         let api_items = handle.items();
 
         let in_effect = self.versions_in_effect(&api_items);
-        let others = self.other_versions(&api_items);
-        let all_versions = || in_effect.iter().chain(&others);
+        let upcoming = self.upcoming_versions(&api_items);
+        let all_versions = || in_effect.iter().chain(&upcoming);
 
-        // The name and host of every version are reserved, whether or not it is in effect.
+        // Reserve the name and host of every version, whether or not it is in effect, so that none
+        // of these hosts leads to the web UI.
         let reserved = all_versions()
             .map(|version| &version.page)
             .chain(&from_api)
             .filter(|page| page.name.is_some() || page.host.is_some())
-            .map(|page| stand_in(page));
-        handle.publish_reserved_pages(Arc::new(reserved.collect()));
+            .map(|page| address_only(page));
+        let reserved = Arc::new(Vec::from_iter(reserved));
+        handle.publish_reserved_pages(Arc::clone(&reserved));
+
+        // A page whose new version is not resolved yet stays as it was served so far.
+        let pages = pages_to_serve(&in_effect, &from_api, &served_so_far);
+        let protect = |page| protected_if_any_version_is(page, all_versions());
 
         // The default page is the one without a name.
-        let pages = pages_to_serve(&in_effect, &from_api, &published);
         let (named, mut unnamed): (Vec<_>, Vec<_>) =
             pages.into_iter().partition(|page| page.name.is_some());
         let default = unnamed.pop().unwrap_or_default();
-        handle.publish_status_page(with_any_password(default, all_versions()));
-        let named = named
-            .into_iter()
-            .map(|page| with_any_password(page, all_versions()));
-        handle.publish_named_pages(Arc::new(named.collect()));
+        handle.publish_status_page(protect(default));
+        handle.publish_named_pages(Arc::new(named.into_iter().map(protect).collect()));
 
         // Remember which pages exist, so that `withdraw_notices` can find those that are deleted.
-        let reserved = handle.reserved_pages();
         self.seen_pages
             .extend(reserved.iter().filter_map(|page| page.name.clone()));
         self.may_have_lost_page = true;
@@ -181,19 +187,24 @@ impl Driver {
         }
         self.sections.may_have_lost_page = false;
 
+        // A page exists while any version of it does, even one that is not served. The reserved
+        // pages list all those versions.
         let pages = self.handle.reserved_pages();
         let existing = BTreeSet::from_iter(pages.iter().filter_map(|page| page.name.clone()));
-        let seen_before = std::mem::replace(&mut self.sections.seen_pages, existing);
+        let seen_before = &self.sections.seen_pages;
 
         let is_deleted = |name: &str| {
-            let exists = name == DEFAULT || self.sections.seen_pages.contains(name);
+            let exists = name == DEFAULT || existing.contains(name);
             // In a cluster, a notice may arrive before its page, so a page counts as deleted only
             // if this node has seen it. A standalone node needs no such proof, and would lack it
             // for a page that was removed from its file before a restart.
             let may_arrive_later = self.is_clustered() && !seen_before.contains(name);
             !exists && !may_arrive_later
         };
-        for (id, item) in deleted_pages::writes(&self.handle, is_deleted) {
+        let withdrawals = deleted_pages::writes(&self.handle, is_deleted);
+        self.sections.seen_pages = existing;
+
+        for (id, item) in withdrawals {
             // Nobody waits for the answer.
             let (reply, _) = tokio::sync::oneshot::channel();
             self.handle_request(NodeRequest::Item(id, item, reply));
@@ -236,7 +247,7 @@ fn unavailable(section: &str, name: &str, settings: &Value) -> Arc<StatusPage> {
 }
 
 /// Returns an unavailable page with the same name and addresses as `page`.
-fn stand_in(page: &StatusPage) -> Arc<StatusPage> {
+fn address_only(page: &StatusPage) -> Arc<StatusPage> {
     Arc::new(StatusPage {
         name: page.name.clone(),
         path: Arc::clone(&page.path),
@@ -247,7 +258,7 @@ fn stand_in(page: &StatusPage) -> Arc<StatusPage> {
 }
 
 /// Gives an open page the password of its first version that has one.
-fn with_any_password<'a>(
+fn protected_if_any_version_is<'a>(
     mut page: Arc<StatusPage>,
     mut versions: impl Iterator<Item = &'a Version>,
 ) -> Arc<StatusPage> {
