@@ -250,7 +250,12 @@ impl Membership {
 
         // The peer waits for the response to a join request, so that one is sent even if it is empty.
         if is_join || !missing.is_empty() {
-            let response = Message::Sync { mask, reply: false };
+            // A response asks for no further one.
+            let wants_reply = false;
+            let response = Message::Sync {
+                mask,
+                reply: wants_reply,
+            };
             self.send_sync(sender.address, &response, &missing);
         }
     }
@@ -258,7 +263,11 @@ impl Membership {
     /// Sends the entries of the hash buckets in `mask`, and asks for the updates that this node lacks.
     fn request_sync(&mut self, now: Time, to: SocketAddr, mask: u64) {
         let claims: Vec<Claim> = self.claims_in(now, mask).collect();
-        let request = Message::Sync { mask, reply: true };
+        let wants_reply = true;
+        let request = Message::Sync {
+            mask,
+            reply: wants_reply,
+        };
         self.send_sync(to, &request, &claims);
     }
 

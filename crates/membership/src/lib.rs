@@ -352,6 +352,7 @@ impl Membership {
                 settled,
             } => {
                 self.merge_gossip(now, sender.id, claims);
+                // A member is "settled" once it has verified that its name is unique.
                 let ack = Ack {
                     seq,
                     digest,
@@ -359,6 +360,7 @@ impl Membership {
                 };
                 self.on_ack(now, sender, ack);
             }
+            // `Ask` is SWIM's ping-req: the sender asks this node to ping `target` for it.
             Message::Ask {
                 seq,
                 target,
@@ -378,9 +380,15 @@ impl Membership {
                 self.merge_gossip(now, sender.id, claims);
                 self.on_compare(now, from, &buckets);
             }
-            Message::Sync { mask, reply: true } => self.on_sync_request(now, sender, mask, claims),
-            Message::Sync { mask, reply: false } => {
-                self.on_sync_response(now, sender.id, mask, claims)
+            Message::Sync {
+                mask,
+                reply: wants_reply,
+            } => {
+                if wants_reply {
+                    self.on_sync_request(now, sender, mask, claims);
+                } else {
+                    self.on_sync_response(now, sender.id, mask, claims);
+                }
             }
         }
     }

@@ -49,13 +49,15 @@ impl Membership {
         mut claims: Vec<Claim>,
         source: Source,
     ) {
-        // Merge deaths first, so that a new member in the same packet can take a dead member's name.
+        // Merge in descending order of state: forgotten, left, dead, suspect, alive. Members that
+        // are gone thus free their names before a new member in the same packet needs one.
         claims.sort_by_key(|claim| {
-            let (_, state) = claim.rank();
+            let (_incarnation, state) = claim.rank();
             Reverse(state)
         });
 
-        // While this flag is set, the changes are queued for fewer rounds of gossip.
+        // Most members already have the updates of a large sync. While this flag is set, the gossip
+        // queue therefore gives each change fewer rounds.
         self.gossip.is_merging_large_sync =
             source == Source::Sync && claims.len() > LARGE_SYNC_CLAIMS;
         for claim in claims {
@@ -137,6 +139,8 @@ impl Membership {
         let is_from_table = source != Source::Gossip;
         if is_from_table && was_live && record.member.state == State::Dead {
             record.member.state = State::Suspect;
+            // Start over, because the lowered rank may no longer beat the stored one. From here on,
+            // the claim is handled like a suspicion that the peer has gossiped.
             let age_s = 0;
             self.merge_record(now, sender, record, &[sender], age_s, Source::Gossip);
             return;
@@ -146,7 +150,9 @@ impl Membership {
         {
             return;
         }
-        let is_table_full = self.table.living_count() > self.config.max_members;
+        // The limit does not count this node.
+        let live_peers = self.table.living_count() - 1;
+        let is_table_full = live_peers >= self.config.max_members;
         if is_new && is_table_full {
             self.counters.over_bounds += 1;
             return;
@@ -154,7 +160,7 @@ impl Membership {
 
         match record.member.state {
             State::Alive => self.mark_alive(now, record),
-            State::Suspect => self.mark_suspect(now, record, accusers),
+            State::Suspect => self.store_suspect(now, record, accusers),
             State::Dead | State::Left => self.mark_gone(now, record, age_s),
         }
     }
@@ -229,8 +235,9 @@ impl Membership {
         }
     }
 
-    /// Stores the record of a suspect, and starts the timeout within which it must refute the suspicion.
-    fn mark_suspect(&mut self, now: Time, mut record: Record, accusers: &[NodeId]) {
+    /// Stores `record`, whose state is already [`State::Suspect`], and starts the timeout within
+    /// which the member must refute the suspicion.
+    fn store_suspect(&mut self, now: Time, mut record: Record, accusers: &[NodeId]) {
         let id = record.member.id;
         record.suspicion = Some(self.new_suspicion(now, id));
         self.counters.suspicions += 1;
@@ -243,9 +250,9 @@ impl Membership {
             self.timers.set(deadline, Timer::SuspicionTimeout(id));
         }
 
-        // Help to confirm the suspicion, unless this node is an accuser, whose probe has failed.
-        let has_probed_already = accusers.contains(&self.config.me.id);
-        if !has_probed_already {
+        // Help to confirm the suspicion with a probe. An accuser has probed the suspect already.
+        let is_accuser = accusers.contains(&self.config.me.id);
+        if !is_accuser {
             self.maybe_confirm_suspicion(now, id);
         }
     }
@@ -282,7 +289,7 @@ impl Membership {
         if stored.member.state == State::Alive {
             // The incarnation stays the same, because only the member itself may raise it.
             let record = stored.with_state(State::Suspect);
-            self.mark_suspect(now, record, accusers);
+            self.store_suspect(now, record, accusers);
         } else {
             let incarnation = stored.member.incarnation;
             self.add_accusers(id, incarnation, accusers);
@@ -353,7 +360,7 @@ impl Membership {
         };
 
         // If a live member has taken the name, remove this one, so that the name is listed once.
-        let is_name_taken = self.living_named(&record.member.name, id).is_some();
+        let is_name_taken = self.other_living_named(&record.member.name, id).is_some();
         if is_name_taken {
             self.tombstone_member(now, id, record.member.incarnation, age_s);
             return;
@@ -514,7 +521,7 @@ impl Membership {
     }
 
     /// The live member named `name`, other than `except`.
-    pub(crate) fn living_named(&self, name: &Arc<str>, except: NodeId) -> Option<&Record> {
+    pub(crate) fn other_living_named(&self, name: &Arc<str>, except: NodeId) -> Option<&Record> {
         self.table
             .named(name)
             .into_iter()
@@ -524,7 +531,7 @@ impl Membership {
     }
 
     /// Other members with the same name that are dead or have left.
-    pub(crate) fn gone_named(&self, member: &Member) -> Vec<(NodeId, Incarnation)> {
+    pub(crate) fn dead_or_left_namesakes(&self, member: &Member) -> Vec<(NodeId, Incarnation)> {
         self.table
             .named(&member.name)
             .into_iter()

@@ -282,11 +282,14 @@ pub fn decode(bytes: &[u8]) -> Result<Packet, PacketError> {
     let mut reader = Reader::new(verified_body(bytes)?);
     let kind = reader.number()?;
     let sender = NodeId(reader.number()?);
-    let message = read_message(kind, Reader::new(reader.bytes()?))?;
+    let head = Reader::new(reader.bytes()?);
+    let message = read_message(kind, head)?;
 
     let mut claims = Vec::new();
     while !reader.is_empty() {
-        if let Some(claim) = read_claim(Reader::new(reader.bytes()?))? {
+        let claim_fields = Reader::new(reader.bytes()?);
+        // A claim with an unknown member state, which a newer release may send, is skipped.
+        if let Some(claim) = read_claim(claim_fields)? {
             claims.push(claim);
         }
     }

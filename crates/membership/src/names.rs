@@ -42,7 +42,7 @@ impl Membership {
             return Admission::Admitted;
         }
 
-        if let Some(holder) = self.living_named(&member.name, member.id) {
+        if let Some(holder) = self.other_living_named(&member.name, member.id) {
             // This node never removes itself on hearsay. It settles the conflict with the newcomer.
             if holder.member.id == self.config.me.id {
                 self.on_name_conflict(now, newcomer);
@@ -59,7 +59,9 @@ impl Membership {
             self.remove_member(now, holder.member.id, holder.member.incarnation);
         }
 
-        for (id, incarnation) in self.gone_named(member) {
+        // Members that have died or left stay in the table for a while. Remove those that had this
+        // name, so that it refers only to the newcomer.
+        for (id, incarnation) in self.dead_or_left_namesakes(member) {
             self.remove_member(now, id, incarnation);
         }
         Admission::Admitted

@@ -441,6 +441,9 @@ impl Membership {
     }
 
     /// Handles a probe that got no ack by any route, and accuses its target.
+    ///
+    /// The exception is the probe of another node that has this node's name. That node is removed,
+    /// and this one keeps the name.
     fn on_probe_failed(&mut self, now: Time, probe: Probe) {
         self.counters.probes_failed += 1;
         if probe.purpose == Purpose::Name {
@@ -449,9 +452,11 @@ impl Membership {
             return;
         }
 
+        // The failure may be this node's own fault, which its health score reflects.
+        self.awareness.worsen(probe.health_penalty());
+
         // The helpers that did not respond may be dead too. Probe them now, because the worse
         // health score delays this node's regular probes.
-        self.awareness.worsen(probe.health_penalty());
         for helper in probe.silent_helpers.into_iter().flatten() {
             self.probe_silent_helper(now, helper);
         }
@@ -474,10 +479,14 @@ impl Membership {
         }
     }
 
-    /// Handles a stall of this process that lasted `span`. Discards the probes that detect failures, because
-    /// the stall may have made them time out.
+    /// Handles a stall of this process that lasted `span`. Discards most running probes, because
+    /// the stall may have made them time out. After a long stall, also worsens this node's health
+    /// score, and compares member tables with a few peers.
     pub(crate) fn on_stall(&mut self, now: Time, span: Duration) {
         self.counters.stalls += 1;
+
+        // Keep the probes whose acks this node waits for, to settle a name conflict or to finish
+        // leaving. Their timeouts are postponed, because this node's clock skips the stall.
         self.probes
             .retain(|_, probe| matches!(probe.purpose, Purpose::Name | Purpose::Leave));
         self.indirect_probes.clear();

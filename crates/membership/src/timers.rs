@@ -74,7 +74,8 @@ const GRACE: Duration = Duration::from_secs(1);
 /// time must not count toward its timeouts.
 #[derive(Debug, Default)]
 pub(crate) struct StallFreeClock {
-    time_stalled: Duration,
+    /// How far this clock is behind the caller's: the sum of all stalls and their grace periods.
+    offset: Duration,
     ignores_stalls: bool,
 }
 
@@ -90,7 +91,7 @@ pub(crate) struct Reading {
 impl StallFreeClock {
     pub(crate) fn new(defect: Defect) -> Self {
         Self {
-            time_stalled: Duration::ZERO,
+            offset: Duration::ZERO,
             ignores_stalls: Defect::IgnoresOwnStalls.is_in(defect),
         }
     }
@@ -98,24 +99,26 @@ impl StallFreeClock {
     /// Converts the caller's time to this clock's, and detects a stall. `due` is the time of the
     /// earliest timer. If that timer is at least [`STALL`] late, the process has stalled.
     pub(crate) fn read(&mut self, external: Time, due: Option<Time>) -> Reading {
-        let now = external - self.time_stalled;
+        let now = external - self.offset;
         let lateness = due.map_or(Duration::ZERO, |due| now.since(due));
         if lateness < STALL || self.ignores_stalls {
             return Reading { now, stall: None };
         }
 
-        // Set the clock back to before the late timer.
+        // Set the clock back to when the late timer was due, and further by a grace period, in
+        // which the node reads the queued packets before any timeout fires. A short stall queues
+        // few packets, so the grace period is no longer than the stall.
         let grace = lateness.min(GRACE);
-        self.time_stalled += lateness + grace;
+        self.offset += lateness + grace;
         Reading {
-            now: external - self.time_stalled,
+            now: external - self.offset,
             stall: Some(lateness),
         }
     }
 
     /// Converts a stall-free time to the caller's clock.
     pub(crate) fn to_external(&self, own_time: Time) -> Time {
-        own_time + self.time_stalled
+        own_time + self.offset
     }
 }
 

@@ -49,7 +49,7 @@ impl Scorer {
     }
 
     /// The cost, if it does not exceed `max`.
-    pub(crate) fn cost_below(self, key: KeyHash, max: u64) -> Option<u64> {
+    pub(crate) fn cost_at_most(self, key: KeyHash, max: u64) -> Option<u64> {
         if self.is_surely_above(key, max) {
             return None;
         }
@@ -219,7 +219,7 @@ mod tests {
             ];
             for max in near {
                 let below = (cost <= max).then_some(cost);
-                assert_eq!(one.cost_below(key, max), below, "{key:?} {one:?} {max}");
+                assert_eq!(one.cost_at_most(key, max), below, "{key:?} {one:?} {max}");
             }
         }
     }

@@ -19,6 +19,9 @@ const SILENT_HELPER_INTERVALS: u32 = 60;
 /// A member that ignores a request for an indirect probe gets no extra probe while this many probes
 /// are in flight.
 const MAX_PROBES_FOR_SILENT_HELPERS: usize = 16;
+/// A helper waits at most this many probe intervals for an ack. The requester chooses the timeout,
+/// and must not be able to occupy one of the helper's [`MAX_PROBES`] places for long.
+const MAX_HELPER_WAIT_INTERVALS: u32 = 10;
 
 impl Membership {
     /// Tries other routes to a target that missed a direct ping, because only one route may be
@@ -83,7 +86,9 @@ impl Membership {
     }
 
     /// Pings `target` at `address` on behalf of `requester`, whose own ping `seq` has timed out.
-    /// The requester gets the target's ack, or a nack after `timeout`.
+    /// The requester gets the target's ack, or a nack after `timeout`, which is capped at
+    /// [`MAX_HELPER_WAIT_INTERVALS`]. It gets neither if this node already runs [`MAX_PROBES`] such
+    /// pings.
     pub(crate) fn on_ping_req(
         &mut self,
         now: Time,
@@ -108,7 +113,7 @@ impl Membership {
         };
         self.indirect_probes.insert(own_seq, indirect);
 
-        let max_timeout = self.config.probe_every * 10;
+        let max_timeout = self.config.probe_every * MAX_HELPER_WAIT_INTERVALS;
         let deadline = now + timeout.min(max_timeout);
         self.timers.set(deadline, Timer::IndirectProbe(own_seq));
         self.ping(now, own_seq, target, address, Way::Datagram);

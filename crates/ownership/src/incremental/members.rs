@@ -124,12 +124,16 @@ impl Ownership {
         // Keep the member's state, because changes that have not been polled yet need its name.
         let index = usize::from(member_index);
         self.members[index].is_present = false;
+        // Ranking skips a member without a standing, so this one wins no more targets.
         self.contenders[index].standing = None;
+
         let zone = Arc::clone(&self.members[index].member.zone);
         self.leave_zone(&zone);
-        self.departed.push(member_index);
         self.unable.retain(|&(_, member)| member != member_index);
+        // A member that joins later can reuse the index.
+        self.departed.push(member_index);
 
+        // Start a pass that finds new owners for the member's targets.
         self.pass.add_departed(member_index);
         self.pass.restart(self.targets.len());
         self.rank_slice();

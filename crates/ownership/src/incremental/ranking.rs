@@ -228,7 +228,8 @@ impl Ownership {
         self.assign(index, Assignment::regular(best.indexes()));
     }
 
-    /// Whether any of `newcomers` is at least as good as `owner` for a target, by standing and then by cost.
+    /// Whether any of `newcomers` may beat `owner` for a target, by standing and then by cost. A
+    /// tie counts, because the names then decide, and they are not compared here.
     fn any_may_beat(&self, key: KeyHash, newcomers: &[u16], owner: u16) -> bool {
         let owner = &self.contenders[usize::from(owner)];
         let owner_standing = owner.standing.expect("a member that left owns no target");
@@ -238,7 +239,7 @@ impl Ownership {
             let newcomer = &self.contenders[usize::from(member_index)];
             let standing = newcomer.standing.expect("it has just joined");
             if standing == owner_standing {
-                newcomer.scorer.cost_below(key, owner_cost).is_some()
+                newcomer.scorer.cost_at_most(key, owner_cost).is_some()
             } else {
                 standing < owner_standing
             }
@@ -285,7 +286,7 @@ impl Ownership {
             Some(third) => third.cost,
         };
 
-        if let Some(cost) = scorer.cost_below(key, max_cost) {
+        if let Some(cost) = scorer.cost_at_most(key, max_cost) {
             let name = &*self.members[usize::from(member_index)].member.name;
             best.put(Candidate {
                 standing,
@@ -322,9 +323,12 @@ impl Ownership {
 
         // Any other newcomer must beat the highest of the three costs. Because of the zones, that
         // is not always the third owner's.
-        let cost_to_beat = self.highest_cost(key, owners).unwrap_or(ANY_COST);
+        let cost_to_beat = self
+            .highest_cost(key, owners)
+            .expect("the target has three owners");
 
         newcomers.iter().any(|&newcomer| {
+            // `contenders` has the same indexes as `members`, and holds what ranking needs of each.
             let Contender { standing, scorer } = self.contenders[usize::from(newcomer)];
             if standing != Some(Standing::Usable) {
                 return false;
@@ -332,7 +336,7 @@ impl Ownership {
             if wants_another_zone && is_from_another_zone(newcomer) {
                 return true;
             }
-            scorer.cost_below(key, cost_to_beat).is_some()
+            scorer.cost_at_most(key, cost_to_beat).is_some()
         })
     }
 
