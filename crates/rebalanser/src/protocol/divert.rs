@@ -52,7 +52,7 @@ struct Cost {
     invalid: usize,
     unassigned: usize,
     /// Resources on members that are drained or leaving.
-    on_departing: usize,
+    on_out_members: usize,
     /// Resources on members that have released them.
     on_failing: usize,
     /// The sum of the squared nominal loads, each divided by its member's share.
@@ -76,10 +76,10 @@ fn propose_plan(
 
     // Each other resource goes where the balanced plan wants it, or else to any member that can
     // take it.
-    for names in draft.by_priority(current) {
+    for names in draft.priority_groups(current) {
         draft.follow_balanced(&names, &balanced);
         for name in names {
-            draft.find_owner(name, current.get(name));
+            draft.find_owner_if_unassigned(name, current.get(name));
         }
     }
     draft.next
@@ -101,7 +101,7 @@ struct DraftPlan<'a> {
     weights: &'a Weights,
     released: &'a Released<'a>,
     loads: BTreeMap<&'a Name, Load>,
-    /// The members that may receive resources. `find_owner` removes those that are full.
+    /// The members that may receive resources. `find_owner_if_unassigned` removes those that are full.
     takers: Vec<&'a Name>,
     next: Assignments,
 }
@@ -172,7 +172,7 @@ impl<'a> DraftPlan<'a> {
             if let Some(owner) = current.get(name)
                 && self.eligibility(owner) != Eligibility::Out
             {
-                self.offer(name, owner);
+                self.place_unless_released(name, owner);
             }
         }
     }
@@ -183,7 +183,7 @@ impl<'a> DraftPlan<'a> {
             let exists = self.weights.contains_key(name);
             let stays = balanced.get(name).is_none_or(|to| to == owner);
             if exists && stays && self.eligibility(owner) != Eligibility::Out {
-                self.offer(name, owner);
+                self.place_unless_released(name, owner);
             }
         }
     }
@@ -193,7 +193,7 @@ impl<'a> DraftPlan<'a> {
     /// Resources that have an owner come before new ones. If an owned resource were left out of the plan, its
     /// work would keep running, and its owner could exceed its resource limit. Resources of open members come
     /// first, because only their places can be given to other resources.
-    fn by_priority(&self, current: &Assignments) -> [Vec<&'a Name>; 3] {
+    fn priority_groups(&self, current: &Assignments) -> [Vec<&'a Name>; 3] {
         let mut of_open_members = Vec::new();
         let mut of_other_members = Vec::new();
         let mut unowned = Vec::new();
@@ -213,7 +213,7 @@ impl<'a> DraftPlan<'a> {
             if let Some(owner) = balanced.get(name)
                 && self.eligibility(owner) == Eligibility::Open
             {
-                self.offer(name, owner);
+                self.place_unless_released(name, owner);
             }
         }
     }
@@ -243,7 +243,7 @@ impl<'a> DraftPlan<'a> {
                 cost.invalid += 1;
             }
             if load.eligibility == Eligibility::Out {
-                cost.on_departing += 1;
+                cost.on_out_members += 1;
             }
             if self.has_released(name, owner) {
                 cost.on_failing += 1;
@@ -276,7 +276,7 @@ impl<'a> DraftPlan<'a> {
 
     /// Assigns a resource to `member`. Does nothing if the resource is already assigned or has failed on that
     /// member, or if the member is full.
-    fn offer(&mut self, name: &Name, member: &Name) {
+    fn place_unless_released(&mut self, name: &Name, member: &Name) {
         if !self.has_released(name, member) {
             self.place(name, member);
         }
@@ -296,11 +296,11 @@ impl<'a> DraftPlan<'a> {
 
     /// Assigns a resource that is still unassigned. Prefers its current owner, then the least loaded member
     /// on which it has not failed, then any member with capacity.
-    fn find_owner(&mut self, name: &Name, current_owner: Option<&Name>) {
+    fn find_owner_if_unassigned(&mut self, name: &Name, current_owner: Option<&Name>) {
         if let Some(owner) = current_owner
             && self.eligibility(owner) != Eligibility::Out
         {
-            self.offer(name, owner);
+            self.place_unless_released(name, owner);
         }
         if self.next.contains_key(name) {
             return;

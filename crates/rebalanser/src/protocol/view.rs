@@ -33,11 +33,11 @@ pub(crate) enum ReplanTrigger {
     Nothing,
     /// A lock, or another record that may become unused, changed. A new plan is needed only if some
     /// resources are waiting for others to move first.
-    Lock,
+    Minor,
     /// The group has changed, but no resource has lost its owner. For example, a member has joined.
-    Gain,
+    Debounced,
     /// A resource may have lost its owner.
-    Loss,
+    AtOnce,
 }
 
 /// A snapshot of a group's state.

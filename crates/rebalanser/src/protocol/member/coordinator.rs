@@ -48,7 +48,7 @@ pub(super) struct Coordinator {
     absent: BTreeMap<Name, FirstSeen>,
     /// While a new group is closed to work (the startup delay), this holds the revision of the group's
     /// settings and the time at which that revision was first seen.
-    closed_settings: Option<FirstSeen>,
+    startup_delay: Option<FirstSeen>,
     /// The last epoch in which this member was the coordinator.
     epoch: Option<u64>,
     delay: RebalanceDelay,
@@ -63,20 +63,20 @@ impl Member {
         if trigger != ReplanTrigger::Nothing {
             self.coordinator.collector.schedule(now);
         }
-        if matches!(trigger, ReplanTrigger::Gain | ReplanTrigger::Loss) {
+        if matches!(trigger, ReplanTrigger::Debounced | ReplanTrigger::AtOnce) {
             self.schedule_list_comparison();
         }
 
         let delay = match trigger {
             // A resource may be unserved, so plan at once.
-            ReplanTrigger::Loss => Duration::ZERO,
+            ReplanTrigger::AtOnce => Duration::ZERO,
             // Nothing is urgent, so let one plan cover several changes.
-            ReplanTrigger::Gain => self.config.debounce,
+            ReplanTrigger::Debounced => self.config.debounce,
             // A changed lock matters only if it may have finished a move that others are waiting for.
-            ReplanTrigger::Lock if self.coordinator.has_postponed_moves => {
+            ReplanTrigger::Minor if self.coordinator.has_postponed_moves => {
                 self.config.debounce / 10
             }
-            ReplanTrigger::Lock | ReplanTrigger::Nothing => return,
+            ReplanTrigger::Minor | ReplanTrigger::Nothing => return,
         };
 
         // Never postpone a plan that is already scheduled.
@@ -90,10 +90,10 @@ impl Member {
             return self.candidacy_write();
         }
         self.coordinator.vacant_since = None;
-        if self.now.long < self.renewal_due() {
+        if self.now.long < self.role_renewal_due() {
             return None;
         }
-        self.renewal_write()
+        self.role_renewal_write()
     }
 
     /// Returns the coordinator's write, if one is due, that ends a new group's startup delay or
@@ -105,7 +105,7 @@ impl Member {
         self.opening_write().or_else(|| self.absent_removal_write())
     }
 
-    fn renewal_due(&self) -> Duration {
+    fn role_renewal_due(&self) -> Duration {
         // In a larger group, the members that read no heartbeats rely on this record to notice a failure.
         let longest = if self.view.members().len() > WATCHERS {
             LEAD_INTERVAL
@@ -127,7 +127,7 @@ impl Member {
         }
 
         let startup_delay_ends = coordinator
-            .closed_settings
+            .startup_delay
             .map(|closed| closed.since + self.config.ttl);
         let grace_ends = coordinator
             .absent
@@ -136,7 +136,7 @@ impl Member {
         let tasks = [
             coordinator.plan_due,
             startup_delay_ends,
-            Some(self.renewal_due()),
+            Some(self.role_renewal_due()),
             coordinator.collector.deadline(),
         ];
         tasks.into_iter().flatten().chain(grace_ends).min()
@@ -201,7 +201,7 @@ impl Member {
 
     /// Returns the write that rewrites the coordinator record, to show that the coordinator is
     /// alive.
-    fn renewal_write(&self) -> Option<WriteRequest> {
+    fn role_renewal_write(&self) -> Option<WriteRequest> {
         let lead = self.view.lead.as_ref()?;
         let compares = vec![self.unchanged(&RecordId::Lead, Some(lead.revision))];
         Some(self.coordinator_record_write(lead.value.epoch, compares))
@@ -231,13 +231,13 @@ impl Member {
         let closed_settings = stored_settings.filter(|settings| !settings.value.open);
         let Some(Versioned { value, revision }) = closed_settings else {
             // The group is already open, or has no settings.
-            self.coordinator.closed_settings = None;
+            self.coordinator.startup_delay = None;
             return self.settings_creation_write();
         };
 
         let now = self.now.long;
-        let closed = FirstSeen::observe(self.coordinator.closed_settings, revision, now);
-        self.coordinator.closed_settings = Some(closed);
+        let closed = FirstSeen::observe(self.coordinator.startup_delay, revision, now);
+        self.coordinator.startup_delay = Some(closed);
         if now < closed.since + self.config.ttl {
             return None;
         }

@@ -1,6 +1,6 @@
 //! Keeps the group's resources as the members' lists declare them.
 //!
-//! Each member publishes a hash of its list in its member record. Of the members with the same list, the first
+//! Each member publishes a digest of its list in its member record. Of the members with the same list, the first
 //! adds the resources that are missing. It removes resources and changes weights only while all members declare
 //! that list. During a rollout the group therefore has the union of the lists, and no resource comes and goes.
 
@@ -17,19 +17,19 @@ use crate::protocol::sequencer::{Purpose, WriteRequest};
 use crate::protocol::{Defect, ResourceList, View};
 
 /// How long after a change the list is compared with the view. One comparison then covers many changes.
-const SCAN_DELAY: Duration = Duration::from_millis(50);
+const COMPARISON_DELAY: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Declared {
     /// When the list is next compared with the view.
-    scan_at: Option<Duration>,
+    compare_at: Option<Duration>,
     /// The resources that differed in the last comparison. Each is checked again before it is written.
     queue: VecDeque<Name>,
 }
 
 impl Declared {
     pub(super) const fn deadline(&self) -> Option<Duration> {
-        self.scan_at
+        self.compare_at
     }
 }
 
@@ -42,8 +42,8 @@ impl Member {
     pub(super) fn schedule_list_comparison(&mut self) {
         if self.options.resources.is_some() {
             self.declared
-                .scan_at
-                .get_or_insert(self.now.long + SCAN_DELAY);
+                .compare_at
+                .get_or_insert(self.now.long + COMPARISON_DELAY);
         }
     }
 
@@ -54,16 +54,16 @@ impl Member {
 
         // With no differences queued, there is work only if a comparison is due.
         if self.declared.queue.is_empty() {
-            let is_due = self.declared.scan_at.is_some_and(|at| at <= now);
+            let is_due = self.declared.compare_at.is_some_and(|at| at <= now);
             if !is_due {
                 return None;
             }
-            self.declared.scan_at = None;
+            self.declared.compare_at = None;
         }
 
         let published_digest = self.view.declared_digest(self.session);
         let write = if published_digest != Some(list.digest()) {
-            // Publish the hash of the list first. Otherwise, the other members would remove its new
+            // Publish the digest of the list first. Otherwise, the other members would remove its new
             // resources again.
             self.member_record_write(Purpose::Housekeeping)?
         } else if self.view.first_to_declare(list.digest()) == Some(self.session) {

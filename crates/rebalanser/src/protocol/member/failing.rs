@@ -103,7 +103,7 @@ impl Failures {
         self.marks.get(name).map(|mark| mark.record)
     }
 
-    fn unmark(&mut self, name: &Name) {
+    fn clear_record(&mut self, name: &Name) {
         if self.marks.remove(name).is_some() {
             self.unwritten.insert(name.clone());
         }
@@ -192,13 +192,13 @@ impl Member {
     /// Clears the failures of work that reported success, or has run long enough.
     pub(super) fn clear_failures(&mut self, name: &Name) {
         self.failures.streaks.remove(name);
-        self.failures.unmark(name);
+        self.failures.clear_record(name);
         self.serving.mark_completed(name);
     }
 
     /// Deletes a resource's [`Failing`] record once the work that started at `since` has run
     /// clearly longer than the failed runs did. Until then, sets a timer for that moment.
-    pub(super) fn unmark_if_healthy(&mut self, name: &Name, since: Duration) {
+    pub(super) fn clear_failing_record_once_healthy(&mut self, name: &Name, since: Duration) {
         if self.failures.record_of(name).is_none() {
             return;
         }
@@ -214,11 +214,11 @@ impl Member {
         }
 
         // Delete the record but keep the count of failures: the work may only be taking longer to fail.
-        self.failures.unmark(name);
+        self.failures.clear_record(name);
     }
 
     /// Deletes the [`Failing`] record of a resource that has left this member, once its backoff has ended.
-    pub(super) fn unmark_after_backoff(&mut self, name: &Name) {
+    pub(super) fn clear_failing_record_after_backoff(&mut self, name: &Name) {
         self.failures.streaks.remove(name);
         let Some(mark) = self.failures.marks.get(name).copied() else {
             return;
@@ -232,7 +232,7 @@ impl Member {
             }
             self.failures.last_expired = Some(mark);
         }
-        self.failures.unmark(name);
+        self.failures.clear_record(name);
     }
 
     /// Returns the write that stores or deletes the next batch of [`Failing`] records that have

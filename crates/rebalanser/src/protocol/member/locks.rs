@@ -121,7 +121,7 @@ impl Member {
             lock: Lock {
                 holder: Some(self.session),
                 token,
-                restarts: self.work.restarts(name),
+                restarts: self.work.unexpected_ends(name),
             },
             // A job that has completed stays served between its runs.
             started: self.last_run_completed(name) && self.serving.is_started(name),

@@ -52,7 +52,7 @@ impl Member {
 
         self.rejections
             .record_rejection(Rejection::Error, now, self.config.ttl);
-        self.discard_plan_if_rejected(purpose);
+        self.replan_if_plan_write(purpose);
         self.log_error(why);
     }
 
@@ -97,7 +97,7 @@ impl Member {
         }
 
         self.mark_all_dirty();
-        self.schedule_plan(ReplanTrigger::Gain);
+        self.schedule_plan(ReplanTrigger::Debounced);
     }
 
     /// Handles a write that the registry has applied at `revision`: updates the view and the lease
@@ -222,7 +222,7 @@ impl Member {
             most_urgent = most_urgent.max(trigger);
         }
         self.schedule_plan(most_urgent);
-        self.discard_plan_if_rejected(&write.purpose);
+        self.replan_if_plan_write(&write.purpose);
 
         if let Purpose::Acquire(names) = &write.purpose {
             if self.config.has_test_defect(Defect::RejectionEndsSession) {
@@ -264,7 +264,7 @@ impl Member {
         }
     }
 
-    fn discard_plan_if_rejected(&mut self, purpose: &Purpose) {
+    fn replan_if_plan_write(&mut self, purpose: &Purpose) {
         if *purpose == Purpose::Plan {
             self.plan_batch_rejected();
         }

@@ -67,7 +67,7 @@ pub(super) enum PendingWrite {
 enum PlannedOwner {
     ThisMember,
     /// The plan assigns the resource to no member that is present, so the current holder keeps it.
-    Unassigned,
+    CurrentHolder,
     /// This member must hand the resource over to the given session.
     Other(SessionId),
     /// This member must free the lock, and there is no next owner yet.
@@ -142,7 +142,7 @@ impl Work {
     }
 
     /// How many times in a row the work on the resource has ended by itself.
-    pub(super) fn restarts(&self, name: &Name) -> u32 {
+    pub(super) fn unexpected_ends(&self, name: &Name) -> u32 {
         self.unexpected_ends.get(name).copied().unwrap_or(0)
     }
 
@@ -244,14 +244,14 @@ impl Member {
     fn reconcile_one(&mut self, name: &Name) {
         // The needed write is derived afresh below.
         self.work.pending_writes.remove(name);
-        self.queue_lock_if_outdated(name);
+        self.queue_started_flag_if_outdated(name);
         let planned_owner = self.planned_owner(name);
 
         // Work that is running or stopping returns early, so its lock is never released before it has ended
         // or was abandoned.
         match self.work.runs.get(name).copied() {
             Some(Run::Running { token, since }) => {
-                self.unmark_if_healthy(name, since);
+                self.clear_failing_record_once_healthy(name, since);
                 self.stop_if_needed(name, token, planned_owner);
                 return;
             }
@@ -260,7 +260,7 @@ impl Member {
                 if !is_abandoned {
                     // Work can also hang while it stops. The resource then counts as unserved.
                     if self.detect_hang_or_set_timer(name).is_some() {
-                        self.mark_hanging(name);
+                        self.count_as_unserved(name);
                     }
                     return;
                 }
@@ -329,7 +329,7 @@ impl Member {
         let stays_here =
             self.view.assignee(name) == Some(&self.name) && self.view.resources.contains_key(name);
         if !stays_here {
-            self.unmark_after_backoff(name);
+            self.clear_failing_record_after_backoff(name);
         }
     }
 
@@ -476,7 +476,7 @@ impl Member {
             return if is_full {
                 PlannedOwner::Nobody
             } else {
-                PlannedOwner::Unassigned
+                PlannedOwner::CurrentHolder
             };
         };
         if *assignee == self.name {
@@ -485,7 +485,7 @@ impl Member {
 
         match self.view.session_of(assignee) {
             Some(session) => PlannedOwner::Other(session),
-            None => PlannedOwner::Unassigned,
+            None => PlannedOwner::CurrentHolder,
         }
     }
 

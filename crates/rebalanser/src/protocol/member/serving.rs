@@ -139,7 +139,7 @@ impl Member {
             && run.state == State::Unacknowledged
         {
             run.state = state;
-            self.queue_lock_if_outdated(name);
+            self.queue_started_flag_if_outdated(name);
         }
     }
 
@@ -156,7 +156,7 @@ impl Member {
 
     /// Whether the last run of the work on this resource ended by itself, and did not fail.
     pub(super) fn last_run_completed(&self, name: &Name) -> bool {
-        self.work.restarts(name) > 0 && !self.failures.has_streak(name)
+        self.work.unexpected_ends(name) > 0 && !self.failures.has_streak(name)
     }
 
     pub(super) fn handle_progress(&mut self, name: &Name, token: u64) {
@@ -166,13 +166,13 @@ impl Member {
         run.progress_at = self.now.long;
         if matches!(run.state, State::Unproven(until) if until <= run.progress_at) {
             run.state = State::Started;
-            self.queue_lock_if_outdated(name);
+            self.queue_started_flag_if_outdated(name);
         }
     }
 
     pub(super) fn handle_unserved(&mut self, name: &Name, token: u64) {
         if self.serving.run_with_token(name, token).is_some() {
-            self.mark_hanging(name);
+            self.count_as_unserved(name);
         }
     }
 
@@ -186,10 +186,10 @@ impl Member {
     }
 
     /// Makes the resource count as unserved, because its work does not continue or does not stop.
-    pub(super) fn mark_hanging(&mut self, name: &Name) {
+    pub(super) fn count_as_unserved(&mut self, name: &Name) {
         if let Some(run) = self.serving.runs.get_mut(name) {
             run.state = State::Hanging;
-            self.queue_lock_if_outdated(name);
+            self.queue_started_flag_if_outdated(name);
         }
     }
 
@@ -244,11 +244,11 @@ impl Member {
         // next start.
         let restart_at = self.now.long + self.config.debounce + self.config.ttl / 10;
         self.work.hold_back(name, restart_at);
-        self.mark_hanging(name);
+        self.count_as_unserved(name);
     }
 
     /// Queues a write of the resource's lock if the lock does not show the state of its work.
-    pub(super) fn queue_lock_if_outdated(&mut self, name: &Name) {
+    pub(super) fn queue_started_flag_if_outdated(&mut self, name: &Name) {
         if self.is_lock_outdated(name) {
             self.serving.outdated_locks.insert(name.clone());
         } else {

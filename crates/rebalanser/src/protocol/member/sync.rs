@@ -96,7 +96,7 @@ impl Member {
         // remember those deletions.
         let oldest_read = self.sync.full_reads.oldest().copied();
         self.view
-            .forget_deletions(oldest_read.unwrap_or(self.view.synced_revision()));
+            .forget_deletions_up_to(oldest_read.unwrap_or(self.view.synced_revision()));
     }
 
     fn send_full_read(&mut self, timeout: Duration) {
@@ -264,7 +264,7 @@ impl Member {
         self.outputs.push_back(Output::Watch(prefix, revision));
 
         self.mark_all_dirty();
-        self.schedule_plan(ReplanTrigger::Gain);
+        self.schedule_plan(ReplanTrigger::Debounced);
     }
 
     /// Applies the events that the watch has delivered to the view.

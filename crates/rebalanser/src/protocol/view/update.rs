@@ -60,7 +60,7 @@ impl View {
 
     /// Forgets the locks that were deleted up to `revision`. The deletions are kept to reject late
     /// responses, so no pending response may be older than `revision`.
-    pub(crate) fn forget_deletions(&mut self, revision: Revision) {
+    pub(crate) fn forget_deletions_up_to(&mut self, revision: Revision) {
         self.deleted_locks.retain(|_, at| *at > revision);
     }
 
@@ -116,11 +116,11 @@ impl View {
             }),
             RecordId::Lost(name) => with_record(entry, |record| {
                 insert_if_newer(&mut self.lost, name, record);
-                ReplanTrigger::Lock
+                ReplanTrigger::Minor
             }),
             RecordId::Resource(name) => with_record(entry, |record| {
                 insert_if_newer(&mut self.resources, name, record);
-                ReplanTrigger::Gain
+                ReplanTrigger::Debounced
             }),
             RecordId::Ready(name) => with_record(entry, |record| {
                 insert_if_newer(&mut self.ready, name, record);
@@ -133,18 +133,18 @@ impl View {
             RecordId::Drain(name) => {
                 self.drained_at.insert(name.clone(), entry.revision);
                 self.drained.insert(name);
-                ReplanTrigger::Loss
+                ReplanTrigger::AtOnce
             }
             RecordId::Failing(session, name) => with_record(entry, |record| {
                 self.failing
                     .entry(name)
                     .or_default()
                     .insert(session, record);
-                ReplanTrigger::Gain
+                ReplanTrigger::Debounced
             }),
             RecordId::Silent(session) => with_record(entry, |record| {
                 self.silent.insert(session, record);
-                ReplanTrigger::Loss
+                ReplanTrigger::AtOnce
             }),
             RecordId::Floor => with_record(entry, |record| {
                 insert_single_if_newer(&mut self.floor, record);
@@ -162,7 +162,7 @@ impl View {
                 let value = GroupSettings::read(&entry.value);
                 let revision = entry.revision;
                 match insert_single_if_newer(&mut self.charter, Versioned { value, revision }) {
-                    Insertion::Stored { .. } => ReplanTrigger::Gain,
+                    Insertion::Stored { .. } => ReplanTrigger::Debounced,
                     Insertion::Outdated => ReplanTrigger::Nothing,
                 }
             }
@@ -194,9 +194,9 @@ impl View {
         // The resources of a session that has ended or is leaving need a new owner.
         let has_session_ended = old_session.is_some() && old_session != new_session;
         if is_leaving || has_session_ended {
-            ReplanTrigger::Loss
+            ReplanTrigger::AtOnce
         } else {
-            ReplanTrigger::Gain
+            ReplanTrigger::Debounced
         }
     }
 
@@ -227,7 +227,7 @@ impl View {
         let holder = record.value.holder;
         let Insertion::Stored { replaced } = insert_if_newer(&mut self.locks, name.clone(), record)
         else {
-            return ReplanTrigger::Lock;
+            return ReplanTrigger::Minor;
         };
 
         if let Some(old) = replaced {
@@ -242,7 +242,7 @@ impl View {
             }
             self.held.entry(session).or_default().insert(name);
         }
-        ReplanTrigger::Lock
+        ReplanTrigger::Minor
     }
 
     /// Removes a replaced or deleted lock from the indexes of its holder.
@@ -338,11 +338,11 @@ impl ReplanTrigger {
     /// Returns how urgently the deletion of a record calls for a new plan.
     const fn of_deletion(id: &RecordId) -> Self {
         match id {
-            RecordId::Member(_) | RecordId::Target(_) => Self::Loss,
+            RecordId::Member(_) | RecordId::Target(_) => Self::AtOnce,
             RecordId::Resource(_)
             | RecordId::Drain(_)
             | RecordId::Failing(..)
-            | RecordId::Silent(_) => Self::Gain,
+            | RecordId::Silent(_) => Self::Debounced,
             RecordId::Lock(_)
             | RecordId::Lost(_)
             | RecordId::Ready(_)

@@ -24,7 +24,7 @@ impl Member {
 
         // If the resource has failed here before, this sets the timer after which it counts as
         // healthy.
-        self.unmark_if_healthy(name, since);
+        self.clear_failing_record_once_healthy(name, since);
         self.begin_serving(name, token);
 
         // Renewals are not announced while the member is idle, so announce the lease before the work starts.
@@ -76,7 +76,7 @@ impl Member {
             }
             // Keep the lock for as long as the work runs, and look again after a TTL.
             Silence::Wait => {
-                self.mark_hanging(name);
+                self.count_as_unserved(name);
                 self.log(LogEvent::Overdue(name.clone(), stopping_for));
                 let again = self.now.long + self.config.ttl;
                 self.work.reconcile_at(again, name);
@@ -137,7 +137,7 @@ impl Member {
     fn handle_unexpected_end(&mut self, name: &Name, ran: Duration, end: End) {
         let was_short = ran < SHORT_RUN;
         let earlier_ends = if was_short {
-            self.work.restarts(name)
+            self.work.unexpected_ends(name)
         } else {
             0
         };
