@@ -28,15 +28,15 @@ pub(crate) fn plan_around(
     current: &Assignments,
     released: &Released<'_>,
 ) -> Assignments {
-    let draft = DraftPlan::new(candidates, weights, released);
+    let empty_draft = DraftPlan::new(candidates, weights, released);
     let mut best = current.clone();
-    let mut best_cost = draft.cost(current);
+    let mut best_cost = empty_draft.cost(current);
 
-    // Propose plans until one is no improvement. One proposal is not enough, because failures or
-    // limits may forbid some of its moves. Planning again from the result then changes nothing.
+    // Failures or limits may forbid some moves of a proposal, so a further proposal may improve on
+    // it. Repeating until nothing improves makes the result stable: planning again keeps it.
     loop {
-        let next = propose_plan(draft.clone(), balance, candidates, &best);
-        let cost = draft.cost(&next);
+        let next = propose_plan(empty_draft.clone(), balance, candidates, &best);
+        let cost = empty_draft.cost(&next);
         if cost >= best_cost {
             return best;
         }
@@ -51,7 +51,7 @@ struct Cost {
     /// Assignments of unknown resources, to unknown members, or beyond a member's limit.
     invalid: usize,
     unassigned: usize,
-    /// Resources on members that are drained or leaving.
+    /// Resources on members that are [`Eligibility::Out`]: drained, or leaving for good.
     on_out_members: usize,
     /// Resources on members that have released them.
     on_failing: usize,
@@ -71,14 +71,15 @@ fn propose_plan(
 
     // Members may reach their resource limits, so first reserve room for the resources that stay in
     // place.
-    draft.keep_diverted(current);
+    draft.keep_released_on_new_owner(current);
     draft.keep_unmoved(current, &balanced);
 
     // Each other resource goes where the balanced plan wants it, or else to any member that can
-    // take it.
-    for names in draft.priority_groups(current) {
-        draft.follow_balanced(&names, &balanced);
-        for name in names {
+    // take it. Resources that have an owner get the remaining room before new ones. Within a group,
+    // the balanced moves come first, so that no fallback takes the room that they need.
+    for priority_group in draft.priority_groups(current) {
+        draft.follow_balanced(&priority_group, &balanced);
+        for name in priority_group {
             draft.find_owner_if_unassigned(name, current.get(name));
         }
     }
@@ -91,8 +92,14 @@ struct Load {
     eligibility: Eligibility,
     weight: u64,
     share: u64,
-    /// How many more resources the member may have.
-    room: u64,
+    resource_count: u64,
+    max_resources: u64,
+}
+
+impl Load {
+    const fn has_room(&self) -> bool {
+        self.resource_count < self.max_resources
+    }
 }
 
 /// A plan under construction. The first assignment of a resource is final.
@@ -101,7 +108,7 @@ struct DraftPlan<'a> {
     weights: &'a Weights,
     released: &'a Released<'a>,
     loads: BTreeMap<&'a Name, Load>,
-    /// The members that may receive resources. `find_owner_if_unassigned` removes those that are full.
+    /// The members that may receive resources. Full ones are removed before the list is used.
     takers: Vec<&'a Name>,
     next: Assignments,
 }
@@ -113,7 +120,8 @@ impl<'a> DraftPlan<'a> {
             eligibility: candidate.eligibility(),
             weight: 0,
             share: u64::from(candidate.share.max(1)),
-            room: candidate.max_resources().map_or(u64::MAX, u64::from),
+            resource_count: 0,
+            max_resources: candidate.max_resources().map_or(u64::MAX, u64::from),
         };
         let mut loads: BTreeMap<_, _> = candidates
             .iter()
@@ -167,7 +175,7 @@ impl<'a> DraftPlan<'a> {
     }
 
     /// Lets resources that have already moved off a failing member keep their new owner.
-    fn keep_diverted(&mut self, current: &Assignments) {
+    fn keep_released_on_new_owner(&mut self, current: &Assignments) {
         for &name in self.released.keys() {
             if let Some(owner) = current.get(name)
                 && self.eligibility(owner) != Eligibility::Out
@@ -218,8 +226,8 @@ impl<'a> DraftPlan<'a> {
         }
     }
 
-    /// Rates a plan; a lower cost is better. This draft must have no assignments yet, because each
-    /// member's `room` is read as its limit.
+    /// Rates any `plan` for these members and resources; a lower cost is better. The draft's own
+    /// assignments play no part.
     fn cost(&self, plan: &Assignments) -> Cost {
         let mut cost = Cost {
             unassigned: self.weights.len(),
@@ -239,7 +247,8 @@ impl<'a> DraftPlan<'a> {
 
             let count = counts.entry(owner).or_default();
             *count += 1;
-            if *count > load.room {
+            let exceeds_limit = *count > load.max_resources;
+            if exceeds_limit {
                 cost.invalid += 1;
             }
             if load.eligibility == Eligibility::Out {
@@ -274,8 +283,7 @@ impl<'a> DraftPlan<'a> {
         members.is_some_and(|members| members.contains(&member))
     }
 
-    /// Assigns a resource to `member`. Does nothing if the resource is already assigned or has failed on that
-    /// member, or if the member is full.
+    /// Like [`Self::place`], but does nothing if `member` has released the resource.
     fn place_unless_released(&mut self, name: &Name, member: &Name) {
         if !self.has_released(name, member) {
             self.place(name, member);
@@ -285,17 +293,23 @@ impl<'a> DraftPlan<'a> {
     /// Assigns a resource to `member`, unless it is already assigned or the member is full.
     fn place(&mut self, name: &Name, member: &Name) {
         if let Some(load) = self.loads.get_mut(member)
-            && load.room > 0
+            && load.has_room()
             && !self.next.contains_key(name)
         {
             load.weight += u64::from(self.weights[name].max(1));
-            load.room -= 1;
+            load.resource_count += 1;
             self.next.insert(name.clone(), member.clone());
         }
     }
 
-    /// Assigns a resource that is still unassigned. Prefers its current owner, then the least loaded member
-    /// on which it has not failed, then any member with capacity.
+    /// Gives a resource that is still unassigned to the first of these members that has room:
+    ///
+    /// 1. its current owner, unless that member is `Out` or has released it;
+    /// 2. the least loaded of the `takers` that have not released it;
+    /// 3. its current owner after all, because moving is pointless if the work fails everywhere;
+    /// 4. any of the `takers`.
+    ///
+    /// An owner that is `Out` and has also released the resource comes last instead of third.
     fn find_owner_if_unassigned(&mut self, name: &Name, current_owner: Option<&Name>) {
         if let Some(owner) = current_owner
             && self.eligibility(owner) != Eligibility::Out
@@ -306,9 +320,7 @@ impl<'a> DraftPlan<'a> {
             return;
         }
 
-        // The current owner is among the choices again, because moving is pointless if the work
-        // fails everywhere.
-        self.takers.retain(|member| self.loads[member].room > 0);
+        self.takers.retain(|member| self.loads[member].has_room());
         let untried = self.least_loaded_untried(name);
         let any_taker = self.takers.first().copied();
         let mut choices: Vec<&Name> = [untried, current_owner, any_taker]
@@ -316,14 +328,13 @@ impl<'a> DraftPlan<'a> {
             .flatten()
             .collect();
 
-        // If the resource has failed on a member that is drained or leaving, try that member last.
         let is_last_resort = |member: &Name| {
             self.eligibility(member) == Eligibility::Out && self.has_released(name, member)
         };
         choices.sort_by_key(|member| is_last_resort(member));
 
-        // The first of these members that has room gets the resource.
-        for member in choices {
+        let has_room = |member: &&Name| self.loads.get(*member).is_some_and(Load::has_room);
+        if let Some(member) = choices.into_iter().find(has_room) {
             self.place(name, member);
         }
     }

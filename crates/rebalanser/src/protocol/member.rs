@@ -42,7 +42,7 @@ use failing::Failures;
 use heartbeat_reader::HeartbeatReader;
 use loss::Loss;
 use reconcile::{End, Work};
-use rejections::Rejections;
+use rejections::{Kind, Rejections};
 use serving::Serving;
 use sync::ViewSync;
 
@@ -60,6 +60,8 @@ pub struct Member {
     /// list one of them under this member's name.
     past_sessions: VecDeque<SessionId>,
     boot_info: BootInfo,
+    /// The time of the latest input. `now.long` never runs slow, and is the clock for deadlines.
+    /// `now.short` never runs fast, and times the silence of other members.
     now: Now,
     phase: Phase,
     /// The time by which work that was started in the previous session must have stopped.
@@ -75,6 +77,8 @@ pub struct Member {
     declared: Declared,
     loss: Loss,
     rejections: Rejections,
+    /// The kind of write at which the round-robin search for the next write begins.
+    next_write_kind: Kind,
     /// How far the member has come in the current round of a barrier strategy.
     stage: Stage,
     coordinator: Coordinator,
@@ -193,6 +197,7 @@ impl Member {
             declared: Declared::default(),
             loss: Loss::default(),
             rejections: Rejections::default(),
+            next_write_kind: 0,
             stage: Stage::default(),
             coordinator: Coordinator::default(),
             reader: HeartbeatReader::default(),
@@ -392,6 +397,7 @@ impl Member {
 
         self.failures.reset();
         self.rejections = Rejections::default();
+        self.next_write_kind = 0;
         self.heartbeats = Heartbeats::default();
         self.coordinator = Coordinator::default();
         self.stage = Stage::default();
@@ -423,11 +429,10 @@ impl Member {
 
     /// Lets the sequencer interpret the response to a write, and acts on the outcome.
     fn handle_write_response(&mut self, ticket: Ticket, response: Response) {
-        // The sequencer reports errors only for the writes that it still remembers. If the registry
-        // is unreachable, an error may arrive after that, so log it here.
-        if let Response::Failed(why) = &response
-            && !self.sequencer.is_unsettled(ticket)
-        {
+        // The sequencer ignores the response to a write that it has forgotten. If the registry is
+        // unreachable, an error may arrive that late, so log it here.
+        let is_forgotten = !self.sequencer.is_unsettled(ticket);
+        if is_forgotten && let Response::Failed(why) = &response {
             self.log_error(why.clone());
         }
 
@@ -436,9 +441,10 @@ impl Member {
             .handle_response(self.now.long, ticket, response);
         self.handle_outcome(outcome);
 
-        // Starts are postponed while a write that may have released their lock has an unknown
-        // outcome.
-        if !self.sequencer.has_unknown_outcome() {
+        // Work does not start while a write with unknown outcome may have released its lock. Once
+        // all outcomes are known, look at those resources again.
+        let are_outcomes_known = !self.sequencer.has_unknown_outcome();
+        if are_outcomes_known {
             self.work.resume_after_outcome();
         }
     }
@@ -475,11 +481,13 @@ impl Member {
         let now = self.now.long;
         let may_end = match self.phase {
             Phase::Gone => return,
-            // If the session may have a heartbeat in the registry, try for half a TTL to delete it.
+            // A session writes its heartbeat before it joins. If it may have one in the registry,
+            // try for half a TTL to delete it.
             Phase::Joining { .. } => {
-                let has_written_nothing =
-                    !self.sequencer.has_unknown_outcome() && !self.sequencer.has_heartbeat();
-                has_written_nothing || now >= leaving_since + self.config.ttl / 2
+                let may_have_heartbeat =
+                    self.sequencer.has_heartbeat() || self.sequencer.has_unknown_outcome();
+                let give_up_at = leaving_since + self.config.ttl / 2;
+                !may_have_heartbeat || now >= give_up_at
             }
             // Keep trying to leave properly for as long as the lease lasts.
             Phase::Present => now >= self.sequencer.lease_end(),

@@ -28,6 +28,9 @@ pub type Shares = Assignments;
 #[deprecated = "use `Candidate`"]
 pub type Seat = Candidate;
 
+/// A member is overloaded if its load per share exceeds this percentage of the average.
+const TOLERATED_PERCENT: u64 = 105;
+
 /// A member as an input to the planner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
@@ -266,33 +269,34 @@ impl<'a> Planner<'a> {
         quotas
     }
 
-    /// Divides `remaining` resources among the `unfilled` candidates in proportion to their shares,
-    /// and rounds the results to whole `quotas`. `shares` is the sum of those shares.
+    /// Divides `remaining` resources among the `unfilled_slots` in proportion to their shares, and
+    /// rounds the results to whole `quotas`. A slot is a candidate's position in `open` and in
+    /// `quotas`. `share_sum` is the sum of the shares of these slots.
     fn round_quotas(
         &self,
         quotas: &mut [usize],
-        unfilled: &[usize],
+        unfilled_slots: &[usize],
         remaining: usize,
-        shares: u128,
+        share_sum: u128,
     ) {
         // Round every quota down.
         let mut spare = remaining;
-        let mut claims = Vec::with_capacity(unfilled.len());
-        for &slot in unfilled {
+        let mut claims = Vec::with_capacity(unfilled_slots.len());
+        for &slot in unfilled_slots {
             let numerator = remaining as u128 * u128::from(self.share_of(slot));
-            let quota = usize::try_from(numerator / shares).expect("at most all resources");
+            let quota = usize::try_from(numerator / share_sum).expect("at most all resources");
             quotas[slot] = quota;
             spare -= quota;
             claims.push(Claim {
                 slot,
-                remainder: numerator % shares,
-                has_extra: self.items_of[self.open[slot]].len() > quota,
+                remainder: numerator % share_sum,
+                has_extra: self.items_in(slot).len() > quota,
             });
         }
 
         // The spare resources go to the largest remainders. In a tie, prefer a candidate that
-        // already has the extra resource, which saves a move, and then one with few resources like
-        // those to be placed.
+        // already has the extra resource, which saves a move. Then prefer one with few resources of
+        // the same kind as the first orphan (a resource that needs an owner), to mix the kinds.
         claims.sort_by_cached_key(|claim| {
             let similar = self.count_like_first_orphan(claim.slot);
             (
@@ -318,8 +322,12 @@ impl<'a> Planner<'a> {
         let Some(kind) = self.orphans.first().map(kind_of) else {
             return 0;
         };
-        let held = self.items_of[self.open[slot]].iter();
+        let held = self.items_in(slot).iter();
         held.filter(|item| kind_of(item) == kind).count()
+    }
+
+    fn items_in(&self, slot: usize) -> &[usize] {
+        &self.items_of[self.open[slot]]
     }
 
     fn share_of(&self, slot: usize) -> u64 {
@@ -363,32 +371,36 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Moves single resources from the most to the least loaded candidate, as long as some candidate is more
-    /// than 5 % above its share of the load. Returns whether any resource moved.
+    /// Moves single resources from the most to the least loaded candidate, as long as some
+    /// candidate is overloaded. Returns whether any resource moved. Only the `open` candidates,
+    /// which may gain resources, take part.
     ///
-    /// Each move leaves both candidates below the higher of their earlier pressures, so moves cannot cycle.
+    /// Candidates are compared by *pressure*, which is load divided by share. Each move leaves both
+    /// candidates below the higher of their earlier pressures, so moves cannot cycle.
     fn level_loads(&mut self) -> bool {
-        // These totals over the candidates give the average pressure.
-        let mut shares: u64 = self
+        // These totals give the average pressure.
+        let mut share_sum: u64 = self
             .open
             .iter()
             .map(|&candidate| self.share[candidate])
             .sum();
-        let mut load: u64 = self
+        let mut load_sum: u64 = self
             .open
             .iter()
             .map(|&candidate| self.load[candidate])
             .sum();
-        let mut candidates = self.by_pressure();
+        let mut open_by_pressure = self.by_pressure();
         // `stuck` holds the overloaded candidates that no move can help, such as one with a single very heavy
         // resource. They are left out, and the other candidates are balanced among themselves.
         let mut stuck = BTreeSet::new();
         let mut has_moved = false;
 
         loop {
-            // A candidate is overloaded if its pressure exceeds 105 % of the average.
-            let tolerated = pressure(load.saturating_mul(105), shares.max(1) * 100);
-            let most_loaded = candidates
+            let tolerated = pressure(
+                load_sum.saturating_mul(TOLERATED_PERCENT),
+                share_sum.max(1) * 100,
+            );
+            let most_loaded = open_by_pressure
                 .iter()
                 .rev()
                 .take_while(|(pressure, _)| *pressure > tolerated)
@@ -397,7 +409,7 @@ impl<'a> Planner<'a> {
                 return has_moved;
             };
 
-            let least_loaded = candidates
+            let least_loaded = open_by_pressure
                 .iter()
                 .find(|(_, candidate)| self.has_room(*candidate));
             let Some(&(to_pressure, to)) = least_loaded.filter(|(_, to)| *to != from) else {
@@ -407,17 +419,17 @@ impl<'a> Planner<'a> {
             let Some(position) = self.best_move(from, to, from_pressure) else {
                 // No move helps `from`, so leave it out of the average too.
                 stuck.insert(from);
-                shares -= self.share[from];
-                load = load.saturating_sub(self.load[from]);
+                share_sum -= self.share[from];
+                load_sum = load_sum.saturating_sub(self.load[from]);
                 continue;
             };
 
             // The move changes both pressures, so both candidates must be sorted in again.
-            candidates.remove(&(from_pressure, from));
-            candidates.remove(&(to_pressure, to));
+            open_by_pressure.remove(&(from_pressure, from));
+            open_by_pressure.remove(&(to_pressure, to));
             self.transfer(from, position, to);
-            candidates.insert((self.pressure(from), from));
-            candidates.insert((self.pressure(to), to));
+            open_by_pressure.insert((self.pressure(from), from));
+            open_by_pressure.insert((self.pressure(to), to));
             has_moved = true;
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::View;
 use super::divert::{Balance, Released, plan_around};
-use super::plan::{Assignments, Candidate, Eligibility, Weights, adopt, plan};
+use super::plan::{Assignments, Candidate, Eligibility, Weights, adopt, plan as even_out};
 use super::record::{MemberRecord, Name, SessionId};
 
 /// Among shares of at most this many resources, a new member that has received a part of its share
@@ -121,16 +121,18 @@ impl View {
         let mut current = self.plan();
         self.unassign_from_silent(&mut current);
 
-        // `adopt` assigns only the resources without an eligible owner, whereas `plan` also evens
-        // out the load.
+        // `adopt` assigns only the resources without an eligible owner, whereas `even_out` also
+        // moves others to balance the load.
         let is_paused = self.settings().is_some_and(|settings| settings.paused);
         if is_paused {
             return adopt(candidates, &weights, &current);
         }
 
-        let balance: Balance = match balancing {
-            Balancing::EvenOut => plan,
+        let planner: Balance = match balancing {
+            Balancing::EvenOut => even_out,
             Balancing::KeepInPlace => {
+                // Members are being replaced, so first give the resources of each departing member
+                // to a new one.
                 self.pass_shares_to_successors(candidates, &mut current);
                 adopt
             }
@@ -144,9 +146,9 @@ impl View {
             .map(|name| (name, self.released_by(name)))
             .collect();
         if released.is_empty() {
-            balance(candidates, &weights, &current)
+            planner(candidates, &weights, &current)
         } else {
-            plan_around(balance, candidates, &weights, &current, &released)
+            plan_around(planner, candidates, &weights, &current, &released)
         }
     }
 
@@ -166,8 +168,9 @@ impl View {
         }
     }
 
-    /// Gives all resources of each member that is gone or leaving to one new member, if there is one. Spreading
-    /// them would leave the last new members of a deploy with too few.
+    /// Gives the share (all assigned resources) of each member that is gone or leaving to one new
+    /// member, its *successor*, if there is one. Spreading the resources would leave the last new
+    /// members of a deploy with too few.
     ///
     /// A member counts as new if it has so few resources that it can take a whole share.
     fn pass_shares_to_successors(&self, candidates: &[Candidate], current: &mut Assignments) {
@@ -177,13 +180,10 @@ impl View {
 
         let departing_owners = owners.iter().filter(|owner| !self.is_staying(owner));
         for owner in departing_owners {
-            // Choose the fullest successor that stays within the limit with this owner's resources.
-            // A member without resources always qualifies.
-            let incoming = self.share_size(owner).max(SMALL_SHARE);
-            let largest_eligible = size_limit.saturating_sub(incoming);
-            let fullest = successors
-                .iter()
-                .rfind(|(size, _)| *size <= largest_eligible);
+            // Choose the fullest member that counts as new. It may already have received a part of
+            // this share, and the emptier ones remain for other departing members.
+            let max_size = max_size_of_new_member(size_limit, self.share_size(owner));
+            let fullest = successors.iter().rfind(|(size, _)| *size <= max_size);
             let Some(&(size, successor)) = fullest else {
                 continue;
             };
@@ -208,13 +208,15 @@ impl View {
         }
     }
 
-    /// Returns the members that may take over a whole share, as `(number of resources, name)`.
+    /// Returns the members that may take over all resources of a departing member, as `(number of
+    /// resources, name)`. The caller takes a member with few resources to be new, and so to be the
+    /// replacement.
     fn successors_by_share_size<'a>(
         &self,
         candidates: &'a [Candidate],
     ) -> BTreeSet<(usize, &'a Name)> {
-        // Leave out the members on which work keeps failing. They have few resources, but are not
-        // new.
+        // Leave out the members on which work keeps failing. Resources have moved away from them,
+        // so they would be mistaken for new members.
         let failing: BTreeSet<&Name> = self
             .failing
             .values()
@@ -263,4 +265,15 @@ impl View {
             Eligibility::Open
         }
     }
+}
+
+/// Returns the most resources that a member may have to count as new, and so to take over
+/// `incoming` more without exceeding `size_limit`. The result is at least 0, so a member without
+/// resources always counts as new.
+///
+/// `incoming` counts as at least [`SMALL_SHARE`], or old members would have room for it too. For
+/// example, if they have 9 or 10 resources each, the limit is 11. All could take 1 more, but none
+/// can take 3.
+fn max_size_of_new_member(size_limit: usize, incoming: usize) -> usize {
+    size_limit.saturating_sub(incoming.max(SMALL_SHARE))
 }

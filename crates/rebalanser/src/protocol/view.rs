@@ -96,6 +96,11 @@ impl View {
         self.charter.as_ref().map(|stored| &stored.value)
     }
 
+    /// Returns the group's settings with their revision.
+    pub(crate) const fn stored_settings(&self) -> Option<&Versioned<GroupSettings>> {
+        self.charter.as_ref()
+    }
+
     /// Returns the session that the coordinator record names. That session may have ended.
     pub(crate) fn coordinator(&self) -> Option<SessionId> {
         self.lead.as_ref().map(|stored| stored.value.life)

@@ -63,7 +63,7 @@ impl Member {
         }
 
         // A full batch allows two comparisons per key. Deleting a lock takes three, so shrink the batch.
-        let mut budget = BatchBudget::new((self.rejections.batch_size(now) * 2 / 3).max(1));
+        let mut budget = BatchBudget::new((self.batch_size() * 2 / 3).max(1));
         let mut write = WriteRequest::new(Purpose::Collect);
         let mut largest_token = 0;
         while let Some(id) = self.coordinator.collector.queue.pop_front() {
@@ -176,11 +176,12 @@ impl Member {
             .is_none_or(|session| !self.view.has_session(session))
     }
 
-    /// Adds the deletion of one unused key to `write`.
+    /// Adds the deletion of one unused key to `write`. For a lock, the caller must also save its
+    /// token as the floor.
     fn add_deletion(&self, id: &RecordId, write: &mut WriteRequest) {
         write.changes.push(Change::Delete(self.keys.at(id)));
 
-        // The view may be stale. Where it matters, the registry must confirm that the key is still unused.
+        // The view may be stale, so the registry must confirm that the key is still unused.
         match id {
             RecordId::Lock(name) => {
                 let lock = &self.view.locks[name];
@@ -196,6 +197,10 @@ impl Member {
             RecordId::Failing(session, _) => {
                 write.require(Compare::Absent(self.keys.heartbeat(*session)))
             }
+            // Deleting these by mistake does not endanger any work. The next owner writes a missing
+            // `Ready` record again, and a `Lost` record is only a warning.
+            RecordId::Ready(_) | RecordId::Lost(_) => {}
+            // No other kind of record is ever collected.
             _ => {}
         }
     }

@@ -46,8 +46,8 @@ pub(super) struct Coordinator {
     renewed_at: Duration,
     /// For each absent member, the revision of its record and the time at which that revision was first seen.
     absent: BTreeMap<Name, FirstSeen>,
-    /// While a new group is closed to work (the startup delay), this holds the revision of the group's
-    /// settings and the time at which that revision was first seen.
+    /// Set during the startup delay, while a new group's settings say that it is not open. The
+    /// delay runs from the time at which this member first saw those settings.
     startup_delay: Option<FirstSeen>,
     /// The last epoch in which this member was the coordinator.
     epoch: Option<u64>,
@@ -105,6 +105,7 @@ impl Member {
         self.opening_write().or_else(|| self.absent_removal_write())
     }
 
+    /// When the coordinator must next rewrite its record, to show that it is alive.
     fn role_renewal_due(&self) -> Duration {
         // In a larger group, the members that read no heartbeats rely on this record to notice a failure.
         let longest = if self.view.members().len() > WATCHERS {
@@ -128,7 +129,7 @@ impl Member {
 
         let startup_delay_ends = coordinator
             .startup_delay
-            .map(|closed| closed.since + self.config.ttl);
+            .map(|delay| delay.since + self.config.ttl);
         let grace_ends = coordinator
             .absent
             .iter()
@@ -227,24 +228,29 @@ impl Member {
     /// Returns the write that ends a new group's startup delay, one TTL after this member first saw
     /// the group's settings. If the settings are missing, returns the write that creates them.
     fn opening_write(&mut self) -> Option<WriteRequest> {
-        let stored_settings = self.view.charter.clone();
-        let closed_settings = stored_settings.filter(|settings| !settings.value.open);
-        let Some(Versioned { value, revision }) = closed_settings else {
-            // The group is already open, or has no settings.
+        let Some(Versioned {
+            value: settings,
+            revision,
+        }) = self.view.stored_settings().cloned()
+        else {
             self.coordinator.startup_delay = None;
             return self.settings_creation_write();
         };
+        if settings.open {
+            self.coordinator.startup_delay = None;
+            return None;
+        }
 
         let now = self.now.long;
-        let closed = FirstSeen::observe(self.coordinator.startup_delay, revision, now);
-        self.coordinator.startup_delay = Some(closed);
-        if now < closed.since + self.config.ttl {
+        let delay = FirstSeen::observe(self.coordinator.startup_delay, revision, now);
+        self.coordinator.startup_delay = Some(delay);
+        if now < delay.since + self.config.ttl {
             return None;
         }
 
         let open_settings = record::GroupSettings {
             open: true,
-            ..value
+            ..settings
         };
         let key = self.keys.at(&RecordId::Settings);
         Some(WriteRequest {
@@ -310,7 +316,7 @@ impl Member {
         let delayed_until = self
             .coordinator
             .delay
-            .until(self.now.long, delay, &self.view);
+            .update(self.now.long, delay, &self.view);
         self.coordinator.plan_due = delayed_until;
         let next = match delayed_until {
             Some(_) => self.view.next_plan_in_place(),
@@ -392,7 +398,7 @@ impl Member {
             .compares
             .push(self.unchanged(&RecordId::Lead, Some(lead)));
 
-        let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
+        let mut budget = BatchBudget::new(self.batch_size());
         for Reassignment { resource, owner } in &self.coordinator.unwritten_assignments {
             let id = RecordId::Target(resource.clone());
             let key = self.keys.at(&id);
@@ -408,7 +414,10 @@ impl Member {
             });
         }
 
-        if self.config.strategy != Strategy::Handover {
+        // With a barrier strategy, members stop all work before they follow changed assignments. A
+        // new round number in the same write tells them to.
+        let uses_barrier = self.config.strategy != Strategy::Handover;
+        if uses_barrier {
             self.add_next_round(&mut write);
         }
         Some(write)

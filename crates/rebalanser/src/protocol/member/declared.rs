@@ -1,8 +1,9 @@
 //! Keeps the group's resources as the members' lists declare them.
 //!
-//! Each member publishes a digest of its list in its member record. Of the members with the same list, the first
-//! adds the resources that are missing. It removes resources and changes weights only while all members declare
-//! that list. During a rollout the group therefore has the union of the lists, and no resource comes and goes.
+//! Each member publishes a digest of its list in its member record. Of the members with the same
+//! list, the first adds the resources that are missing. It removes resources and changes weights
+//! only while all members declare that list. During a rollout the group therefore has the union of
+//! the lists, and no resource comes and goes.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -52,7 +53,7 @@ impl Member {
         let now = self.now.long;
         let list = self.options.resources.clone()?;
 
-        // With no differences queued, there is work only if a comparison is due.
+        // Go on only if the last comparison has left differences in the queue, or a new one is due.
         if self.declared.queue.is_empty() {
             let is_due = self.declared.compare_at.is_some_and(|at| at <= now);
             if !is_due {
@@ -63,10 +64,12 @@ impl Member {
 
         let published_digest = self.view.declared_digest(self.session);
         let write = if published_digest != Some(list.digest()) {
-            // Publish the digest of the list first. Otherwise, the other members would remove its new
-            // resources again.
+            // Publish the digest of the list first. Otherwise, the other members would remove its
+            // new resources again.
             self.member_record_write(Purpose::Housekeeping)?
         } else if self.view.first_to_declare(list.digest()) == Some(self.session) {
+            // This member maintains the list. The call makes the comparison if the queue is empty,
+            // and takes the next batch of differences from the queue.
             self.correction_write(&list)?
         } else {
             // Another member maintains this list.
@@ -94,7 +97,7 @@ impl Member {
             self.declared.queue = comparison.differences();
         }
 
-        let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
+        let mut budget = BatchBudget::new(self.batch_size());
         let mut write = WriteRequest::new(Purpose::Housekeeping);
         while let Some(name) = self.declared.queue.pop_front() {
             // The view may have changed since the resource was queued.

@@ -24,7 +24,7 @@ pub(super) struct RebalanceDelay {
     /// The sessions that were in the group at the last plan.
     members: Vec<SessionId>,
     /// The revision of the group's settings, which `Group::rebalance` rewrites.
-    settings: Option<Revision>,
+    settings_revision: Option<Revision>,
     /// The current delay.
     period: Option<Period>,
 }
@@ -32,7 +32,7 @@ pub(super) struct RebalanceDelay {
 impl RebalanceDelay {
     /// Begins, extends or ends the delay according to `view`. Returns the time until which running
     /// work stays in place, or `None` if it may move now.
-    pub(super) fn until(
+    pub(super) fn update(
         &mut self,
         now: Duration,
         delay: Duration,
@@ -45,11 +45,12 @@ impl RebalanceDelay {
         }
 
         // An operator requests rebalancing by rewriting the settings.
-        let settings = view.charter.as_ref().map(|stored| stored.revision);
-        let before = std::mem::replace(&mut self.settings, settings);
-        let is_requested = before.is_some() && before != settings;
+        let revision = view.stored_settings().map(|stored| stored.revision);
+        let previous_revision = std::mem::replace(&mut self.settings_revision, revision);
+        let is_requested = previous_revision.is_some() && previous_revision != revision;
 
-        // Nothing needs to stay in place in a group that is just starting.
+        // Nothing needs to stay in place in a group that is just starting. A group with an absent
+        // member is not new: that member has run before, and its resources are reserved for it.
         let is_starting = view
             .members()
             .all(|(_, record)| is_present_without_locks(view, record));

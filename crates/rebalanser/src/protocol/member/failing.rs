@@ -36,7 +36,7 @@ struct Streak {
     hang_detection_time: Duration,
 }
 
-/// Marks a resource as failing on this member.
+/// A resource's [`Failing`] record as this member keeps it, together with its backoff.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
     record: Failing,
@@ -74,8 +74,8 @@ impl Failures {
         };
     }
 
-    pub(super) fn confirm_written(&mut self, marks: &[(Name, Option<Failing>)]) {
-        for (name, written) in marks {
+    pub(super) fn confirm_written(&mut self, records: &[(Name, Option<Failing>)]) {
+        for (name, written) in records {
             if self.record_of(name) == *written {
                 self.unwritten.remove(name);
             }
@@ -203,22 +203,27 @@ impl Member {
             return;
         }
 
-        // If the resource moved away and came back, it has a `Failing` record but no entry in `streaks`.
+        // If the resource moved away and came back, it has a `Failing` record but no streak. The
+        // empty default then gives it the shortest probation.
         let streak = self.failures.streaks.get(name).copied().unwrap_or_default();
         let probation = (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
         // Work that hangs shows it only after its progress deadline, so wait for that too.
         let healthy_at = since + probation + streak.hang_detection_time;
-        if self.now.long < healthy_at {
+        let now = self.now.long;
+        if now < healthy_at {
             self.work.reconcile_at(healthy_at, name);
             return;
         }
 
-        // Delete the record but keep the count of failures: the work may only be taking longer to fail.
+        // The streak stays, because the work may only be taking longer to fail. A further failure
+        // then continues it.
         self.failures.clear_record(name);
     }
 
-    /// Deletes the [`Failing`] record of a resource that has left this member, once its backoff has ended.
-    pub(super) fn clear_failing_record_after_backoff(&mut self, name: &Name) {
+    /// Forgets the failures of a resource that has left this member: its streak at once, and its
+    /// [`Failing`] record once the backoff has ended. Until then, sets a timer for that moment.
+    pub(super) fn forget_failures_of_departed(&mut self, name: &Name) {
+        // If the resource comes back, its failures are counted from zero.
         self.failures.streaks.remove(name);
         let Some(mark) = self.failures.marks.get(name).copied() else {
             return;
@@ -230,6 +235,7 @@ impl Member {
                 self.work.reconcile_at(mark.expires, name);
                 return;
             }
+            // Remember this backoff, so that the next one doubles if work fails again soon.
             self.failures.last_expired = Some(mark);
         }
         self.failures.clear_record(name);
@@ -238,8 +244,8 @@ impl Member {
     /// Returns the write that stores or deletes the next batch of [`Failing`] records that have
     /// changed, if any.
     pub(super) fn failure_report(&mut self) -> Option<WriteRequest> {
-        let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
-        let mut marks = Vec::new();
+        let mut budget = BatchBudget::new(self.batch_size());
+        let mut written = Vec::new();
         let mut changes = Vec::new();
         for name in &self.failures.unwritten {
             let key = self.keys.at(&RecordId::Failing(self.session, name.clone()));
@@ -247,19 +253,20 @@ impl Member {
                 break;
             }
 
-            let mark = self.failures.record_of(name);
-            changes.push(match mark {
-                Some(mark) => Change::Put(key, record::write(&mark)),
+            let record = self.failures.record_of(name);
+            changes.push(match record {
+                Some(record) => Change::Put(key, record::write(&record)),
                 None => Change::Delete(key),
             });
-            marks.push((name.clone(), mark));
+            written.push((name.clone(), record));
         }
 
-        // The purpose lists what is written, because a mark may change again before the write is
-        // applied.
+        // A record may change again while the write is in flight, and must then stay in
+        // `unwritten`. The write therefore carries a copy of its records, for `confirm_written` to
+        // compare.
         (!changes.is_empty()).then(|| WriteRequest {
             changes,
-            ..WriteRequest::new(Purpose::Report(marks))
+            ..WriteRequest::new(Purpose::Report(written))
         })
     }
 }

@@ -214,13 +214,19 @@ impl Member {
         }
     }
 
-    /// Explains why this member cannot take its name from `holder`, whose heartbeat had the revision `before`
-    /// until the last read.
+    /// Logs why this member cannot take its name from `holder`, in two cases:
+    ///
+    /// - The holder is alive. This is logged once per holder.
+    /// - The holder is unresponsive, but its policy is `Wait`. This is repeated, at the limited
+    ///   rate of `log_error`.
+    ///
+    /// Otherwise logs nothing. `before` is the revision of the holder's heartbeat before the last
+    /// read.
     fn log_name_conflict(&mut self, holder: SessionId, before: Option<Revision>) {
         let after = self.heartbeats.revision(holder);
-        let is_alive = before.is_some() && after.is_some() && before != after;
+        let has_heartbeat_advanced = before.is_some() && after.is_some() && before != after;
         let is_logged = self.reader.logged_rival == Some(holder);
-        if is_alive && !is_logged {
+        if has_heartbeat_advanced && !is_logged {
             self.reader.logged_rival = Some(holder);
             self.log(LogEvent::NameTaken(self.name.clone(), holder));
         }

@@ -17,7 +17,7 @@ impl Member {
         &self,
         is_wanted: impl Fn(&PendingWrite) -> bool,
     ) -> Vec<(Name, PendingWrite)> {
-        let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
+        let mut budget = BatchBudget::new(self.batch_size());
         self.work
             .pending_writes
             .iter()
@@ -45,11 +45,15 @@ impl Member {
         let mut write = WriteRequest::new(Purpose::Release(names(&releases)));
 
         for (name, needed) in releases {
+            // The lock exists: `reconcile` has just run, and keeps a release only for a held lock.
             let lock = self.view.locks.get(&name)?;
+
+            // Normally the lock passes directly to the next owner. With the `Wait` policy, a silent
+            // member is never evicted, so a next owner that is already dead would keep the lock
+            // forever. The lock is then only freed.
+            let passes_directly = self.config.silence != Silence::Wait;
             let next_holder = match needed {
-                // Normally the lock passes directly to the next owner. With the `Wait` policy, release it to
-                // nobody instead: if the next owner is already dead, it would keep the lock forever.
-                PendingWrite::Release(to) if self.config.silence != Silence::Wait => to,
+                PendingWrite::Release(next_owner) if passes_directly => next_owner,
                 _ => None,
             };
             // Give the next owner a new token now, so that it can start without a write of its own.
@@ -88,7 +92,7 @@ impl Member {
             // Of several members that try to take the lock, only the first finds it unchanged.
             if !self.config.has_test_defect(Defect::TakesUnseen) {
                 let revision = lock.map(|lock| lock.revision);
-                write.compares.push(self.unchanged(&id, revision));
+                write.require(self.unchanged(&id, revision));
             }
 
             // The view may be stale, so the registry must confirm that the last holder is gone.
@@ -99,10 +103,11 @@ impl Member {
                 write.require(Compare::Absent(self.keys.heartbeat(holder)));
             }
 
-            // A new lock starts above the floor, the largest token of any deleted lock. The floor
-            // in the view is recent enough only if the resource has not been removed and added
-            // again since; see `collect.rs`.
+            // A new lock starts above the floor, the largest token of any deleted lock. If the
+            // resource was removed and added again unseen, a lock of it may have been deleted with
+            // a token above the floor in the view. Its record must therefore be unchanged.
             if lock.is_none() {
+                // The resource exists: `reconcile` has just run, and acquires no removed resource.
                 let revision = self.view.resources.get(&name)?.revision;
                 write.require(self.unchanged(&RecordId::Resource(name.clone()), Some(revision)));
             }

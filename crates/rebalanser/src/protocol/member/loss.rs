@@ -47,9 +47,12 @@ impl Loss {
     }
 
     /// Checks whether a new snapshot lacks writes that this member has seen before, and if so,
-    /// remembers what was lost. `current` is this session's view, which had reached
-    /// `revision_at_request` when the snapshot was requested. Later writes may be missing from the
-    /// snapshot without being lost.
+    /// remembers what was lost.
+    ///
+    /// The snapshot is normally compared with `current`, this session's view, up to the revision
+    /// that it had when the snapshot was requested. Later writes may be missing without being lost.
+    /// If a session has ended since the last snapshot, its last view is used instead, because the
+    /// new session has not read the group yet.
     pub(super) fn detect(
         &mut self,
         current: &View,
@@ -57,9 +60,10 @@ impl Loss {
         snapshot: &View,
     ) {
         if let Some(ended) = self.previous.take() {
-            // The snapshot was requested after that session had ended, so it must include all of its view.
-            let any_revision = Revision(u64::MAX);
-            if ended.is_loss_certain || has_lower_token(&ended.view, any_revision, snapshot) {
+            // The snapshot was requested after the session had ended, so none of the locks in its
+            // view is too recent to be included.
+            let up_to_any_revision = Revision(u64::MAX);
+            if ended.is_loss_certain || has_lower_token(&ended.view, up_to_any_revision, snapshot) {
                 self.remember_lost(&ended.view, snapshot);
             }
         } else if has_lower_token(current, revision_at_request, snapshot) {
@@ -109,7 +113,7 @@ impl Member {
         let is_restored_or_recorded =
             |name| view.resources.contains_key(name) || view.lost.contains_key(name);
 
-        let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
+        let mut budget = BatchBudget::new(self.batch_size());
         let mut write = WriteRequest::new(Purpose::Housekeeping);
         let mut settled = Vec::new();
         for (name, resource) in &self.loss.unwritten {

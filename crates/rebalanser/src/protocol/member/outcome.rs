@@ -1,6 +1,6 @@
 //! Handles the outcomes of a member's writes.
 
-use registry::{Change, Compare, Entry, Revision};
+use registry::{Change, Compare, Entry, Key, Revision};
 
 use super::rejections::Rejection;
 use super::{Member, Phase, SessionEnd};
@@ -40,13 +40,14 @@ impl Member {
         let now = self.now.long;
         self.retry_at = now + self.timing.retry_delay;
 
-        // If the batch size is already 1, the failed write tried to acquire a single lock. Postpone
-        // that lock for a TTL, so that it does not keep other locks from being acquired.
-        if let Purpose::Acquire(names) = purpose
-            && self.rejections.batch_size(now) == 1
-        {
+        // Each error halves the batch size. If the size was 1 even before this error, the write
+        // tried to acquire a single lock. Postpone that lock for a TTL, so that it does not keep
+        // other locks from being acquired.
+        let was_smallest_batch = self.batch_size() == 1;
+        if was_smallest_batch && let Purpose::Acquire(names) = purpose {
             let name = &names[0];
             self.work.hold_back(name, now + self.config.ttl);
+            // Re-evaluating a resource that is held back drops its pending acquisition.
             self.mark_dirty(&self.keys.lock(name));
         }
 
@@ -114,7 +115,7 @@ impl Member {
         match write.purpose {
             Purpose::Join => self.handle_joined(),
             Purpose::Evict(sessions) => self.handle_evicted(sessions),
-            Purpose::Report(marks) => self.failures.confirm_written(&marks),
+            Purpose::Report(records) => self.failures.confirm_written(&records),
             Purpose::Lead => self.handle_coordinator_record_written(),
             Purpose::Plan => self.plan_batch_written(keys_written),
             Purpose::Leave => self.end(Ending::Left),
@@ -130,7 +131,8 @@ impl Member {
         }
     }
 
-    /// Puts the records of an applied write into the view, without waiting for the watch to deliver them.
+    /// Puts the records of an applied write into the view, without waiting for the watch to deliver
+    /// them. Schedules a new plan if they call for one.
     fn apply_own_changes(&mut self, changes: Vec<Change>, revision: Revision) {
         let mut most_urgent = ReplanTrigger::Nothing;
         for change in changes {
@@ -138,20 +140,32 @@ impl Member {
             let Change::Put(key, value) = change else {
                 continue;
             };
-            self.mark_dirty(&key);
-
             let entry = Entry {
                 key,
                 value,
                 revision,
             };
-            self.expect_event(&entry);
-            let trigger = self
-                .view
-                .apply_response(&self.keys, &entry.key, Some(&entry), revision);
+            let trigger = self.learn_from_response(&entry.key, Some(&entry), revision);
             most_urgent = most_urgent.max(trigger);
         }
         self.schedule_plan(most_urgent);
+    }
+
+    /// Updates the view with the state of a key at `revision`, which the response to a write has
+    /// revealed. `entry` is `None` if the key is absent. Returns how urgently a new plan is needed.
+    fn learn_from_response(
+        &mut self,
+        key: &Key,
+        entry: Option<&Entry>,
+        revision: Revision,
+    ) -> ReplanTrigger {
+        // The resources that the key concerns may now need another step.
+        self.mark_dirty(key);
+        // The watch must deliver the same entry soon. If it does not, it has stalled.
+        if let Some(entry) = entry {
+            self.expect_event(entry);
+        }
+        self.view.apply_response(&self.keys, key, entry, revision)
     }
 
     fn handle_evicted(&mut self, sessions: Vec<SessionId>) {
@@ -168,6 +182,7 @@ impl Member {
             return;
         };
 
+        // Such a write puts one lock for each name, in the same order. A release is a `Put` too.
         for (name, change) in names.iter().zip(&write.changes) {
             let Change::Put(_, value) = change else {
                 continue;
@@ -180,7 +195,8 @@ impl Member {
                 let previous_holder = self.view.lock_holder(name);
                 LogEvent::Took(name.clone(), lock.token, previous_holder)
             } else {
-                LogEvent::Gave(name.clone(), lock.holder)
+                let next_holder = lock.holder;
+                LogEvent::Gave(name.clone(), next_holder)
             };
             self.log(log_event);
         }
@@ -199,42 +215,50 @@ impl Member {
             .record_rejection(Rejection::Conflict, self.now.long, self.config.ttl);
 
         let mut most_urgent = ReplanTrigger::Nothing;
-        let mut found_live_holder = false;
-        for (compare, entry) in write.compares.iter().zip(present) {
-            let key = compare.key();
-            self.mark_dirty(key);
-
-            if let Some(session) = self.keys.session_of(key) {
-                // The key is a heartbeat. If it exists although it had to be absent, a session that
-                // the view shows as gone is alive.
-                if matches!(compare, Compare::Absent(_)) && entry.is_some() {
-                    found_live_holder = true;
-                }
+        for (compare, entry) in write.compares.iter().zip(&present) {
+            // An eviction compares heartbeats. A session whose heartbeat has changed is no longer
+            // known to be silent.
+            if let Some(session) = self.keys.session_of(compare.key()) {
                 self.forget_changed_heartbeat(session, compare, entry.as_ref());
             }
-
-            if let Some(entry) = &entry {
-                self.expect_event(entry);
-            }
-            let trigger = self
-                .view
-                .apply_response(&self.keys, key, entry.as_ref(), revision);
+            let trigger = self.learn_from_response(compare.key(), entry.as_ref(), revision);
             most_urgent = most_urgent.max(trigger);
         }
         self.schedule_plan(most_urgent);
         self.replan_if_plan_write(&write.purpose);
 
         if let Purpose::Acquire(names) = &write.purpose {
-            if self.config.has_test_defect(Defect::RejectionEndsSession) {
-                self.end_session(SessionEnd::Evicted);
-                return;
-            }
-            if found_live_holder {
-                self.postpone_acquisitions(names);
-            }
-            for name in names {
-                self.mark_dirty(&self.keys.lock(name));
-            }
+            self.handle_refused_acquisition(names, &write.compares, &present);
+        }
+    }
+
+    /// Prepares another attempt to acquire the locks of `names`. `present` has the current entry
+    /// for each of the `compares` of the refused write.
+    fn handle_refused_acquisition(
+        &mut self,
+        names: &[Name],
+        compares: &[Compare],
+        present: &[Option<Entry>],
+    ) {
+        if self.config.has_test_defect(Defect::RejectionEndsSession) {
+            self.end_session(SessionEnd::Evicted);
+            return;
+        }
+
+        // To take a lock from a holder that the view shows as gone, the write required that
+        // holder's heartbeat to be absent. If it exists, the holder is alive and the view is
+        // behind.
+        let has_live_holder = compares.iter().zip(present).any(|(compare, entry)| {
+            let is_heartbeat = self.keys.session_of(compare.key()).is_some();
+            is_heartbeat && matches!(compare, Compare::Absent(_)) && entry.is_some()
+        });
+        if has_live_holder {
+            self.postpone_acquisitions(names);
+        }
+
+        // Re-evaluate every resource of the write, even if a test defect left its lock uncompared.
+        for name in names {
+            self.mark_dirty(&self.keys.lock(name));
         }
     }
 
@@ -258,12 +282,13 @@ impl Member {
     /// Delays the next attempt to acquire these resources, so that the watch can update the view
     /// first.
     fn postpone_acquisitions(&mut self, names: &[Name]) {
-        let retry_at = self.now.long + self.config.ttl / 50;
+        let retry_at = self.now.long + self.acquisition_retry_delay();
         for name in names {
             self.work.hold_back(name, retry_at);
         }
     }
 
+    /// If the rejected write was a batch of a plan, discards the rest of that plan and plans again.
     fn replan_if_plan_write(&mut self, purpose: &Purpose) {
         if *purpose == Purpose::Plan {
             self.plan_batch_rejected();

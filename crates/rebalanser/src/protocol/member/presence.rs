@@ -17,15 +17,18 @@ use crate::protocol::{Defect, ResourceList, Silence};
 impl Member {
     /// Builds this member's record from its settings and its current state.
     fn member_record(&self) -> StoredMemberRecord {
+        // The stored format calls the session `life`, and the resource limit `most`.
         let record = MemberRecord {
             life: Some(self.session),
             share: self.config.share,
-            most: self.config.most,
+            most: self.config.max_resources(),
             leaving: self.is_leaving(),
             grace_ms: millis(self.config.grace),
             prepares: self.config.prepares,
             process: self.config.process.clone(),
         };
+        // The traits tell the other members which parts of the protocol this one uses. Unlike some
+        // earlier releases, this release respects the floor of tokens and acknowledges starts.
         let traits = Traits {
             reads_floor: true,
             acknowledges: true,
@@ -204,7 +207,8 @@ impl Member {
     fn departure_changes(&self, name: &Name, record: &MemberRecord) -> Vec<Change> {
         let key = self.keys.at(&RecordId::Member(name.clone()));
         if record.grace_ms > 0 {
-            // A record without a session marks the member as absent, and reserves its resources.
+            // A record without a session (the field `life`) marks the member as absent, and
+            // reserves its resources.
             let absent = MemberRecord {
                 life: None,
                 leaving: false,
@@ -214,11 +218,12 @@ impl Member {
         }
 
         let mut changes = vec![Change::Delete(key)];
-        // A randomly generated name is never used again, so delete its drain record too.
-        let is_generated = record
+        // A member without a fixed name is named after its random session id. Such a name is never
+        // used again, so delete its drain record too.
+        let has_generated_name = record
             .session()
             .is_some_and(|session| session.to_string() == **name);
-        if is_generated && self.view.drained.contains(name) {
+        if has_generated_name && self.view.drained.contains(name) {
             changes.push(Change::Delete(self.keys.at(&RecordId::Drain(name.clone()))));
         }
         changes
@@ -231,21 +236,29 @@ impl Member {
             return None;
         }
 
-        // The normal batch size allows two operations per member. An eviction needs up to three, so halve it.
-        let mut budget = BatchBudget::new((self.rejections.batch_size(self.now.long) / 2).max(1));
+        // The normal batch size allows two operations per member. An eviction needs up to three, so
+        // halve it.
+        let mut budget = BatchBudget::new((self.batch_size() / 2).max(1));
+        // The list of evicted sessions is filled in below, once it is known.
         let mut write = WriteRequest::new(Purpose::Evict(Vec::new()));
         let mut evicted = Vec::new();
-        for (session, last) in self.heartbeats.silent(self.now.short) {
-            // Evict a session with the `Wait` policy only if it has no member record. Such a session does no
-            // work: it never joined, or its first heartbeat was applied after it had left.
-            let is_waited_for = last.silence == Silence::Wait && self.view.has_session(session);
+
+        // Silence is timed on the clock that never runs fast, because evicting early is unsafe.
+        for (session, last_heartbeat) in self.heartbeats.silent(self.now.short) {
+            // Evict a session with the `Wait` policy only if it has no member record. Such a
+            // session does no work: it never joined, or its first heartbeat was applied after it
+            // had left.
+            let is_waited_for =
+                last_heartbeat.silence == Silence::Wait && self.view.has_session(session);
             if session == self.session || is_waited_for {
                 continue;
             }
-            if !budget.try_add(&self.keys.at(&RecordId::Member(last.name.clone()))) {
+            // The budget also limits the bytes of the write, which it estimates from this key.
+            let member_key = self.keys.at(&RecordId::Member(last_heartbeat.name.clone()));
+            if !budget.try_add(&member_key) {
                 break;
             }
-            self.add_eviction(&mut write, session, last);
+            self.add_eviction(&mut write, session, last_heartbeat);
             evicted.push(session);
         }
 
@@ -263,10 +276,15 @@ impl Member {
         }
         write.changes.push(Change::Delete(key));
 
-        // Remove the member record only if it belongs to this session, and not to another with the same name.
+        // The member record must be as the view shows it, even if it is left alone below. A stale
+        // view may miss that this session has joined, and its record would then outlive the
+        // eviction.
         let id = RecordId::Member(last.name.clone());
         let record = self.view.member(&last.name);
         write.require(self.unchanged(&id, record.map(|record| record.revision)));
+
+        // Remove the record only if it belongs to this session, and not to another with the same
+        // name.
         if let Some(record) = record
             && record.value.session() == Some(session)
         {

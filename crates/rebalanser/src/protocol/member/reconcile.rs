@@ -45,8 +45,8 @@ pub(super) enum End {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Run {
     /// The application is preparing to take over the resource, or has finished preparing if `ready` is set.
-    /// `target` is the revision of the record that assigns the resource to this member.
-    Preparing { target: Revision, ready: bool },
+    /// `assigned_at` is the revision of the record that assigns the resource to this member.
+    Preparing { assigned_at: Revision, ready: bool },
     /// The work has been running since `since`.
     Running { token: u64, since: Duration },
     /// The work was asked to stop at `since`, and has not ended yet.
@@ -242,9 +242,12 @@ impl Member {
     /// Takes the next step in the lifecycle of one resource: stops or starts its work, or queues
     /// the write that it needs.
     fn reconcile_one(&mut self, name: &Name) {
-        // The needed write is derived afresh below.
-        self.work.pending_writes.remove(name);
+        // The lock's `started` flag must show whether the work is running. A write of its own kind
+        // corrects it, independently of the steps below.
         self.queue_started_flag_if_outdated(name);
+
+        // The write that the lifecycle needs is derived afresh below.
+        self.work.pending_writes.remove(name);
         let planned_owner = self.planned_owner(name);
 
         // Work that is running or stopping returns early, so its lock is never released before it has ended
@@ -265,8 +268,8 @@ impl Member {
                     return;
                 }
             }
-            Some(Run::Preparing { target, .. }) => {
-                self.end_preparation_if_over(name, target, planned_owner)
+            Some(Run::Preparing { assigned_at, .. }) => {
+                self.end_preparation_if_over(name, assigned_at, planned_owner)
             }
             None => {}
         }
@@ -295,17 +298,18 @@ impl Member {
         }
     }
 
-    /// Ends a preparation once the lock has arrived, or aborts it if the assignment at `target` has changed.
+    /// Ends a preparation once the lock has arrived. Aborts it if the assignment that was written
+    /// at the revision `assigned_at` no longer applies.
     fn end_preparation_if_over(
         &mut self,
         name: &Name,
-        target: Revision,
+        assigned_at: Revision,
         planned_owner: PlannedOwner,
     ) {
-        let current_target = self.view.assignment_revision(name);
+        let is_reassigned = self.view.assignment_revision(name) != Some(assigned_at);
         if self.holds(name) {
             self.work.runs.remove(name);
-        } else if planned_owner != PlannedOwner::ThisMember || current_target != Some(target) {
+        } else if planned_owner != PlannedOwner::ThisMember || is_reassigned {
             self.work.runs.remove(name);
             self.outputs.push_back(Output::Aborted(name.clone()));
         }
@@ -317,19 +321,20 @@ impl Member {
         self.work.started_tokens.remove(name);
         self.work.awaiting_ready_since.remove(name);
 
-        // The backoff of restarts still applies if this member is to acquire the lock again.
+        // Keep the delay of restarts only if this member is to acquire the lock again right away.
+        // Dropping it too often is harmless, because the work then only restarts sooner.
         if planned_owner != PlannedOwner::ThisMember {
             self.work.unexpected_ends.remove(name);
             self.work.held_back_until.remove(name);
         }
 
-        // Check whether the resource has left this member. Use the plan's record instead of
-        // `planned_owner`: with a barrier strategy, `planned_owner` is briefly `Nobody` even for
-        // resources that stay here.
+        // The failures of the work must be remembered for as long as the resource is assigned here.
+        // `planned_owner` does not show that: a barrier strategy frees all locks at each new plan,
+        // so it is briefly `Nobody` even for resources that stay.
         let stays_here =
             self.view.assignee(name) == Some(&self.name) && self.view.resources.contains_key(name);
         if !stays_here {
-            self.clear_failing_record_after_backoff(name);
+            self.forget_failures_of_departed(name);
         }
     }
 
@@ -411,8 +416,8 @@ impl Member {
     }
 
     /// Returns the write, if any, that a resource needs if it is assigned to this member but not
-    /// held by it. A free lock is acquired. While another member holds the lock, this member can
-    /// only prepare.
+    /// held by it. While another member holds the lock, this member can only prepare. A free lock
+    /// is acquired, unless the plan or the view must catch up first.
     fn acquire_or_prepare(&mut self, name: &Name) -> Option<PendingWrite> {
         let holder = self.view.lock_holder(name);
         let has_live_holder = holder.is_some_and(|session| self.view.has_session(session));
@@ -420,13 +425,21 @@ impl Member {
             return self.prepare_and_report(name);
         }
 
-        // In both cases, look again shortly, when a new plan or the watch may have caught up.
-        if self.is_planned_beyond_limit() || self.may_miss_floor(name) {
-            self.work
-                .hold_back(name, self.now.long + self.config.ttl / 50);
+        // Following a plan that exceeds this member's resource limit would overload the member.
+        let awaits_new_plan = self.is_planned_beyond_limit();
+        // A view that misses the token of a deleted lock (the floor) could issue that token again.
+        let awaits_watch = self.may_miss_floor(name);
+        if awaits_new_plan || awaits_watch {
+            let retry_at = self.now.long + self.acquisition_retry_delay();
+            self.work.hold_back(name, retry_at);
             return None;
         }
         Some(PendingWrite::Acquire)
+    }
+
+    /// How long an acquisition is postponed so that the plan or the view can catch up.
+    pub(super) fn acquisition_retry_delay(&self) -> Duration {
+        self.config.ttl / 50
     }
 
     /// Whether a fencing token was issued more than a TTL ago, or before the registry lost writes.
@@ -463,12 +476,15 @@ impl Member {
     /// Who should hold the resource's lock, according to the view.
     fn planned_owner(&self, name: &Name) -> PlannedOwner {
         let is_removed = !self.view.resources.contains_key(name);
-        if is_removed || self.must_release_everything() || self.is_clearing_for_round() {
+        // With a barrier strategy, each new plan begins with all members freeing all their locks.
+        let is_at_barrier = self.is_clearing_for_round();
+        if is_removed || is_at_barrier || self.must_release_everything() {
             return PlannedOwner::Nobody;
         }
 
         let Some(assignee) = self.view.assignee(name) else {
-            // A member whose planned share already reaches its limit cannot keep a further resource.
+            // An unassigned resource stays with its holder. However, this member must free it if
+            // the resources that are assigned here already reach its limit.
             let is_full = self
                 .config
                 .max_resources()
@@ -554,7 +570,8 @@ impl Member {
         if !uses_preparation {
             return None;
         }
-        let target = self.view.assignment_revision(name)?;
+        // The preparation is for this assignment only, and is aborted if the revision changes.
+        let assigned_at = self.view.assignment_revision(name)?;
 
         if let Some(Run::Preparing { ready, .. }) = self.work.runs.get(name) {
             let must_report = *ready && !self.has_reported_ready(self.session, name);
@@ -562,7 +579,7 @@ impl Member {
         }
 
         let run = Run::Preparing {
-            target,
+            assigned_at,
             ready: false,
         };
         self.work.runs.insert(name.clone(), run);

@@ -46,8 +46,6 @@ pub(super) struct Rejections {
     /// The kind of the last write sent, not counting plain heartbeats, until it is applied or
     /// rejected.
     sent_kind: Option<Kind>,
-    /// The kind at which the round-robin search for the next write begins.
-    next_kind: Kind,
     /// The most recent rejection; cleared when a write is applied.
     last: Option<Rejection>,
     backoffs: BTreeMap<Kind, Backoff>,
@@ -63,11 +61,6 @@ impl Rejections {
 
     pub(super) const fn record_sent(&mut self, kind: Kind) {
         self.sent_kind = Some(kind);
-        self.next_kind = kind + 1;
-    }
-
-    pub(super) const fn next_kind(&self) -> Kind {
-        self.next_kind
     }
 
     pub(super) const fn last(&self) -> Option<Rejection> {

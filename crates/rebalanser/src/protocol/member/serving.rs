@@ -119,8 +119,8 @@ impl Member {
         // New work cannot be late yet, so this only sets the timer for its progress deadline.
         self.detect_hang_or_set_timer(name);
 
-        // If the lock still says `started` from the last run, it must be corrected unless this run
-        // is acknowledged in time.
+        // The lock may still say `started` from the last run. Look again after `RESTART_TIMEOUT`:
+        // `reconcile` then has the flag cleared if this run is still unacknowledged.
         if self.view.is_started(name) {
             self.work
                 .reconcile_at(self.now.long + RESTART_TIMEOUT, name);
@@ -229,25 +229,33 @@ impl Member {
         None
     }
 
-    /// Logs a hang, counts it as a failure and delays the restart. The caller then stops the work.
+    /// Logs a hang, counts it as a failure, delays the restart and makes the resource count as
+    /// unserved. The caller then stops the work.
     pub(super) fn handle_hang(&mut self, name: &Name, hang: Hang) {
-        let Hang { deadline, ran } = hang;
+        let Hang {
+            deadline: allowed_silence,
+            ran,
+        } = hang;
 
         self.serving.hangs += 1;
         self.log(LogEvent::Trouble(format!(
-            "work on {name} has reported no progress for {deadline:?}; restarting it"
+            "work on {name} has reported no progress for {allowed_silence:?}; restarting it"
         )));
         self.count_failure(name, ran);
-        self.failures.record_hang(name, deadline);
+        // The next run could hang unnoticed for as long, so it needs that much longer to count as
+        // healthy.
+        self.failures.record_hang(name, allowed_silence);
 
         // This failure may make the resource move, so give the coordinator time to plan before the
         // next start.
-        let restart_at = self.now.long + self.config.debounce + self.config.ttl / 10;
+        let margin_for_writes = self.config.ttl / 10;
+        let restart_at = self.now.long + self.config.debounce + margin_for_writes;
         self.work.hold_back(name, restart_at);
         self.count_as_unserved(name);
     }
 
-    /// Queues a write of the resource's lock if the lock does not show the state of its work.
+    /// Queues a write of the resource's lock if its `started` flag does not show the state of the
+    /// work. Otherwise takes the lock off the queue.
     pub(super) fn queue_started_flag_if_outdated(&mut self, name: &Name) {
         if self.is_lock_outdated(name) {
             self.serving.outdated_locks.insert(name.clone());
@@ -283,14 +291,14 @@ impl Member {
         }
     }
 
-    /// Returns the write that updates `started` in the next batch of locks that do not show the
-    /// state of their work.
+    /// Returns the write that corrects the next batch of locks whose `started` flag is out of date.
+    /// They stay in `outdated_locks` until `reconcile` finds that they need no write any more.
     pub(super) fn acknowledgement_write(&mut self) -> Option<WriteRequest> {
         if self.defers_acknowledgements() {
             return None;
         }
 
-        let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
+        let mut budget = BatchBudget::new(self.batch_size());
         let mut write = WriteRequest::new(Purpose::Housekeeping);
         for name in &self.serving.outdated_locks {
             // The lock may have left this member since it was queued.
@@ -317,7 +325,7 @@ impl Member {
         }
 
         if write.changes.is_empty() {
-            // All locks are up to date, so later acknowledgements may be deferred again.
+            // No held lock is waiting for a write, so later acknowledgements may be deferred again.
             self.serving.deferred_since = None;
             return None;
         }

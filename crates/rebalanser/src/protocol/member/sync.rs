@@ -51,9 +51,9 @@ pub(super) struct ViewSync {
     /// slowness, or the member would poll rarely just when the group recovers.
     read_applied_at: Duration,
     read_duration: Duration,
-    /// When the watch last delivered events, or was last started or tested.
+    /// When the watch last delivered events, or was last started or probed.
     last_active: Duration,
-    /// The reads of the coordinator's record that test the watch.
+    /// The probes in flight. A probe reads the coordinator's record to test a quiet watch.
     probes: PendingRead<()>,
     lag: Option<Lag>,
     /// How many watches in a row have ended without an event.
@@ -63,7 +63,7 @@ pub(super) struct ViewSync {
 }
 
 impl ViewSync {
-    /// Whether the ticket belongs to a full read or to a test of the watch.
+    /// Whether the ticket belongs to a full read or to a probe.
     pub(super) fn is_awaited(&self, ticket: Ticket) -> bool {
         self.full_reads.contains(ticket) || self.probes.contains(ticket)
     }
@@ -76,35 +76,35 @@ impl Member {
         self.sync.is_polling
     }
 
-    /// Sends the full read or the test of the watch that is due, and switches to polling if the
-    /// watch has stalled.
+    /// Switches to polling if the watch has stalled, sends the full read or the probe that is due,
+    /// and lets the view forget the deletions that no read can undo any more.
     pub(super) fn sync_view(&mut self) {
         let now = self.now.long;
         if self.stalls_at().is_some_and(|at| at <= now) {
             self.sync.is_polling = true;
         }
 
-        let timeout = now + self.config.ttl / 5;
+        let deadline = now + self.config.ttl / 5;
         if self.full_read_due() <= now {
-            self.send_full_read(timeout);
+            self.send_full_read(deadline);
         }
         if self.probe_due().is_some_and(|at| at <= now) {
-            self.send_probe(timeout);
+            self.send_probe(deadline);
         }
 
-        // A read in flight may still return locks that were deleted after it was sent, so the view must
-        // remember those deletions.
-        let oldest_read = self.sync.full_reads.oldest().copied();
-        self.view
-            .forget_deletions_up_to(oldest_read.unwrap_or(self.view.synced_revision()));
+        // The view remembers deleted locks, because a read in flight may still return them. That
+        // cannot happen to the locks that were deleted before the oldest such read was sent.
+        let revision_at_oldest_read = self.sync.full_reads.oldest().copied();
+        let settled_revision = revision_at_oldest_read.unwrap_or(self.view.synced_revision());
+        self.view.forget_deletions_up_to(settled_revision);
     }
 
-    fn send_full_read(&mut self, timeout: Duration) {
+    fn send_full_read(&mut self, deadline: Duration) {
         let ticket = self.next_ticket();
         self.sync.read_sent_at = self.now.long;
         self.sync
             .full_reads
-            .send(ticket, timeout, self.view.synced_revision());
+            .send(ticket, deadline, self.view.synced_revision());
 
         let prefix = self.keys.shared();
         self.outputs
@@ -112,9 +112,9 @@ impl Member {
     }
 
     /// Tests a quiet watch by reading the coordinator's record.
-    fn send_probe(&mut self, timeout: Duration) {
+    fn send_probe(&mut self, deadline: Duration) {
         let ticket = self.next_ticket();
-        self.sync.probes.send(ticket, timeout, ());
+        self.sync.probes.send(ticket, deadline, ());
         self.sync.last_active = self.now.long;
 
         let prefix = self.keys.at(&RecordId::Lead);
@@ -174,8 +174,8 @@ impl Member {
     }
 
     fn probe_due(&self) -> Option<Duration> {
-        let needs_test = self.trusts_watch() && self.sync.lag.is_none();
-        needs_test.then(|| self.sync.last_active + QUIET_MAX.min(self.config.ttl / 2))
+        let needs_probe = self.trusts_watch() && self.sync.lag.is_none();
+        needs_probe.then(|| self.sync.last_active + QUIET_MAX.min(self.config.ttl / 2))
     }
 
     /// When a watch that is behind counts as stalled, unless it delivers an event first.
@@ -213,15 +213,15 @@ impl Member {
         self.sequencer.observe_revision(synced);
     }
 
-    /// Handles the response to a full read, or to a test of the watch.
+    /// Handles the response to a full read or to a probe. The ticket must belong to one of them.
     pub(super) fn handle_sync_response(&mut self, ticket: Ticket, response: Response) {
         if let Some(revision_at_request) = self.sync.full_reads.finish(ticket, &response) {
             self.handle_full_read(response, revision_at_request);
             return;
         }
 
-        // The test has read the coordinator's record. If that is newer than the view, the watch
-        // must deliver it.
+        // The ticket is a probe's, which has read the coordinator's record. If that is newer than
+        // the view, the watch must deliver it, however late this response is.
         self.sync.probes.finish(ticket, &response);
         if let Response::Reply(Reply::Entries { entries, .. }) = response {
             for entry in &entries {
@@ -238,7 +238,8 @@ impl Member {
             if let Response::Failed(why) = response {
                 self.log_error(why);
             }
-            self.sync.retry_at = self.now.long + self.config.ttl / 20;
+            let retry_delay = self.config.ttl / 20;
+            self.sync.retry_at = self.now.long + retry_delay;
             return;
         };
         // Revisions decrease only if the registry has lost writes.
@@ -248,6 +249,8 @@ impl Member {
         }
 
         let snapshot = View::of(&self.keys, &entries);
+        // A registry can also lose writes without a lower revision, which shows in lower fencing
+        // tokens. The member then remembers its tokens and the missing resources, and carries on.
         self.loss.detect(&self.view, revision_at_request, &snapshot);
 
         // Mark this member's resources while the old view still shows them, because the snapshot
@@ -263,6 +266,7 @@ impl Member {
         let prefix = self.keys.shared();
         self.outputs.push_back(Output::Watch(prefix, revision));
 
+        // Anything may have changed, so re-evaluate all resources and the plan.
         self.mark_all_dirty();
         self.schedule_plan(ReplanTrigger::Debounced);
     }

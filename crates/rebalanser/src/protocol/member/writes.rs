@@ -36,10 +36,11 @@ impl BatchBudget {
     }
 }
 
-/// Finds the next write of one kind.
+/// Returns the next write of one kind, if one is needed.
 type Source = fn(&mut Member) -> Option<WriteRequest>;
 
-/// The kinds of writes that a joined member makes. They are tried round-robin, so none can starve another.
+/// One source for each kind of write that a joined member makes. They are tried round-robin, so
+/// none can starve another.
 const SOURCES: [Source; 14] = [
     Member::leave_write,
     |member| member.release_write(),
@@ -80,18 +81,19 @@ impl Member {
             return None;
         }
         let now = self.now.long;
+        // After an error or an unknown outcome, all writes pause until `retry_at`.
         if self.retry_at > now {
             return Some(self.retry_at);
         }
-        // A joining member that has not written a heartbeat yet, and has no failed write to retry, is
-        // waiting for the response to a read. That needs no timer.
-        let sends_heartbeats = self.has_joined() || self.sequencer.has_heartbeat();
-        if !sends_heartbeats {
+        // A joining member without a heartbeat writes nothing until its read of the group is
+        // answered. That needs no timer.
+        let awaits_first_read = !self.has_joined() && !self.sequencer.has_heartbeat();
+        if awaits_first_read {
             return None;
         }
 
-        // A task may be overdue only because its write is delayed after rejections. In that case, wake up when
-        // the backoff ends instead of immediately.
+        // A backoff delays only one kind of write, which keeps being rejected. A task may be
+        // overdue for that reason alone, so wake up when the backoff ends instead of immediately.
         let backoff_ends = self.rejections.deadline(now);
         let waits_for_backoff = |due: Duration| due <= now && backoff_ends.is_some();
 
@@ -123,6 +125,9 @@ impl Member {
         {
             return None;
         }
+
+        // Wait for other work that is stopping, so that one write releases all the locks. This also
+        // holds up the heartbeat, but only for a few milliseconds.
         if self.work.delays_for_more_releases(self.now.long) {
             return None;
         }
@@ -130,32 +135,46 @@ impl Member {
         self.next_write_from(&SOURCES)
     }
 
-    /// The next write from `sources`, round-robin, skipping kinds that are delayed after rejections. Falls
-    /// back to a heartbeat if one is due.
+    /// Returns the next write. In order of priority, that is a heartbeat that a rejection calls
+    /// for, a write from `sources`, or a heartbeat that is due.
+    ///
+    /// `sources` has one entry for each kind of write. The kinds take turns, and one that is
+    /// delayed after rejections is skipped.
     pub(super) fn next_write_from(&mut self, sources: &[Source]) -> Option<WriteRequest> {
-        // A rejected write does not renew the lease, so a heartbeat takes priority after one:
-        // always after an error, and after a conflict only if it is due.
-        let heartbeat = match self.rejections.last() {
-            Some(Rejection::Error) => Some(WriteRequest::new(Purpose::Heartbeat)),
-            Some(Rejection::Conflict) => self.due_heartbeat(),
-            None => None,
-        };
-        if heartbeat.is_some() {
-            return heartbeat;
+        if let Some(heartbeat) = self.heartbeat_after_rejection() {
+            return Some(heartbeat);
         }
 
-        let first = self.rejections.next_kind();
+        let first_kind = self.next_write_kind;
         for offset in 0..sources.len() {
-            let kind = (first + offset) % sources.len();
+            let kind = (first_kind + offset) % sources.len();
             if self.rejections.is_allowed(kind, self.now.long)
                 && let Some(write) = sources[kind](self)
             {
                 self.rejections.record_sent(kind);
+                self.next_write_kind = kind + 1;
                 return Some(write);
             }
         }
 
         self.due_heartbeat()
+    }
+
+    /// Returns the heartbeat, if any, that must go first because the last write was rejected and so
+    /// did not renew the lease.
+    fn heartbeat_after_rejection(&self) -> Option<WriteRequest> {
+        match self.rejections.last()? {
+            // The registry may be down. Send only heartbeats until one is applied, because each
+            // error of another write would halve the batch size again.
+            Rejection::Error => Some(WriteRequest::new(Purpose::Heartbeat)),
+            Rejection::Conflict => self.due_heartbeat(),
+        }
+    }
+
+    /// How many resources or members one write may cover now. The number shrinks for a while after
+    /// an error, in case the registry limits the size of a write.
+    pub(super) fn batch_size(&self) -> usize {
+        self.rejections.batch_size(self.now.long)
     }
 
     fn heartbeat_due(&self) -> Duration {

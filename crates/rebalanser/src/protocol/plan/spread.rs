@@ -46,9 +46,10 @@ struct Stock<'a> {
 /// A member's resources of one weight.
 #[derive(Default)]
 struct Mix {
-    by_kind: BTreeMap<Kind, usize>,
+    /// How many of each kind the member has before the moves, plus those received so far.
+    held_by_kind: BTreeMap<Kind, usize>,
     /// The number of resources after all moves.
-    planned: usize,
+    planned_size: usize,
 }
 
 impl<'a> Stock<'a> {
@@ -62,13 +63,13 @@ impl<'a> Stock<'a> {
             .iter_mut()
             .filter(|(_, names)| !names.is_empty());
         let (kind, names) = available.max_by_key(|(kind, names)| {
-            let held = receiver.by_kind.get(*kind).copied().unwrap_or(0);
+            let held = receiver.held_by_kind.get(*kind).copied().unwrap_or(0);
             // This is the kind's fraction of the stock minus its fraction of the receiver's resources, multiplied
             // by both totals to avoid a division.
-            names.len() as i128 * receiver.planned as i128 - held as i128 * size as i128
+            names.len() as i128 * receiver.planned_size as i128 - held as i128 * size as i128
         })?;
 
-        *receiver.by_kind.entry(*kind).or_default() += 1;
+        *receiver.held_by_kind.entry(*kind).or_default() += 1;
         names.pop()
     }
 }
@@ -83,7 +84,7 @@ pub(super) fn spread(
     if planned == *current {
         return planned;
     }
-    let Inventory { stocks, mut mixes } = Inventory::count(weights, current, &planned);
+    let Inventory { stocks, mut mixes } = Inventory::of_moves(weights, current, &planned);
 
     let mut next = Assignments::new();
     for ((owner, weight), mut stock) in stocks {
@@ -117,9 +118,9 @@ struct Inventory<'a> {
 impl<'a> Inventory<'a> {
     /// Counts the resources and the moves that lead from the `current` to the `planned`
     /// assignments.
-    fn count(weights: &Weights, current: &'a Assignments, planned: &'a Assignments) -> Self {
+    fn of_moves(weights: &Weights, current: &'a Assignments, planned: &'a Assignments) -> Self {
         let mut inventory = Self::default();
-        for (name, kind) in classify(planned) {
+        for (name, kind) in shuffled_with_kinds(planned) {
             let weight = weights[name];
             let owner = current.get(name);
             let planned_owner = &planned[name];
@@ -130,21 +131,26 @@ impl<'a> Inventory<'a> {
                 stock.receivers.push(planned_owner);
             }
 
-            // A mix has the size that its member will have, and the kinds that its member has now.
-            let planned_mix = inventory.mixes.entry((planned_owner, weight)).or_default();
-            planned_mix.planned += 1;
+            // The resource counts toward the size that its planned owner will have.
+            let mix = inventory.mixes.entry((planned_owner, weight)).or_default();
+            mix.planned_size += 1;
+
+            // Its kind counts for the member that has it now.
             if let Some(owner) = owner {
-                let current_mix = inventory.mixes.entry((owner, weight)).or_default();
-                *current_mix.by_kind.entry(kind).or_default() += 1;
+                let mix = inventory.mixes.entry((owner, weight)).or_default();
+                *mix.held_by_kind.entry(kind).or_default() += 1;
             }
         }
         inventory
     }
 }
 
-/// Lists the resources with their kinds. All but the [`KINDS_MAX`] largest kinds count as
-/// [`Kind::OTHER`].
-fn classify(planned: &Assignments) -> Vec<(&Name, Kind)> {
+/// Lists the resources with their kinds, in a pseudo-random but repeatable order. All but the
+/// [`KINDS_MAX`] largest kinds count as [`Kind::OTHER`].
+///
+/// The order decides which resources of a kind move. In order of name, neighbors such as `orders-1`
+/// and `orders-10` would move together.
+fn shuffled_with_kinds(planned: &Assignments) -> Vec<(&Name, Kind)> {
     let mut by_kind: BTreeMap<Kind, Vec<&Name>> = BTreeMap::new();
     for name in planned.keys() {
         by_kind.entry(Kind::of(name)).or_default().push(name);
@@ -158,7 +164,6 @@ fn classify(planned: &Assignments) -> Vec<(&Name, Kind)> {
         resources.extend(names.into_iter().map(|name| (name, kind)));
     }
 
-    // Shuffle by hash, which also mixes names that are similar in other ways than by kind.
     resources.sort_by_cached_key(|(name, _)| hash([name.as_ref()]));
     resources
 }

@@ -67,7 +67,9 @@ impl Random {
     }
 }
 
-/// A plan that never changes would be stable, too, so also check that it is valid and complete.
+/// Whether `plan` assigns only known resources to known members within their limits, and leaves no
+/// resource unplaced while a member could take it. A plan that never changes would be stable too,
+/// so stability alone proves little.
 fn is_sound(
     candidates: &[Candidate],
     weights: &Weights,
@@ -75,18 +77,32 @@ fn is_sound(
     plan: &Assignments,
 ) -> bool {
     let count = |member: &Candidate| plan.values().filter(|to| **to == member.name).count();
-    let most = |member: &Candidate| member.most.map_or(usize::MAX, |most| most as usize);
-    let has_room = |it: &Candidate| it.door == Eligibility::Open && count(it) < most(it);
-    let is_placed = |name: &Name| {
-        let owner = candidates
-            .iter()
-            .find(|it| Some(&it.name) == plan.get(name));
-        owner.is_some_and(|it| it.door != Eligibility::Out || released.contains_key(name))
+    let capacity = |member: &Candidate| {
+        member
+            .max_resources()
+            .map_or(usize::MAX, |max| max as usize)
     };
-    plan.keys().all(|name| weights.contains_key(name))
-        && candidates.iter().map(count).sum::<usize>() == plan.len()
-        && candidates.iter().all(|it| count(it) <= most(it))
-        && (weights.keys().all(is_placed) || !candidates.iter().any(has_room))
+    let candidate_named = |name: &Name| candidates.iter().find(|member| member.name == *name);
+    let can_take_more = |member: &Candidate| {
+        member.eligibility() == Eligibility::Open && count(member) < capacity(member)
+    };
+
+    // A resource must leave a member that is `Out`. One whose work has failed somewhere is exempt,
+    // because it may have failed on all the members that have room.
+    let is_placed = |name: &Name| {
+        let owner = plan.get(name).and_then(candidate_named);
+        owner.is_some_and(|owner| {
+            owner.eligibility() != Eligibility::Out || released.contains_key(name)
+        })
+    };
+
+    let resources_exist = plan.keys().all(|name| weights.contains_key(name));
+    let owners_exist = plan.values().all(|owner| candidate_named(owner).is_some());
+    let respects_limits = candidates
+        .iter()
+        .all(|member| count(member) <= capacity(member));
+    let is_complete = weights.keys().all(is_placed) || !candidates.iter().any(can_take_more);
+    resources_exist && owners_exist && respects_limits && is_complete
 }
 
 fn check(seeds: Range<u64>) {

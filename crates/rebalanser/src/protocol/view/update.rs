@@ -26,8 +26,12 @@ impl View {
         view
     }
 
-    /// Replaces the view with a snapshot taken at `revision`, but keeps the writes made after that
-    /// revision.
+    /// Replaces the view with a snapshot taken at `revision`.
+    ///
+    /// The next watch delivers all later writes again, so most records simply go back to the
+    /// snapshot until then. Those that say who owns a resource do not: later versions of locks,
+    /// assignments (`targets`), member records (`cards`) and the plan's number (`round`) are kept,
+    /// as are later deletions of locks.
     pub(crate) fn apply_snapshot(&mut self, snapshot: Self, revision: Revision) {
         let old = std::mem::replace(self, snapshot);
         self.synced_revision = revision;
@@ -46,6 +50,7 @@ impl View {
             self.put_target(name, target);
         }
         for (name, record) in newer_than(old.cards, revision) {
+            // The protocol features of a member (its traits) are kept in the index of sessions.
             let session = record
                 .value
                 .session()
@@ -95,6 +100,12 @@ impl View {
 
     /// Stores one registry entry in the view, and returns how urgently it calls for a new plan.
     /// Skips an unreadable record, unless it is the group's settings.
+    ///
+    /// `Drain`, `Failing` and `Silent` records are stored without comparing revisions. If an older
+    /// version replaces a newer one, the watch has yet to deliver the newer one, and so restores
+    /// it.
+    ///
+    /// An outdated entry may still return a trigger, which at worst causes a needless plan.
     fn put(&mut self, keys: &Keys, entry: &Entry) -> ReplanTrigger {
         let Some(id) = keys.parse(&entry.key) else {
             return ReplanTrigger::Nothing;
@@ -116,6 +127,7 @@ impl View {
             }),
             RecordId::Lost(name) => with_record(entry, |record| {
                 insert_if_newer(&mut self.lost, name, record);
+                // The plan is not affected, but the record may have to be collected.
                 ReplanTrigger::Minor
             }),
             RecordId::Resource(name) => with_record(entry, |record| {
@@ -140,6 +152,7 @@ impl View {
                     .entry(name)
                     .or_default()
                     .insert(session, record);
+                // The resource may have to move, but it still has an owner.
                 ReplanTrigger::Debounced
             }),
             RecordId::Silent(session) => with_record(entry, |record| {
@@ -161,6 +174,8 @@ impl View {
             RecordId::Settings => {
                 let value = GroupSettings::read(&entry.value);
                 let revision = entry.revision;
+                // `charter` holds the settings. An operator rewrites them to pause, resume or
+                // request rebalancing.
                 match insert_single_if_newer(&mut self.charter, Versioned { value, revision }) {
                     Insertion::Stored { .. } => ReplanTrigger::Debounced,
                     Insertion::Outdated => ReplanTrigger::Nothing,
@@ -218,6 +233,9 @@ impl View {
     /// Stores a resource's lock unless the view has a newer one or knows of a later deletion, and
     /// updates the indexes of the old and the new holder. `is_started` says whether the holder has
     /// acknowledged the start.
+    ///
+    /// Every version of a lock that is not known to be deleted returns the same trigger, stored or
+    /// not. A needless trigger costs at most a scan for unused keys and a plan.
     fn put_lock(&mut self, name: Name, record: Versioned<Lock>, is_started: bool) -> ReplanTrigger {
         let deleted_at = self.deleted_locks.get(&name);
         if deleted_at.is_some_and(|deleted_at| *deleted_at >= record.revision) {
@@ -227,6 +245,7 @@ impl View {
         let holder = record.value.holder;
         let Insertion::Stored { replaced } = insert_if_newer(&mut self.locks, name.clone(), record)
         else {
+            // This happens, for example, when the watch delivers this member's own write.
             return ReplanTrigger::Minor;
         };
 
@@ -267,13 +286,14 @@ impl View {
     /// indexes.
     ///
     /// The response to a write can overtake the watch, so the view may already have a version of
-    /// the record that was written after the deletion. `remove_unless_newer` keeps such a version.
+    /// the record that was written after the deletion. For most kinds of record, that version is
+    /// kept. The others are removed regardless, and are missing until the watch delivers the later
+    /// write.
     fn remove(&mut self, id: &RecordId, revision: Revision) {
         match id {
             RecordId::Member(name) => self.remove_member(name, revision),
             RecordId::Target(name) => self.remove_target(name, revision),
             RecordId::Lock(name) => self.remove_lock(name, revision),
-            RecordId::Failing(session, name) => self.remove_failing(*session, name),
             RecordId::Resource(name) => {
                 remove_unless_newer(&mut self.resources, name, revision);
             }
@@ -286,6 +306,12 @@ impl View {
             RecordId::Stopped(name) => {
                 remove_unless_newer(&mut self.stopped, name, revision);
             }
+            RecordId::Floor => {
+                self.floor.take_if(|floor| floor.revision <= revision);
+            }
+
+            // These are removed whatever their revision.
+            RecordId::Failing(session, name) => self.remove_failing(*session, name),
             RecordId::Drain(name) => {
                 self.drained.remove(name);
                 self.drained_at.remove(name);
@@ -293,11 +319,9 @@ impl View {
             RecordId::Silent(session) => {
                 self.silent.remove(session);
             }
-            RecordId::Floor => {
-                self.floor.take_if(|floor| floor.revision <= revision);
-            }
             RecordId::Lead => self.lead = None,
             RecordId::Round => self.round = None,
+            // `charter` holds the settings.
             RecordId::Settings => self.charter = None,
         }
     }
@@ -338,7 +362,9 @@ impl ReplanTrigger {
     /// Returns how urgently the deletion of a record calls for a new plan.
     const fn of_deletion(id: &RecordId) -> Self {
         match id {
+            // A resource may have lost its owner.
             RecordId::Member(_) | RecordId::Target(_) => Self::AtOnce,
+            // The load may have become uneven, or a member may take resources again.
             RecordId::Resource(_)
             | RecordId::Drain(_)
             | RecordId::Failing(..)

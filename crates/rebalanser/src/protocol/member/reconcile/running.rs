@@ -12,19 +12,22 @@ use crate::protocol::{Defect, LogEvent, Output, Silence};
 /// row, up to `RESTART_DELAY_DOUBLINGS` times.
 const RESTART_DELAY: Duration = Duration::from_millis(100);
 const RESTART_DELAY_DOUBLINGS: u32 = 7;
+/// From this many unexpected ends in a row on, each is logged, whether the work failed or
+/// completed.
+const ENDS_TO_LOG: u32 = FAILURES_TO_REPORT;
 
 impl Member {
     /// Tells the application to start the work on a resource with this fencing token.
     pub(super) fn start(&mut self, name: &Name, token: u64) {
-        let since = self.now.long;
+        let now = self.now.long;
         self.work.started_tokens.insert(name.clone(), token);
         self.work
             .runs
-            .insert(name.clone(), Run::Running { token, since });
+            .insert(name.clone(), Run::Running { token, since: now });
 
-        // If the resource has failed here before, this sets the timer after which it counts as
-        // healthy.
-        self.clear_failing_record_once_healthy(name, since);
+        // If the resource has a `Failing` record from earlier runs here, set the timer that deletes
+        // the record once this run has lasted long enough.
+        self.clear_failing_record_once_healthy(name, now);
         self.begin_serving(name, token);
 
         // Renewals are not announced while the member is idle, so announce the lease before the work starts.
@@ -135,6 +138,7 @@ impl Member {
     /// Handles work that ended after running for `ran`, without being asked to stop. Delays its
     /// restart, and counts the run as a failure or a success.
     fn handle_unexpected_end(&mut self, name: &Name, ran: Duration, end: End) {
+        // Only short runs continue a series of unexpected ends. A longer run begins a new one.
         let was_short = ran < SHORT_RUN;
         let earlier_ends = if was_short {
             self.work.unexpected_ends(name)
@@ -150,7 +154,7 @@ impl Member {
         // registry.
         let backoff = RESTART_DELAY * (1 << earlier_ends.min(RESTART_DELAY_DOUBLINGS));
         self.work.hold_back(name, self.now.long + backoff);
-        if ends_in_a_row >= FAILURES_TO_REPORT {
+        if ends_in_a_row >= ENDS_TO_LOG {
             self.log(LogEvent::Ended(name.clone(), ends_in_a_row, backoff));
         }
 
