@@ -33,11 +33,11 @@ pub(crate) enum ReplanTrigger {
     Nothing,
     /// A lock, or another record that may become unused, changed. A new plan is needed only if some
     /// resources are waiting for others to move first.
-    Lock,
+    Minor,
     /// The group has changed, but no resource has lost its owner. For example, a member has joined.
-    Gain,
+    Debounced,
     /// A resource may have lost its owner.
-    Loss,
+    AtOnce,
 }
 
 /// A snapshot of a group's state.
@@ -94,6 +94,11 @@ impl View {
     /// Returns the group's settings, or `None` if the group has not been created.
     pub(crate) fn settings(&self) -> Option<&GroupSettings> {
         self.charter.as_ref().map(|stored| &stored.value)
+    }
+
+    /// Returns the group's settings with their revision.
+    pub(crate) const fn stored_settings(&self) -> Option<&Versioned<GroupSettings>> {
+        self.charter.as_ref()
     }
 
     /// Returns the session that the coordinator record names. That session may have ended.
