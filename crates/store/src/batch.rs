@@ -128,9 +128,9 @@ impl OriginState {
 
         let has_dots_beyond_prefix = self.entryless.last() > self.seen.prefix();
         if has_dots_beyond_prefix {
-            batch.put(record::gone(self.origin, &self.entryless));
+            batch.put(record::entryless(self.origin, &self.entryless));
         } else {
-            batch.delete(record::gone_key(self.origin));
+            batch.delete(record::entryless_key(self.origin));
             self.entryless = Seen::default();
         }
     }

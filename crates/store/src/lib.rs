@@ -288,7 +288,7 @@ impl Store {
     pub fn handle(&mut self, now: Time, input: Input) {
         self.now = self.now.max(now);
         match input {
-            Input::Tick => self.continue_full_resync(),
+            Input::Tick => self.continue_reset_if_any(),
             // Messages are dropped during a full resync. That is safe, because peers repeat their
             // requests and anti-entropy repairs lost pushes.
             Input::Received(..) if self.is_applying_reset() => {}
@@ -326,7 +326,7 @@ impl Store {
     }
 
     /// Continues a full resync: applies its next slice, or reports more of its changed keys.
-    fn continue_full_resync(&mut self) {
+    fn continue_reset_if_any(&mut self) {
         if let Some(reset) = self.reset.take() {
             self.continue_reset(reset);
         } else if self.has_unapplied_batch() {

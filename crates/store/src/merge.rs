@@ -85,7 +85,7 @@ impl Store {
         let slot = self.slot(origin);
         let seq = sent.seq;
         let dot = Dot { slot, seq };
-        if self.should_ignore(dot) {
+        if self.is_already_seen(dot) {
             self.counters.known += 1;
             return Merged::AlreadySeen;
         }
@@ -117,7 +117,7 @@ impl Store {
 
     /// Whether a received write must be ignored, because it has been seen before. A dot stays seen
     /// after its entry is gone, so a superseded or deleted entry cannot return.
-    fn should_ignore(&self, dot: Dot) -> bool {
+    fn is_already_seen(&self, dot: Dot) -> bool {
         let state = &self.origins[usize::from(dot.slot)];
         if Defect::RetireEarly.is_in(self.config.defect) && state.final_dots.is_some() {
             return true;

@@ -1,8 +1,8 @@
 //! The disk records, and how a store is restored from them.
 //!
 //! There is one record per entry. Each origin also has up to five records: the sequence number up to which
-//! all its writes were seen (`PREFIX`), the superseded dots above that number (`GONE`), how far it was
-//! garbage-collected (`FLOOR`), its dots when it was closed (`RETIRED`), and whether this node wrote under it
+//! all its writes were seen (`PREFIX`), the superseded dots above that number (`ENTRYLESS`), how far it was
+//! garbage-collected (`FLOOR`), its dots when it was closed (`CLOSED`), and whether this node wrote under it
 //! (`OWN`). This module does not know about transactions.
 //!
 //! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A
@@ -17,9 +17,9 @@ use crate::{ConfigError, Dot, Record, Seen, Store};
 
 const ENTRY: u8 = b'e';
 const PREFIX: u8 = b'v';
-const GONE: u8 = b'g';
+const ENTRYLESS: u8 = b'g';
 const FLOOR: u8 = b'f';
-const RETIRED: u8 = b't';
+const CLOSED: u8 = b't';
 const OWN: u8 = b'o';
 
 /// A record that stores `content` under `key`.
@@ -52,34 +52,34 @@ pub(crate) fn prefix_key(origin: Origin) -> Vec<u8> {
     record_key(PREFIX, origin)
 }
 
-/// Encodes an origin's `GONE` record: the seen dots that follow a gap in its sequence and have no entry.
-pub(crate) fn gone(origin: Origin, seen: &Seen) -> Record {
+/// Encodes an origin's `ENTRYLESS` record: the seen dots that follow a gap in its sequence and have no entry.
+pub(crate) fn entryless(origin: Origin, seen: &Seen) -> Record {
     let mut writer = Writer::new();
     writer.number(seen.beyond().len() as u64);
     for &(first, last) in seen.beyond() {
         writer.number(first);
         writer.number(last);
     }
-    with_content(record_key(GONE, origin), writer.finish())
+    with_content(record_key(ENTRYLESS, origin), writer.finish())
 }
 
-pub(crate) fn gone_key(origin: Origin) -> Vec<u8> {
-    record_key(GONE, origin)
+pub(crate) fn entryless_key(origin: Origin) -> Vec<u8> {
+    record_key(ENTRYLESS, origin)
 }
 
 pub(crate) fn floor(origin: Origin, seq: u64) -> Record {
     with_content(record_key(FLOOR, origin), number(seq))
 }
 
-pub(crate) fn retired(origin: Origin, seen: &Seen) -> Record {
+pub(crate) fn closed(origin: Origin, seen: &Seen) -> Record {
     let mut writer = Writer::new();
     put_seen(&mut writer, seen);
-    with_content(record_key(RETIRED, origin), writer.finish())
+    with_content(record_key(CLOSED, origin), writer.finish())
 }
 
 /// The keys of all of an origin's records except its entries.
 pub(crate) fn keys_of(origin: Origin) -> [Vec<u8>; 5] {
-    [PREFIX, GONE, FLOOR, RETIRED, OWN].map(|kind| record_key(kind, origin))
+    [PREFIX, ENTRYLESS, FLOOR, CLOSED, OWN].map(|kind| record_key(kind, origin))
 }
 
 pub(crate) fn own(origin: Origin) -> Record {
@@ -106,11 +106,11 @@ enum Decoded {
     /// This node has written under the origin.
     Own,
     /// The origin was closed with these dots.
-    Retired(Seen),
+    Closed(Seen),
     /// All writes up to this sequence number have been seen.
     Prefix(u64),
     /// These inclusive ranges beyond the prefix have been seen too, but may have no entries.
-    Gone(Vec<(u64, u64)>),
+    Entryless(Vec<(u64, u64)>),
     /// Garbage has been collected up to this sequence number.
     Floor(u64),
 }
@@ -186,7 +186,7 @@ impl Store {
                 state.was_mine = true;
                 state.should_close = true;
             }
-            Decoded::Retired(final_dots) => {
+            Decoded::Closed(final_dots) => {
                 state.seen.join(&final_dots);
                 state.final_dots = Some(final_dots.clone());
                 state.durable_final_dots = Some(final_dots);
@@ -195,7 +195,7 @@ impl Store {
                 state.seen.join(&Seen::up_to(prefix));
                 state.saved_prefix = prefix;
             }
-            Decoded::Gone(ranges) => {
+            Decoded::Entryless(ranges) => {
                 for (first, last) in ranges {
                     state.entryless.add(first, last);
                     state.seen.add(first, last);
@@ -250,9 +250,9 @@ fn parse_content(key: &DecodedKey, content: &[u8]) -> Result<Decoded, String> {
     match key.kind {
         ENTRY => get_entry(reader, seq).map(Decoded::Entry).map_err(describe),
         OWN => Ok(Decoded::Own),
-        RETIRED => get_seen(reader).map(Decoded::Retired).map_err(describe),
+        CLOSED => get_seen(reader).map(Decoded::Closed).map_err(describe),
         PREFIX => read_number(reader).map(Decoded::Prefix),
-        GONE => read_spans(reader).map(Decoded::Gone),
+        ENTRYLESS => read_spans(reader).map(Decoded::Entryless),
         FLOOR => read_number(reader).map(Decoded::Floor),
         other => Err(format!("unknown record type {other}")),
     }

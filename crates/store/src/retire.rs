@@ -48,7 +48,7 @@ impl Store {
                 }
             } else if self.may_close(slot) {
                 let final_dots = self.origins[index].seen.clone();
-                self.close(slot, final_dots);
+                self.record_final_dots(slot, final_dots);
             }
         }
     }
@@ -149,11 +149,11 @@ impl Store {
     }
 
     /// Closes an origin: records in memory and on disk that `final_dots` are all its writes.
-    fn close(&mut self, slot: Slot, final_dots: Seen) {
+    fn record_final_dots(&mut self, slot: Slot, final_dots: Seen) {
         let state = &mut self.origins[usize::from(slot)];
         let origin = state.origin;
         self.batch.closed.push((slot, final_dots.clone()));
-        self.batch.put(record::retired(origin, &final_dots));
+        self.batch.put(record::closed(origin, &final_dots));
         state.final_dots = Some(final_dots);
 
         // The cached state of garbage collection has a hash of the closed origins.
@@ -164,7 +164,7 @@ impl Store {
         if state.is_closed() {
             state.entryless = Seen::default();
             state.is_entryless_saved = true;
-            self.batch.delete(record::gone_key(origin));
+            self.batch.delete(record::entryless_key(origin));
             self.batch.delete(record::prefix_key(origin));
         }
 
@@ -208,7 +208,7 @@ impl Store {
                 self.drop_entry(entry_id);
             }
         }
-        self.close(slot, final_dots);
+        self.record_final_dots(slot, final_dots);
     }
 
     /// Stops writing under the origin at `slot`, which a peer has closed. The next local write

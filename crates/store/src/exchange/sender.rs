@@ -458,7 +458,7 @@ impl Store {
             if is_last {
                 transfer.has_final_part = true;
                 transfer.queue.shrink_to_fit();
-                self.send_once_durable(to, way, bytes);
+                self.send_when_durable(to, way, bytes);
             } else {
                 self.outputs.push_back(Output::Send(to, way, bytes));
             }
@@ -497,15 +497,15 @@ impl Store {
 
     /// Sends the final part of an exchange, or defers it until all pending changes are on disk. Its
     /// version vector must not list writes that a crash of this node could still lose.
-    fn send_once_durable(&mut self, to: NodeId, way: Way, bytes: Vec<u8>) {
-        let last_unwritten = if self.batch.has_changes() {
+    fn send_when_durable(&mut self, to: NodeId, way: Way, bytes: Vec<u8>) {
+        let last_pending_flush = if self.batch.has_changes() {
             Some(self.next_flush())
         } else {
             self.pending_flushes.back().map(|(flush, _)| *flush)
         };
 
-        self.keep_oldest_deferred_marker(to);
-        match last_unwritten {
+        self.drop_deferred_markers_except_oldest(to);
+        match last_pending_flush {
             Some(flush) => self.deferred_markers.push_back(DeferredMarker {
                 flush,
                 to,
@@ -518,7 +518,7 @@ impl Store {
 
     /// Drops the deferred final parts for `peer`, except the oldest. If that were dropped too, a
     /// peer that repeats its request faster than the disk writes would never get a response.
-    fn keep_oldest_deferred_marker(&mut self, peer: NodeId) {
+    fn drop_deferred_markers_except_oldest(&mut self, peer: NodeId) {
         let mut count_for_peer = 0;
         self.deferred_markers.retain(|marker| {
             if marker.to != peer {
