@@ -64,7 +64,7 @@ impl DotRange {
     }
 
     /// A range without dots.
-    pub(crate) const fn empty(slot: Slot) -> Self {
+    const fn empty(slot: Slot) -> Self {
         Self {
             slot,
             first: 1,
@@ -84,6 +84,15 @@ impl Batch {
         !self.new_dots.is_empty() || !self.acks.is_empty() || !self.changed_keys.is_empty()
     }
 
+    /// Ensures that the batch is submitted even if it changes nothing. `any_slot` may be that of
+    /// any known origin.
+    pub(crate) fn force_transaction(&mut self, any_slot: Slot) {
+        // A batch with a range of new dots is always submitted, even if the range is empty.
+        if self.new_dots.is_empty() {
+            self.new_dots.push(DotRange::empty(any_slot));
+        }
+    }
+
     /// Adds a record, in place of any earlier one with its key.
     pub(crate) fn put(&mut self, record: Record) {
         self.records.insert(record.key, record.content);
@@ -101,7 +110,8 @@ impl Batch {
 }
 
 impl OriginState {
-    /// Saves the prefix of the seen dots in `batch`, if it has grown since it was last saved.
+    /// Saves the *prefix* in `batch`, if it has grown since it was last saved. That is the sequence
+    /// number up to which all writes of the origin have been seen.
     fn save_prefix(&mut self, batch: &mut Batch) {
         let prefix = self.seen.prefix();
         if prefix <= self.saved_prefix {
@@ -110,12 +120,20 @@ impl OriginState {
         self.saved_prefix = prefix;
         batch.put(record::prefix(self.origin, prefix));
 
-        // The record of entryless dots lists only those beyond the prefix. Adding the prefix to the
-        // set absorbs the others, so the record must be saved again.
-        if !self.entryless.is_empty() {
-            self.entryless.add(1, prefix);
-            self.is_entryless_saved = false;
+        self.forget_entryless_dots_up_to(prefix);
+    }
+
+    /// Removes the dots up to `prefix` from the next record of *entryless* dots. That record lists
+    /// the seen dots that neither the prefix nor an entry on disk accounts for.
+    fn forget_entryless_dots_up_to(&mut self, prefix: u64) {
+        if self.entryless.is_empty() {
+            return;
         }
+
+        // The record has only the ranges after the set's first gap, so filling all gaps up to
+        // `prefix` takes those dots out of it.
+        self.entryless.join(&Seen::up_to(prefix));
+        self.is_entryless_saved = false;
     }
 
     /// Saves the entryless dots in `batch`, if they have changed since they were last saved.
@@ -137,9 +155,16 @@ impl OriginState {
 }
 
 impl Store {
+    /// Submits the changes in `self.batch` to the disk as one transaction.
+    pub(crate) fn submit_batch(&mut self) {
+        self.submit_batch_with(Vec::new());
+    }
+
     /// Submits `records`, followed by the changes in `self.batch`, to the disk as one transaction.
     /// The batch then waits in `pending_flushes` until the disk confirms it.
-    pub(crate) fn submit_batch(&mut self, mut records: Vec<Record>) {
+    pub(crate) fn submit_batch_with(&mut self, mut records: Vec<Record>) {
+        // This batch may supersede an entry that this node is copying to its own origin. The same
+        // transaction must then delete the copy, or a restart would revive the old value.
         self.cancel_outdated_copies();
 
         let mut changed_origins = std::mem::take(&mut self.batch.origins_to_save);
@@ -211,11 +236,11 @@ impl Store {
             .pending_flushes
             .pop_front_if(|(flush, _)| *flush <= last_persisted)
         {
-            // A full resync can change millions of keys, so report them a slice at a time. The rest
-            // of the batch, and all later batches, wait until the last slice.
+            // A reset (full resync) can change millions of keys, so report them a slice at a time.
+            // The rest of the batch, and all later batches, wait until the last slice.
             let is_during_reset = self
                 .reset_flush
-                .is_some_and(|reset_flush| flush <= reset_flush);
+                .is_some_and(|last_flush_of_reset| flush <= last_flush_of_reset);
             if is_during_reset && batch.changed_keys.len() > SLICE {
                 self.report_slice_of_changes(&mut batch);
                 self.pending_flushes.push_front((flush, batch));
@@ -250,6 +275,7 @@ impl Store {
     fn apply_batch(&mut self, batch: Batch) {
         let changes_version_vector = !batch.new_dots.is_empty() || !batch.closed.is_empty();
         if changes_version_vector {
+            // Callers watch this counter to learn that their view of the version vector is stale.
             self.growths += 1;
         }
         for DotRange { slot, first, last } in batch.new_dots {

@@ -22,6 +22,9 @@ const OUTLIER: u8 = u8::MAX;
 const HEADROOM: u64 = 64;
 /// If more than about 1 in `OUTLIER_RATIO` origins is an [`OUTLIER`], the encoder tries a new [`Baseline`].
 const OUTLIER_RATIO: usize = 16;
+/// This many further outliers are tolerated, so that a version vector with few origins does not
+/// cause a new [`Baseline`].
+const OUTLIERS_ALWAYS_ALLOWED: usize = 16;
 
 /// One reference sequence number per origin. Peers' numbers are stored as distances below the reference.
 #[derive(Clone, Debug, Default)]
@@ -65,13 +68,13 @@ struct EncodedVector {
 }
 
 impl Claims {
-    /// Compresses a peer's version vector. If too many origins are far from `baseline`, picks a new baseline.
+    /// Compresses a peer's version vector. If too many origins are far from `baseline`, replaces it
+    /// with one that fits better. Existing claims keep the baseline that they were encoded with.
     pub(crate) fn of(seen: &BTreeMap<Slot, Seen>, baseline: &mut Baseline) -> Self {
         let mut vector = EncodedVector::of(seen, baseline);
 
-        // An outlier is an origin that does not fit into one byte. The constant term keeps a few of
-        // them in a short vector from changing the baseline.
-        let outliers_max = seen.len() / OUTLIER_RATIO + OUTLIER_RATIO;
+        // An outlier is an origin whose dots cannot be encoded in one byte.
+        let outliers_max = OUTLIERS_ALWAYS_ALLOWED + seen.len() / OUTLIER_RATIO;
         if vector.outliers.len() > outliers_max {
             let new_baseline = Baseline::above(seen);
             let reencoded = EncodedVector::of(seen, &new_baseline);

@@ -8,6 +8,9 @@ use thiserror::Error;
 
 use crate::ORIGINS_MAX;
 
+/// The value of [`Config::transmissions`] that derives the limit from the cluster's size.
+pub(crate) const AUTOMATIC_TRANSMISSIONS: usize = 0;
+
 /// Settings that are fixed for the lifetime of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
@@ -56,7 +59,7 @@ impl Config {
             push: true,
             fan_out: 3,
             round: Duration::from_millis(100),
-            transmissions: 0,
+            transmissions: AUTOMATIC_TRANSMISSIONS,
             origin_limit: ORIGINS_MAX,
             defect: None,
         }

@@ -315,7 +315,10 @@ impl Store {
     }
 
     /// Records that this node has caught up with a peer, and which disk transaction holds the last
-    /// of the received entries.
+    /// of the received entries. [`Self::has_synced`] waits for that transaction.
+    ///
+    /// Does nothing if the peer is already marked, because `has_synced` must not become false again
+    /// while the entries of a later sync are being written.
     pub(crate) fn mark_synced(&mut self, from: NodeId) {
         // Changes that have not been submitted yet will be in the next transaction.
         let flush = if self.batch.has_changes() {

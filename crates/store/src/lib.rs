@@ -285,11 +285,14 @@ impl Store {
 
     /// Processes an input, runs the timers that are due, and submits the resulting changes to the
     /// disk. Never fails or blocks.
+    ///
+    /// A large *reset* (full resync) is applied in slices, one per tick. Timers and the disk wait
+    /// until its last slice.
     pub fn handle(&mut self, now: Time, input: Input) {
         self.now = self.now.max(now);
         match input {
             Input::Tick => self.continue_reset_if_any(),
-            // Messages are dropped during a full resync. That is safe, because peers repeat their
+            // Messages are dropped during a reset. That is safe, because peers repeat their
             // requests and anti-entropy repairs lost pushes.
             Input::Received(..) if self.is_applying_reset() => {}
             Input::Received(from, _, bytes) => self.receive(from, &bytes),
@@ -300,11 +303,10 @@ impl Store {
             Input::Retire(origin) => self.retire(origin),
         }
 
-        // A full resync must reach the disk as one transaction, so other work waits for its last
-        // slice.
+        // A reset must reach the disk as one transaction, so nothing is submitted between slices.
         if !self.is_applying_reset() {
             self.run_timers();
-            self.submit_batch(Vec::new());
+            self.submit_batch();
         }
     }
 
@@ -318,14 +320,15 @@ impl Store {
         let last_submitted = FlushId(self.last_flush);
         self.last_persisted = self.last_persisted.max(flush).min(last_submitted);
 
-        // During a full resync, the effects must wait. A persisted write might move an old entry to
-        // this node's origin, and the resync might show that the entry is superseded.
+        // During a reset (full resync), the effects must wait. A persisted write might move an old
+        // entry to this node's origin, and the reset might show that the entry is superseded.
         if !self.is_applying_reset() {
             self.apply_persisted();
         }
     }
 
-    /// Continues a full resync: applies its next slice, or reports more of its changed keys.
+    /// If a reset (full resync) is in progress, applies its next slice, or reports more of its
+    /// changed keys.
     fn continue_reset_if_any(&mut self) {
         if let Some(reset) = self.reset.take() {
             self.continue_reset(reset);

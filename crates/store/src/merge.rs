@@ -91,6 +91,8 @@ impl Store {
         }
 
         self.origins[usize::from(slot)].seen.add(seq, seq);
+        // A new dot reopens an origin that was closed (marked as finished), and the cached state of
+        // garbage collection has a hash of the closed origins.
         self.invalidate_gc_state_if_closed(slot);
         self.counters.new += 1;
         self.batch.new_dots.push(DotRange::of(dot));
@@ -111,19 +113,21 @@ impl Store {
             Insertion::Superseded => self.add_entryless_dots(DotRange::of(dot)),
         }
 
+        // Report the key in both cases: even a superseded write may have removed other entries.
         self.batch.changed_keys.insert(sent.key.clone());
         Merged::New
     }
 
-    /// Whether a received write must be ignored, because it has been seen before. A dot stays seen
-    /// after its entry is gone, so a superseded or deleted entry cannot return.
+    /// Whether a received write has been seen before. A dot stays seen after its entry is gone, so
+    /// a superseded or deleted entry cannot return.
     fn is_already_seen(&self, dot: Dot) -> bool {
         let state = &self.origins[usize::from(dot.slot)];
+        // Tests inject this bug, which ignores late writes of a closed (finished) origin.
         if Defect::RetireEarly.is_in(self.config.defect) && state.final_dots.is_some() {
             return true;
         }
 
-        // Sequence numbers start at 1.
+        // Sequence numbers start at 1, so 0 is never a new write.
         dot.seq == 0 || state.seen.has(dot.seq)
     }
 

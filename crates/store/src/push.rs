@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{Duration, NodeId, Origin, Time, Way};
 
 use crate::batch::NewEntry;
+use crate::config::AUTOMATIC_TRANSMISSIONS;
 use crate::exchange::{Direction, Entries};
 use crate::merge::Merged;
 use crate::message::{Message, Sent};
@@ -222,7 +223,7 @@ impl Store {
 
     /// The maximum number of times that this node pushes each entry.
     fn transmissions(&self) -> usize {
-        if self.config.transmissions > 0 {
+        if self.config.transmissions != AUTOMATIC_TRANSMISSIONS {
             return self.config.transmissions;
         }
 
@@ -235,6 +236,9 @@ impl Store {
     }
 
     /// Runs a push round if one is due: sends the queued entries to some peers.
+    ///
+    /// For a few rounds after entries were left to anti-entropy, it also *prompts* some peers to
+    /// fetch them, by sending a pull. A round may therefore be due although the queue is empty.
     pub(crate) fn push_round(&mut self) {
         let is_due = self
             .push_queue
@@ -248,16 +252,16 @@ impl Store {
         let peers = self.random_peers(self.config.fan_out);
         self.prompt_to_sync(&peers);
         if self.push_queue.entries.is_empty() {
-            // Stop here, because `leave_to_anti_entropy` would renew the prompts for ever.
             return;
         }
 
-        // Every push must carry the floors of all origins. If they would fill over half of a
-        // datagram, empty the queue, so that nothing is pushed.
+        // Every push must carry the floors of all open origins. If they would fill over half of a
+        // datagram, pushing is not worthwhile.
         let gc_state = self.gc_state();
         let floors_size = gc_state.floors.len() * FLOOR_BYTES;
         if floors_size > self.config.packet_size / 2 {
             self.leave_to_anti_entropy();
+            return;
         }
 
         if self.should_push_directly() {
@@ -350,11 +354,22 @@ impl Store {
 
         let mut packets: Vec<Packet> = Vec::new();
         for (dot, queued) in self.push_queue.by_priority() {
-            // Gossip may repeat an entry to the same peer, but a direct push never does.
-            let is_holder = queued.holders & peer_bit != 0;
-            let peer_has_it = queued.from == Some(peer) || (is_direct && is_holder);
+            // Skip an entry that has been superseded, or sent often enough.
+            if !queued.is_pushable(dot, &self.table) {
+                continue;
+            }
+
+            // No entry goes back to its sender. Gossip may repeat an entry to a peer, in case the
+            // packet was lost, but a direct push sends it only once.
+            let came_from_peer = queued.from == Some(peer);
+            let is_repeat = queued.holders & peer_bit != 0;
+            if came_from_peer || (is_direct && is_repeat) {
+                continue;
+            }
+
+            // `prune_queue` leaves an entry that fits in no packet to anti-entropy.
             let is_too_large = queued.size + GROUP_BYTES > capacity;
-            if peer_has_it || is_too_large || !queued.is_pushable(dot, &self.table) {
+            if is_too_large {
                 continue;
             }
 
@@ -448,13 +463,17 @@ impl Store {
 
     /// Merges the entries of a push, and acknowledges them if the sender asks for it.
     ///
-    /// Garbage collection removes an entry's list of the writes that it replaced. If this node has
-    /// missed writes that the sender has collected, or disagrees with it on which origins are
-    /// closed (finished), merging could therefore keep a replaced write. It then requests a sync
-    /// instead.
+    /// If this node may have missed writes that the sender has garbage-collected, it ignores the
+    /// push and requests a sync. The sender no longer knows what those writes replaced, so merging
+    /// could leave a replaced entry beside the pushed one.
     pub(crate) fn on_push(&mut self, from: NodeId, push: Push) {
+        // The floors leave out closed (finished) origins. Nothing of those was missed if both nodes
+        // have closed the same origins with the same dots.
         let has_other_closings = push.closings != self.gc_state().closings;
-        if has_other_closings || self.is_below_any_floor(&push.floors) {
+        let may_have_missed_collected_writes =
+            has_other_closings || self.is_below_any_floor(&push.floors);
+        if may_have_missed_collected_writes {
+            // `late` counts the pushes that are ignored because a sync must come first.
             self.counters.late += 1;
             self.request_exchange(from, Direction::Both);
             return;

@@ -256,10 +256,12 @@ impl Store {
         Version { origin, seq }
     }
 
-    /// Builds a version vector, which lists the dots of open and of closed origins separately.
+    /// Builds a version vector. It lists the closed origins in [`Vector::retired`], and the open
+    /// ones in [`Vector::seen`].
     ///
-    /// For each origin, `dots_of` selects the dots to list. `final_dots_of` selects the dots with
-    /// which the origin was closed, if it was.
+    /// The closures select either the state in memory, for [`Self::vector`], or that on disk, for
+    /// [`Self::claimed`]. `dots_of` returns an origin's dots, and `final_dots_of` those with which
+    /// it was closed, if it was.
     fn vector_of(
         &self,
         dots_of: impl for<'a> Fn(&'a OriginState) -> &'a Seen,

@@ -1,9 +1,9 @@
 //! The disk records, and how a store is restored from them.
 //!
-//! There is one record per entry. Each origin also has up to five records: the sequence number up to which
-//! all its writes were seen (`PREFIX`), the superseded dots above that number (`ENTRYLESS`), how far it was
-//! garbage-collected (`FLOOR`), its dots when it was closed (`CLOSED`), and whether this node wrote under it
-//! (`OWN`). This module does not know about transactions.
+//! There is one record per entry. Each origin also has up to five records: the sequence number up
+//! to which all its writes were seen (`PREFIX`), the seen dots above that number that have no entry
+//! (`ENTRYLESS`), how far it was garbage-collected (`FLOOR`), its final dots (`CLOSED`), and
+//! whether this node wrote under it (`OWN`). This module does not know about transactions.
 //!
 //! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A
 //! *closed* origin has no writer and no entries left.
@@ -52,7 +52,8 @@ pub(crate) fn prefix_key(origin: Origin) -> Vec<u8> {
     record_key(PREFIX, origin)
 }
 
-/// Encodes an origin's `ENTRYLESS` record: the seen dots that follow a gap in its sequence and have no entry.
+/// Encodes an origin's `ENTRYLESS` record: the seen dots that follow a gap in its sequence and have
+/// no entry.
 pub(crate) fn entryless(origin: Origin, seen: &Seen) -> Record {
     let mut writer = Writer::new();
     writer.number(seen.beyond().len() as u64);
@@ -105,7 +106,7 @@ enum Decoded {
     Entry(Sent),
     /// This node has written under the origin.
     Own,
-    /// The origin was closed with these dots.
+    /// The origin was closed with these final dots.
     Closed(Seen),
     /// All writes up to this sequence number have been seen.
     Prefix(u64),

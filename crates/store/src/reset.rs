@@ -58,6 +58,8 @@ enum Progress {
 struct SenderDots {
     seen: BTreeMap<Slot, Seen>,
     entries: BTreeMap<Slot, Vec<u64>>,
+    /// For the sender's entries that are copies (moved from another origin), the dots of the
+    /// original writes.
     originals: BTreeMap<Slot, Vec<u64>>,
 }
 
@@ -111,8 +113,9 @@ impl Store {
     /// Starts to apply a full resync from the peer `from`. If it fits in one slice, it is complete
     /// when this function returns.
     ///
-    /// `entries` are those that this node lacked, and `live` lists the dots of all the peer's
-    /// entries.
+    /// `entries` are those that this node lacked. `live` lists the dots of all the peer's entries
+    /// and, for those that are copies, of the original writes. `parts` says whether the sync took
+    /// several messages, in which case its entries are not pushed on to other peers.
     pub(crate) fn start_reset(
         &mut self,
         from: NodeId,
@@ -127,9 +130,10 @@ impl Store {
             originals: self.lists_by_slot(live.originals),
         };
 
-        // Expect one disk record per received entry, and some for dropped entries.
-        let entry_count = entries.iter().map(|(_, group)| group.len()).sum();
-        let records = Vec::with_capacity(entry_count + SLICE.min(entry_count));
+        // Each received or dropped entry takes one disk record. The number of drops is a guess.
+        let entry_count: usize = entries.iter().map(|(_, group)| group.len()).sum();
+        let expected_drops = entry_count.min(SLICE);
+        let records = Vec::with_capacity(entry_count + expected_drops);
 
         self.continue_reset(Box::new(Reset {
             from,
@@ -162,28 +166,30 @@ impl Store {
         let had_several_slices = self.reset_flush == Some(self.next_flush());
         self.batch.is_bulk |= had_several_slices;
         self.complete_exchange(reset.from, reset.marker);
-        self.submit_batch(reset.records);
+        self.submit_batch_with(reset.records);
     }
 
     /// Keeps the disk records of this slice for the final transaction, and schedules the next slice.
     fn pause_reset(&mut self, mut reset: Box<Reset>) {
         reset.records.extend(self.batch.take_records());
 
-        // The batch grows with each slice, so trim it to save memory. It need not list the dots
-        // that the sender has seen, because the last slice adds the sender's whole version vector.
+        // The batch grows with each slice, so trim it to save memory. It needs only the dots that
+        // the sender has not seen, because the last slice adds the sender's whole version vector.
+        // Merging adds one dot at a time, so longer ranges need no test.
         self.batch
             .new_dots
             .retain(|&DotRange { slot, first, last }| {
                 let is_single_dot = first == last;
-                let is_added_later =
-                    is_single_dot && reset.sender.has_seen(Dot { slot, seq: first });
-                !is_added_later
+                let is_seen_by_sender = reset.sender.has_seen(Dot { slot, seq: first });
+                !(is_single_dot && is_seen_by_sender)
             });
 
         // The new entries of a large sync are never pushed. Keep one of them anyway, because a
         // non-empty list makes this node prompt its peers to sync.
         self.batch.new_entries.truncate(1);
 
+        // The next transaction will hold all slices. `is_resetting` is true until it is on disk and
+        // its changed keys have been reported.
         self.reset_flush = Some(self.next_flush());
         self.reset = Some(reset);
         self.next_slice_at = self.now + PAUSE;
@@ -281,12 +287,10 @@ impl Store {
             self.adopt_dots(slot, peer_dots);
         }
 
-        // Force a disk transaction even if the sync brought no new dots, so that work that waits
-        // for the sync's transaction proceeds as usual. An empty range of any origin does that.
-        if self.batch.new_dots.is_empty()
-            && let Some(&any_slot) = peer_vector.seen.keys().next()
-        {
-            self.batch.new_dots.push(DotRange::empty(any_slot));
+        // A reset of several slices ends only when its transaction (`reset_flush`) is on disk, so
+        // there must be one even if the sync brought nothing new.
+        if let Some(&any_slot) = peer_vector.seen.keys().next() {
+            self.batch.force_transaction(any_slot);
         }
 
         // The received entries lack whatever the sender has garbage-collected, so the same now
@@ -298,7 +302,8 @@ impl Store {
             self.adopt_closed_origin(origin, final_dots);
         }
 
-        // A marker is sent only once its dots are on the sender's disk.
+        // Record that the sender has these dots on disk, since it sends a marker only then. Such
+        // *claims* are stored compressed, relative to a shared baseline that this call may update.
         let claims = Claims::of(&peer_vector.seen, &mut self.baseline);
         self.set_peer_claims(from, claims);
         self.mark_synced(from);
@@ -306,7 +311,8 @@ impl Store {
 
     /// Marks the dots of one origin that a peer has seen as seen here too, and saves them.
     fn adopt_dots(&mut self, slot: Slot, peer_dots: &Seen) {
-        // Fast path: for most origins, the dots are already seen and saved.
+        // Fast path: for most origins, the prefix (the dots before the first gap) already covers
+        // the peer's dots. It must also be saved, which it is not if this sync has just raised it.
         let state = &mut self.origins[usize::from(slot)];
         let prefix = state.seen.prefix();
         let has_seen_all = peer_dots.last() <= prefix;
@@ -318,7 +324,9 @@ impl Store {
         state.seen.join(peer_dots);
         self.invalidate_gc_state_if_closed(slot);
 
-        // Superseded writes are not sent, so any of these dots may have no entry here.
+        // A new range in the batch makes it save the prefix. Beyond the prefix, a restart remembers
+        // only the dots that have an entry or are listed as *entryless*. Superseded writes are not
+        // sent, so list all these dots. It does no harm that some of them have an entry.
         let prefix_range = [(1, peer_dots.prefix())];
         for &(first, last) in prefix_range.iter().chain(peer_dots.beyond()) {
             let range = DotRange { slot, first, last };

@@ -47,6 +47,7 @@ impl Store {
                     self.move_entries(slot);
                 }
             } else if self.may_close(slot) {
+                // Close the origin, by declaring the dots seen so far to be all its writes.
                 let final_dots = self.origins[index].seen.clone();
                 self.record_final_dots(slot, final_dots);
             }
@@ -111,6 +112,8 @@ impl Store {
             .take(COPIES_MAX)
             .collect();
 
+        // Skip an entry if this process's origin has an entry or a pending write under its key,
+        // which may be a copy that this loop has just made. Later sweeps try it again.
         for entry_id in entries {
             if self.may_copy(entry_id) {
                 self.copy(entry_id);
@@ -148,7 +151,10 @@ impl Store {
         is_all_on_disk && self.is_up_to_date() && self.gc_peers.iter().all(has_same_dots)
     }
 
-    /// Closes an origin: records in memory and on disk that `final_dots` are all its writes.
+    /// Records that `final_dots` are all the writes of an origin. This closes the origin, unless
+    /// the dots came from a peer and this node has seen further ones.
+    ///
+    /// The dots are also saved on disk, except in a store that has never had a peer.
     fn record_final_dots(&mut self, slot: Slot, final_dots: Seen) {
         let state = &mut self.origins[usize::from(slot)];
         let origin = state.origin;
@@ -159,8 +165,8 @@ impl Store {
         // The cached state of garbage collection has a hash of the closed origins.
         self.gc_state = None;
 
-        // If the final dots came from a peer, this node may have seen further ones, and the origin
-        // stays open. Otherwise the new record replaces the origin's other records of seen dots.
+        // The new record lists all dots of a closed origin. It replaces the two records of seen
+        // dots: the prefix (those before the first gap), and the later ones that have no entry.
         if state.is_closed() {
             state.entryless = Seen::default();
             state.is_entryless_saved = true;
@@ -169,7 +175,7 @@ impl Store {
         }
 
         // A store that never had a peer cannot be sent the origin's writes again, so it needs no
-        // record of the origin at all.
+        // record of the origin at all, not even the one that was added above.
         if self.config.is_sole {
             for record_key in record::keys_of(origin) {
                 self.batch.delete(record_key);
@@ -191,6 +197,7 @@ impl Store {
             final_dots.join(local_final_dots);
         }
 
+        // Peers close this process's own origin if they wrongly took this node to be gone for good.
         if self.is_own(slot) {
             if !self.staged.is_empty() {
                 // Local writes under this origin are waiting for the disk, so close it in a later
@@ -202,7 +209,8 @@ impl Store {
 
         self.origins[usize::from(slot)].seen.join(&final_dots);
 
-        // A closed origin has no entries, so those with its final dots were moved or superseded.
+        // The peer had no entry left for any of the final dots, so those writes were all moved or
+        // superseded. Drop the entries that this node still has for them.
         for entry_id in self.table.of_origin(slot).collect::<Vec<_>>() {
             if final_dots.has(self.table.seq(entry_id)) {
                 self.drop_entry(entry_id);

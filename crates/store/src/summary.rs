@@ -38,7 +38,8 @@ impl Store {
     /// Returns a hash of all dots on this node's disk, which peers compare to detect differences.
     /// Only the origins that have changed since the last call are hashed again.
     pub(crate) fn hash_of_claims(&mut self) -> u64 {
-        // Tests inject this bug, with which the claims change without the hashes being invalidated.
+        // With this bug, which tests inject, an origin's claims can change while its hash still
+        // counts as current. Hash all origins again to make up for that.
         if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
             for index in 0..self.origins.len() {
                 self.invalidate_hash(Slot::try_from(index).expect("a slot is an index"));
@@ -66,13 +67,15 @@ impl Store {
         }
     }
 
-    /// Hashes the dots of one origin that are on disk. An open origin without dots hashes to 0, so
-    /// that it makes no difference whether a node has heard of it.
+    /// Hashes one origin as it is on disk: its final dots if it is closed, and otherwise its seen
+    /// dots. An open origin without dots hashes to 0, so that it makes no difference whether a node
+    /// has heard of it.
     pub(crate) fn hash_of_origin(&self, state: &OriginState) -> u64 {
         let dots = self.claimed_dots(state);
         let mut writer = Writer::new();
         writer.raw(&state.origin.0.to_le_bytes());
 
+        // A late write outside the final dots reopens an origin, so they must cover all its dots.
         if let Some(final_dots) = &state.durable_final_dots
             && final_dots.covers(dots)
         {
@@ -105,6 +108,9 @@ impl Store {
             .values()
             .map(|&slot| (slot, dots_of(slot)))
             .collect();
+
+        // Claims are stored as distances from a shared baseline. This replaces the baseline if it
+        // no longer fits, which does not affect existing claims.
         let claims = Claims::of(&on_disk, &mut self.baseline);
 
         self.cached_claims = Some(CachedClaims {

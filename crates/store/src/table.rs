@@ -285,7 +285,7 @@ impl Table {
     }
 
     /// The entries of an origin with sequence number `first` or higher, oldest first. `hint` may
-    /// name an entry near the first of them, which shortens the search.
+    /// name the first of them or one shortly after it, which shortens the search.
     pub(crate) fn since(
         &self,
         origin: Slot,
@@ -300,7 +300,8 @@ impl Table {
             |&id: &u32| self.entry(id).is_in_use() && self.entry(id).origin == origin;
         let hint = hint.map(EntryId::position).filter(is_of_origin);
 
-        // Start at any wanted entry, and walk back to the oldest wanted one.
+        // Start at a wanted entry, and walk back to the oldest wanted one. The candidates are in
+        // order of age, so the first that is wanted gives the shortest walk.
         let candidates = [list.oldest, hint.unwrap_or(NONE), list.newest];
         let mut start = candidates
             .into_iter()

@@ -224,11 +224,10 @@ impl Store {
             // A peer's write has superseded this one while it waited for the disk.
             Insertion::Superseded => self.delete_entry_record(dot),
         }
-        self.outputs.push_back(Output::Changed(write.key));
 
-        if self.is_own(dot.slot) {
-            self.await_confirmation(dot.seq);
-        }
+        // Report the key in both cases: even a superseded write may have removed other entries.
+        self.outputs.push_back(Output::Changed(write.key));
+        self.await_confirmation(dot.seq);
     }
 
     /// Records that the local write `dot` is on disk, so that this node may report it to peers.

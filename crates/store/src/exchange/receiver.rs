@@ -25,8 +25,11 @@ const REQUESTS_MAX: usize = 8;
 const STALL: Duration = Duration::from_secs(1);
 /// After this long without progress, the receiver may request a new exchange.
 const GIVE_UP: Duration = Duration::from_secs(10);
-/// A reset (full resync) with at least this many parts is received from only one peer at a time.
+/// A reset (full resync) with more parts than this is received from only one peer at a time.
 const LARGE_RESET: u32 = 64;
+/// A sync with more parts than this is large: it exceeds what the sender sends before the first
+/// confirmation.
+const LARGE_SYNC: u32 = CONFIRM_EVERY;
 /// If an exchange brings more new entries than this, the receiver does not push them to other peers.
 const PUSHED_MAX: usize = 64;
 
@@ -54,6 +57,14 @@ pub(super) struct Part {
     pub(super) is_reset: bool,
     pub(super) entries: Entries,
     pub(super) marker: Option<Marker>,
+}
+
+impl Part {
+    /// Whether this is a control message: an empty part whose `number` is a signal from the sender,
+    /// and not a position in the exchange.
+    const fn is_control(&self) -> bool {
+        self.number >= FIRST_PROBE
+    }
 }
 
 /// The exchanges that this node has requested from one peer.
@@ -278,9 +289,11 @@ impl Store {
     /// Asks a peer for the entries that this node lacks, by sending it this node's version vector.
     /// Does nothing while an earlier exchange makes the request redundant.
     pub(crate) fn request_exchange(&mut self, to: NodeId, direction: Direction) {
-        // A request lists only the dots on disk. While the entries of a large sync are buffered or
-        // being written, the peer would therefore send them all again.
-        if self.has_other_reset_past(to, LARGE_RESET) || self.is_writing_large_sync() {
+        // A request lists only the dots on disk. While many received entries are buffered or being
+        // written, the peer would therefore send them all again. An exchange that is running with
+        // `to` itself is left to `may_request` below.
+        let is_buffering_large_reset = self.reset_parts_from_peers_other_than(to) > LARGE_RESET;
+        if is_buffering_large_reset || self.is_writing_large_sync() {
             return;
         }
 
@@ -312,35 +325,50 @@ impl Store {
             .any(|peer| peer.requests.has_completed_since(oldest_pending))
     }
 
-    /// Whether a node other than `peer` is sending a full resync that is advancing, and of which
-    /// more than `part_count` parts have arrived.
-    fn has_other_reset_past(&self, peer: NodeId, part_count: u32) -> bool {
+    /// How many parts have arrived of the furthest reset that a node other than `peer` is sending,
+    /// or 0 if there is none. A reset that has stopped advancing does not count.
+    fn reset_parts_from_peers_other_than(&self, peer: NodeId) -> u32 {
+        let is_advancing_reset = |running: &&Running| {
+            // Only a reset buffers its entries.
+            let is_reset = !running.buffered.is_empty();
+            is_reset && self.now.since(running.advanced_at) < GIVE_UP
+        };
         self.peers
             .iter()
             .filter(|(id, _)| **id != peer)
             .filter_map(|(_, other)| other.requests.running.as_ref())
-            .any(|running| {
-                // Only a full resync buffers its entries.
-                let is_reset = !running.buffered.is_empty();
-                let is_advancing = self.now.since(running.advanced_at) < GIVE_UP;
-                is_reset && is_advancing && running.next_part > part_count
-            })
+            .filter(is_advancing_reset)
+            .map(|running| running.next_part)
+            .max()
+            .unwrap_or(0)
     }
 
-    /// Handles one part of an exchange that this node has requested.
+    /// Whether `part` belongs to an unfinished reset that a large reset from another peer has
+    /// overtaken.
+    fn is_of_overtaken_reset(&self, from: NodeId, part: &Part) -> bool {
+        let is_unfinished_reset = part.is_reset && part.marker.is_none();
+        if !is_unfinished_reset {
+            return false;
+        }
+
+        let other_part_count = self.reset_parts_from_peers_other_than(from);
+        let is_other_large = other_part_count > LARGE_RESET;
+        let is_other_ahead = other_part_count > part.number;
+        is_other_large && is_other_ahead
+    }
+
+    /// Handles one part of an exchange that this node has requested, or a control message, with
+    /// which the sender aborts the exchange or checks for lost parts.
     pub(super) fn receive_part(&mut self, from: NodeId, part: Part) {
-        if part.number >= FIRST_PROBE {
+        if part.is_control() {
             self.receive_control(from, part.exchange, part.number);
             return;
         }
 
-        // Each full resync buffers the whole store, so abandon an unfinished one if a large one
-        // from another peer is further along.
-        let is_unfinished_reset = part.is_reset && part.marker.is_none();
-        let is_redundant =
-            is_unfinished_reset && self.has_other_reset_past(from, part.number.max(LARGE_RESET));
+        // A reset may buffer the whole store, so abandon one that another reset has overtaken.
+        let is_overtaken = self.is_of_overtaken_reset(from, &part);
         let requests = &mut self.peers.entry(from).or_default().requests;
-        if is_redundant {
+        if is_overtaken {
             requests.running = None;
             return;
         }
@@ -349,37 +377,49 @@ impl Store {
             self.receive_expected_part(from, running, part);
         } else if !part.is_reset && requests.contains(part.exchange) {
             // The part is out of order, so it cannot help to complete the exchange. Its entries can
-            // be merged anyway: in an ordinary sync, the sender has checked that this node missed
-            // no garbage-collected write.
+            // be merged anyway. Unlike those of a reset, they still name every replaced write that
+            // this node may hold.
             self.merge_part(from, &part.entries, Parts::Several);
         }
     }
 
-    /// Handles the next part of the exchange `running`: merges or buffers its entries, and confirms
-    /// every few parts to the sender.
-    fn receive_expected_part(&mut self, from: NodeId, mut running: Running, mut part: Part) {
-        if part.is_reset {
-            // The entries of a full resync may no longer name the writes that they replaced. Buffer
-            // them until the last part, which tells this node which of its own entries to drop.
-            running.buffered.append(&mut part.entries);
-        }
+    /// Handles the part that the exchange `running` was waiting for: merges or buffers its entries,
+    /// and confirms every few parts to the sender.
+    ///
+    /// The caller has already counted the part in `running.next_part`, and has taken `running` out
+    /// of the peer's state. It is put back unless this is the last part.
+    fn receive_expected_part(&mut self, from: NodeId, mut running: Running, part: Part) {
+        let entries_to_merge = if part.is_reset {
+            // The entries of a reset may no longer name the writes that they replaced. Buffer them
+            // until the last part, which tells this node which of its own entries to drop.
+            running.buffered.extend(part.entries);
+            Entries::new()
+        } else {
+            part.entries
+        };
 
         match part.marker {
-            // This is not the final marker, but a piece of the list of the sender's entries.
+            // The marker of a reset lists the dots of all the sender's entries (`live`). If that
+            // list is too long, it comes in pieces, in the `marker` field of earlier parts.
             Some(piece) if piece.is_piece() => running.live.append(piece.live.unwrap_or_default()),
             Some(marker) => {
-                self.receive_last_part(from, running, part.entries, marker);
+                self.receive_last_part(from, running, entries_to_merge, marker);
                 return;
             }
             None => {}
         }
 
-        let next_part = running.next_part;
+        let part_count = running.next_part;
         self.peers.entry(from).or_default().requests.running = Some(running);
-        self.merge_part(from, &part.entries, Parts::Several);
-        if next_part.is_multiple_of(CONFIRM_EVERY) {
-            self.send(from, Way::Stream, &Message::More(part.exchange, next_part));
+        self.merge_part(from, &entries_to_merge, Parts::Several);
+        if part_count.is_multiple_of(CONFIRM_EVERY) {
+            self.confirm_parts(from, part.exchange, part_count);
         }
+    }
+
+    /// Tells the sender that the first `part_count` parts of an exchange have arrived.
+    fn confirm_parts(&mut self, sender: NodeId, exchange: u32, part_count: u32) {
+        self.send(sender, Way::Stream, &Message::More(exchange, part_count));
     }
 
     /// Ends an exchange whose parts have all arrived. `entries` and `marker` are from the last part.
@@ -400,9 +440,9 @@ impl Store {
         let flush = self.next_flush();
         let requests = &mut self.peers.entry(from).or_default().requests;
         requests.finish(running.exchange);
-        let is_large = part_count > CONFIRM_EVERY;
-        if is_large {
-            // New requests must wait until these entries are on disk.
+        if part_count > LARGE_SYNC {
+            // A request lists only the dots on disk. New requests must therefore wait for this
+            // transaction, or they would fetch the same entries again.
             requests.large_sync_flush = Some(flush);
         }
 
@@ -419,14 +459,17 @@ impl Store {
 
         if parts == Parts::Several {
             // Confirm the final parts too, so that the sender can free its copies of them.
-            let confirmation = Message::More(running.exchange, part_count);
-            self.send(from, Way::Stream, &confirmation);
+            self.confirm_parts(from, running.exchange, part_count);
         }
     }
 
     /// Handles a control message, which is an empty part with a special `number`. [`ABORT`] ends
-    /// the running exchange. Any other number is a probe, which a stalled receiver echoes, so that
-    /// the sender can tell whether parts were lost.
+    /// the running exchange.
+    ///
+    /// Any other number is a *probe*, which the sender sends after this node has reported a stall.
+    /// Streams keep their order, so an echo of the probe tells the sender that the unconfirmed
+    /// parts before it were lost. If parts are arriving again, they were only slow, and no echo is
+    /// sent.
     fn receive_control(&mut self, from: NodeId, exchange: u32, number: u32) {
         let requests = &mut self.peers.entry(from).or_default().requests;
         let Some(running) = &requests.running else {
@@ -439,7 +482,8 @@ impl Store {
         if number == ABORT {
             requests.running = None;
         } else if running.is_stalled {
-            self.send(from, Way::Stream, &Message::More(exchange, number));
+            let echo = Message::More(exchange, number);
+            self.send(from, Way::Stream, &echo);
         }
     }
 

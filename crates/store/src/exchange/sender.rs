@@ -110,7 +110,7 @@ struct PartContent {
 struct InFlight {
     bytes: Vec<u8>,
     /// The size limit that applied when this part was built.
-    size: usize,
+    size_limit: usize,
     sent_at: Time,
     /// The value of [`Transfer::probes`] when this part was last sent. If the receiver echoes a later probe
     /// without having confirmed this part, the part was lost.
@@ -144,6 +144,11 @@ impl Transfer {
         self.confirmed_count + u32::try_from(self.unconfirmed.len()).expect("at most a window")
     }
 
+    /// Whether the exchange is complete with its first part.
+    fn is_single_part(&self) -> bool {
+        self.has_final_part && self.next_number() == 1
+    }
+
     /// Whether another part may be sent before the next confirmation.
     fn is_window_open(&self) -> bool {
         // Send fewer parts until the first confirmation: the link's speed is unknown, and the
@@ -170,8 +175,14 @@ impl Transfer {
         }
     }
 
-    /// Builds the part with the last entries and the marker. If that would be too large, returns a
-    /// part with only the entries, and queues the marker in `tail`.
+    /// Builds the part with the last entries and the marker.
+    ///
+    /// If that exceeds [`PART_MAX`] in a full resync, returns a part with only the entries, and
+    /// queues the marker in `tail`, in pieces. That is a last resort, because older releases cannot
+    /// decode pieces, and so never complete such an exchange.
+    ///
+    /// Any other marker cannot be split, so its part is returned even if it is too large to be
+    /// delivered. That takes a huge version vector.
     fn final_part(&mut self, number: u32, entries: Entries, marker: Marker) -> BuiltPart {
         let message = self.part(number, entries, Some(marker));
         let bytes = message.encode();
@@ -189,8 +200,7 @@ impl Transfer {
             unreachable!("the part was just built with a marker");
         };
 
-        // Only `live`, the list of all entries in a full resync, can be split. That is a last
-        // resort, because older releases read it only from the final part.
+        // Only `live`, the list of all entries in a full resync, can be split.
         let Some(live) = &mut marker.live else {
             return BuiltPart::last(bytes);
         };
@@ -219,7 +229,8 @@ impl Transfer {
         let count = next.min(self.next_number()) - self.confirmed_count;
         self.confirmed_count += count;
         if let Some(last) = self.unconfirmed.drain(..count as usize).next_back() {
-            self.pace.on_confirmed(last.size, now.since(last.sent_at));
+            self.pace
+                .on_confirmed(last.size_limit, now.since(last.sent_at));
         }
     }
 }
@@ -244,6 +255,7 @@ impl Store {
         if is_duplicate_request {
             return;
         }
+        // Drop the earlier transfer now, because the new one is not always stored in its place.
         *current = None;
 
         let mut transfer = Box::new(Transfer::new(self.now, exchange, peer_vector));
@@ -251,10 +263,9 @@ impl Store {
         self.queue_missing(&mut transfer);
         self.fill_window(to, &mut transfer);
 
-        // A transfer of one part needs no state. A receiver asks for a resend only after some part
-        // has arrived, and by then such a transfer is complete.
-        let has_several_parts = transfer.next_number() > 1;
-        if has_several_parts {
+        // Keep the transfer to send further parts and to resend lost ones. A single part is never
+        // resent: if it is lost, the receiver requests a new exchange.
+        if !transfer.is_single_part() {
             self.peers.entry(to).or_default().transfer = Some(transfer);
         }
     }
@@ -266,10 +277,13 @@ impl Store {
         // Take the transfer out of the peer's state. It is put back below if it continues.
         let current = &mut self.peers.entry(from).or_default().transfer;
         let Some(mut transfer) = current.take_if(|transfer| transfer.exchange == exchange) else {
+            // The transfer has ended, expired or been replaced, so the receiver must not wait.
             self.send_control(from, exchange, ABORT);
             return;
         };
         if self.must_restart_as_reset(&transfer) {
+            // This node has meanwhile garbage-collected writes that the receiver lacks. The
+            // receiver must request a new exchange, which will be a reset (full resync).
             self.send_control(from, exchange, ABORT);
             return;
         }
@@ -277,7 +291,8 @@ impl Store {
         transfer.last_response_at = self.now;
         let is_echo = next >= FIRST_PROBE;
         if is_echo {
-            self.resend_lost(from, &mut transfer, next - FIRST_PROBE);
+            let echoed_probe = next - FIRST_PROBE;
+            self.resend_lost(from, &mut transfer, echoed_probe);
         } else if next > transfer.confirmed_count {
             transfer.confirm(self.now, next);
             self.fill_window(from, &mut transfer);
@@ -443,7 +458,7 @@ impl Store {
             // Keep a copy until the part is confirmed, in case it must be resent.
             transfer.unconfirmed.push_back(InFlight {
                 bytes: bytes.clone(),
-                size: transfer.pace.size(),
+                size_limit: transfer.pace.size(),
                 sent_at: self.now,
                 probes: transfer.probes,
             });
@@ -458,6 +473,8 @@ impl Store {
             if is_last {
                 transfer.has_final_part = true;
                 transfer.queue.shrink_to_fit();
+                // The receiver takes the marker's version vector to be on this node's disk. Other
+                // parts make no such promise, and need not wait.
                 self.send_when_durable(to, way, bytes);
             } else {
                 self.outputs.push_back(Output::Send(to, way, bytes));
@@ -504,6 +521,8 @@ impl Store {
             self.pending_flushes.back().map(|(flush, _)| *flush)
         };
 
+        // This part replaces those that are waiting to answer the peer's earlier requests. The
+        // oldest stays, so that a peer that asks faster than the disk writes still gets a response.
         self.drop_deferred_markers_except_oldest(to);
         match last_pending_flush {
             Some(flush) => self.deferred_markers.push_back(DeferredMarker {
@@ -516,8 +535,7 @@ impl Store {
         }
     }
 
-    /// Drops the deferred final parts for `peer`, except the oldest. If that were dropped too, a
-    /// peer that repeats its request faster than the disk writes would never get a response.
+    /// Drops the deferred final parts for `peer`, except the oldest.
     fn drop_deferred_markers_except_oldest(&mut self, peer: NodeId) {
         let mut count_for_peer = 0;
         self.deferred_markers.retain(|marker| {

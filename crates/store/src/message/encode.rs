@@ -34,6 +34,8 @@ impl Message {
             Self::Pull(_) => kind::PULL,
             Self::Same(_) => kind::SAME,
             Self::Vector { .. } => kind::VECTOR,
+            // A piece carries only some of a long `Marker::live` list. Its own kind makes older
+            // releases reject it, instead of mistaking it for the whole list.
             Self::Part {
                 marker: Some(marker),
                 ..
