@@ -140,7 +140,7 @@ pub(crate) struct Alerts {
     stable_at: BTreeMap<Arc<str>, Time>,
     /// A dead man's switch is an external monitor that raises an alarm when this node stops calling it. The
     /// calls are suspended until this time, because some alerts may not have been delivered yet.
-    switches_suspended_until: Time,
+    all_switches_suspended_until: Time,
     silences: Silences,
     /// See [`AlertStatus::lapsed`].
     lapsed: Arc<BTreeSet<Arc<str>>>,
@@ -149,9 +149,9 @@ pub(crate) struct Alerts {
     /// The delivery state of each sink, by name.
     deliveries: BTreeMap<Arc<str>, Delivery>,
     /// See [`Input::Avoid`].
-    avoided: Avoided,
+    bad_links: Avoided,
     /// See [`Input::Complete`].
-    is_complete: bool,
+    has_received_incidents: bool,
     /// A config revision is waiting to be applied, and may define targets that this node does not know yet.
     awaits_targets: bool,
     is_stopping: bool,
@@ -164,7 +164,7 @@ pub(crate) struct Alerts {
     /// arrive first.
     catch_up_until: Time,
     /// Something has changed since the last evaluation began, so another is needed.
-    is_dirty: bool,
+    needs_evaluation: bool,
     /// When the last evaluation began.
     evaluated_at: Time,
     /// When the next evaluation is needed even if no input arrives.
@@ -284,7 +284,7 @@ impl Alerts {
 
     /// When the next evaluation begins; `None` if nothing calls for one.
     fn next_evaluation(&self) -> Option<Time> {
-        let wanted = if self.is_dirty {
+        let wanted = if self.needs_evaluation {
             Time::ZERO
         } else {
             self.evaluation_due?
@@ -301,10 +301,10 @@ impl Alerts {
     /// Begins or continues the evaluations, dispatches each sink's messages, and publishes the
     /// status. Does nothing before the time that `deadline` returns.
     ///
-    /// The callback `is_any_failing` returns whether any target has failed a check but is not
+    /// The callback `is_any_target_failing` returns whether any target has failed a check but is not
     /// marked as down yet. New alerts wait briefly for such a target, so that they can share a
     /// message.
-    pub(crate) fn turn(&mut self, now: Time, wall: Wall, is_any_failing: &dyn Fn() -> bool) {
+    pub(crate) fn turn(&mut self, now: Time, wall: Wall, is_any_target_failing: &dyn Fn() -> bool) {
         let is_due = self.deadline().is_some_and(|at| at <= now);
         if !is_due {
             return;
@@ -321,11 +321,11 @@ impl Alerts {
             // Match more of the backlog. The alerts of those incidents were left out, because it
             // was unknown whether they are silenced, so they need another evaluation.
             self.silences.resume(&self.subjects);
-            self.is_dirty = true;
+            self.needs_evaluation = true;
         }
 
         if self.next_slice_at.is_some_and(|at| at <= now) {
-            self.continue_evaluations(now, wall, is_any_failing);
+            self.continue_evaluations(now, wall, is_any_target_failing);
         }
         if self.silences.has_backlog() {
             // This timer causes another turn, which has a new budget for the backlog.
@@ -340,7 +340,7 @@ impl Alerts {
     /// for each sink. The first slice is due at once.
     fn begin_evaluations(&mut self, now: Time, wall: Wall) {
         self.evaluated_at = now;
-        self.is_dirty = false;
+        self.needs_evaluation = false;
         self.evaluation_due = None;
 
         self.expire_flapping(now, wall);
@@ -359,11 +359,16 @@ impl Alerts {
 
     /// Runs one slice of each sink's evaluation. Once all have finished, drops the subjects that
     /// are no longer needed.
-    fn continue_evaluations(&mut self, now: Time, wall: Wall, is_any_failing: &dyn Fn() -> bool) {
+    fn continue_evaluations(
+        &mut self,
+        now: Time,
+        wall: Wall,
+        is_any_target_failing: &dyn Fn() -> bool,
+    ) {
         // Each evaluation that remains unfinished sets `next_slice_at` again.
         self.next_slice_at = None;
         self.for_each_sink(|this, sink, delivery| {
-            this.continue_evaluation(sink, delivery, now, wall, is_any_failing)
+            this.continue_evaluation(sink, delivery, now, wall, is_any_target_failing)
         });
 
         if self.next_slice_at.is_none() {
@@ -374,7 +379,7 @@ impl Alerts {
     /// Sets whether a config revision is waiting to be applied. While one is waiting, an unknown target does
     /// not count as removed and gets no recovery, because the revision may define the target.
     pub(crate) const fn set_revision_pending(&mut self, awaits: bool) {
-        self.is_dirty |= self.awaits_targets && !awaits;
+        self.needs_evaluation |= self.awaits_targets && !awaits;
         self.awaits_targets = awaits;
     }
 

@@ -163,7 +163,7 @@ impl Alerts {
             let subject_id = scope.alert.subject();
             let kind = scope.alert.kind.incident();
             let alert = self.open_alert(&scope.alert, wall);
-            if self.is_recovery_due(&subject_id, kind, now) {
+            if self.must_end_acknowledgement(&subject_id, kind, now) {
                 ended.push(Silence {
                     until: wall,
                     updated: wall.max(silence.updated),
@@ -252,14 +252,14 @@ impl Alerts {
     /// Whether the subject `id` no longer has an incident of this kind, and this node is
     /// responsible for ending its alert at some sink. That is the sink's sender, or every node if
     /// the sink was removed from the config.
-    fn is_recovery_due(&self, id: &str, kind: Kind, now: Time) -> bool {
+    fn must_end_acknowledgement(&self, id: &str, kind: Kind, now: Time) -> bool {
         let is_over = self
             .subjects
             .get(id)
             .is_some_and(|subject| subject.incident(kind).is_none());
         // After a start, a stall or a reconnection, an incident may be missing only because this
         // node has not learned of it yet.
-        let knows_all_incidents = self.is_complete && now >= self.catch_up_until;
+        let knows_all_incidents = self.has_received_incidents && now >= self.catch_up_until;
         if !is_over || !knows_all_incidents {
             return false;
         }

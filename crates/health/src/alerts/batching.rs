@@ -99,9 +99,9 @@ impl Alerts {
         due: Due,
         now: Time,
         wall: Wall,
-        is_any_failing: &dyn Fn() -> bool,
+        is_any_target_failing: &dyn Fn() -> bool,
     ) {
-        let waiting = self.decide_waiting(sink, delivery, &due, now, wall, is_any_failing);
+        let waiting = self.decide_waiting(sink, delivery, &due, now, wall, is_any_target_failing);
         if waiting.holds_outages || waiting.holds_recoveries {
             self.evaluate_at(now + POLL_EVERY);
         }
@@ -138,7 +138,7 @@ impl Alerts {
         due: &Due,
         now: Time,
         wall: Wall,
-        is_any_failing: &dyn Fn() -> bool,
+        is_any_target_failing: &dyn Fn() -> bool,
     ) -> Waiting {
         let unattempted = |act| -> Vec<&Alert> {
             due.alerts
@@ -163,7 +163,7 @@ impl Alerts {
                 return false;
             }
             self.may_be_mass_outage(&problems, waited, wall)
-                || self.has_just_seen_failing_checks(now, is_any_failing)
+                || self.has_just_seen_failing_checks(now, is_any_target_failing)
         });
 
         let recoveries_waited =
@@ -273,9 +273,9 @@ impl Alerts {
     fn has_just_seen_failing_checks(
         &mut self,
         now: Time,
-        is_any_failing: &dyn Fn() -> bool,
+        is_any_target_failing: &dyn Fn() -> bool,
     ) -> bool {
-        if is_any_failing() {
+        if is_any_target_failing() {
             self.failing_seen_at = Some(now);
         }
         self.failing_seen_at

@@ -99,9 +99,9 @@ pub(super) struct Delivery {
     /// Since when new outage alerts have waited for others to be batched with them.
     pub(super) outages_waiting_since: Option<Time>,
     /// Since when the sink's servers have failed this node's uplink tests.
-    pub(super) avoided_since: Option<Time>,
+    pub(super) bad_link_since: Option<Time>,
     /// No node has reached the sink for a long time, so many alerts may have piled up.
-    pub(super) has_backlog: bool,
+    pub(super) was_failing_for_long: bool,
     /// When this node resumes its regular calls to the sink after the sink was unreachable. This applies only
     /// to a dead man's switch, which is an external monitor that expects such calls.
     pub(super) switches_suspended_until: Time,
@@ -394,7 +394,7 @@ impl Delivery {
     }
 
     /// Keeps the queued alerts about `id` from being sent, until the queue is rebuilt.
-    pub(super) fn invalidate(&mut self, id: &Arc<str>) {
+    pub(super) fn hold_back_queued_alerts(&mut self, id: &Arc<str>) {
         if !self.queue.is_empty() || self.due_so_far.is_some() {
             self.outdated.insert(Arc::clone(id));
         }

@@ -39,10 +39,10 @@ impl Alerts {
             // If this node's tests of its network show that the sink is unreachable, fail the
             // message without sending it. A request could hang until the network returns, and then
             // deliver outdated alerts.
-            if let Some(error) = self.avoided.error(sink) {
+            if let Some(error) = self.bad_links.error(sink) {
                 delivery.retries.record_start(&batch);
                 self.apply_answer(sink, delivery, now, wall, &batch, &Answer::Refused(error));
-                self.is_dirty = true;
+                self.needs_evaluation = true;
             } else {
                 self.start_attempt(sink, delivery, now, wall, batch);
             }
@@ -64,7 +64,7 @@ impl Alerts {
 
             delivery.timed_out.push_front(attempt);
             delivery.timed_out.truncate(LATE_MAX);
-            self.is_dirty = true;
+            self.needs_evaluation = true;
         }
     }
 

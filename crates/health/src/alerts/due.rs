@@ -329,7 +329,7 @@ impl Evaluation<'_> {
             Kind::Certificate | Kind::Domain => {
                 // For these kinds, `began` is the time of the expiry.
                 let has_expired = incident.began <= self.wall;
-                has_expired && self.gets_expiry_as_outage(delivery, id, subject)
+                has_expired && self.withholds_expiry_warning(delivery, id, subject)
             }
             Kind::Outage | Kind::Condition(_) | Kind::LongPause | Kind::Fault(_) => false,
         }
@@ -512,7 +512,7 @@ impl Evaluation<'_> {
     ///
     /// The warning is then merely not sent. Its incident stays open, because ending it would tell
     /// the sink that the certificate or domain was renewed.
-    fn gets_expiry_as_outage(
+    fn withholds_expiry_warning(
         &mut self,
         delivery: &Delivery,
         id: &Arc<str>,

@@ -60,7 +60,7 @@ impl Alerts {
 
         // After a start, a stall or a reconnection, a missing incident would be mistaken for a
         // recovery. Try again later.
-        let may_lack_incidents = !self.is_complete || now < self.catch_up_until;
+        let may_lack_incidents = !self.has_received_incidents || now < self.catch_up_until;
         if may_lack_incidents {
             self.evaluate_at(self.catch_up_until.max(now + POLL_EVERY));
             return;
@@ -105,7 +105,7 @@ impl Alerts {
     /// ended, and the recovery is sent.
     fn expire_awaited_incidents(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         // Nothing expires while this node's link is lossy, because the incident may be in transit.
-        if !self.avoided.is_lossy(sink) {
+        if !self.bad_links.is_lossy(sink) {
             delivery.awaited_incidents.retain(|id, until| {
                 let records = delivery.records.get(id).map_or(&[][..], Vec::as_slice);
                 now < *until + self.extra_wait_for_lossy_peer(id, records)
@@ -152,10 +152,10 @@ impl Alerts {
         wall: Wall,
     ) {
         // If this node's own link to the sink has recovered, suspend the calls to this sink only.
-        let is_link_bad = self.avoided.error(sink).is_some() || self.avoided.is_lossy(sink);
+        let is_link_bad = self.bad_links.error(sink).is_some() || self.bad_links.is_lossy(sink);
         if is_link_bad {
-            delivery.avoided_since.get_or_insert(now);
-        } else if let Some(since) = delivery.avoided_since.take()
+            delivery.bad_link_since.get_or_insert(now);
+        } else if let Some(since) = delivery.bad_link_since.take()
             && now.since(since) >= SETTLE
         {
             delivery.switches_suspended_until = now + BACKLOG;
@@ -164,15 +164,16 @@ impl Alerts {
         // If the sink has recovered after no node could reach it, suspend the calls to every sink.
         // `has_backlog` still says whether it had been failing for long at the previous evaluation.
         let failure = delivery.failures.get(FAILING_MARK);
-        let has_just_recovered = delivery.has_backlog && failure.is_none();
+        let has_just_recovered = delivery.was_failing_for_long && failure.is_none();
         if has_just_recovered {
-            self.switches_suspended_until = now + BACKLOG;
+            self.all_switches_suspended_until = now + BACKLOG;
         }
-        delivery.has_backlog = failure.is_some_and(|failure| after(failure.at, SETTLE) <= wall);
+        delivery.was_failing_for_long =
+            failure.is_some_and(|failure| after(failure.at, SETTLE) <= wall);
 
         // Evaluate again when a suspension ends, so that its end is published.
-        if self.switches_suspended_until > now {
-            self.evaluate_at(self.switches_suspended_until);
+        if self.all_switches_suspended_until > now {
+            self.evaluate_at(self.all_switches_suspended_until);
         }
         if delivery.switches_suspended_until > now {
             self.evaluate_at(delivery.switches_suspended_until);
@@ -209,7 +210,7 @@ impl Alerts {
         delivery: &mut Delivery,
         now: Time,
         wall: Wall,
-        is_any_failing: &dyn Fn() -> bool,
+        is_any_target_failing: &dyn Fn() -> bool,
     ) {
         let Some(mut due) = delivery.due_so_far.take() else {
             return;
@@ -236,7 +237,7 @@ impl Alerts {
         }
 
         if is_finished {
-            self.finish_evaluation(sink, delivery, due, now, wall, is_any_failing);
+            self.finish_evaluation(sink, delivery, due, now, wall, is_any_target_failing);
         } else {
             delivery.due_so_far = Some(due);
             self.next_slice_at = Some(now + SLICE_EVERY);
@@ -253,7 +254,7 @@ impl Alerts {
         mut due: Due,
         now: Time,
         wall: Wall,
-        is_any_failing: &dyn Fn() -> bool,
+        is_any_target_failing: &dyn Fn() -> bool,
     ) {
         delivery.recount_unsent_recoveries(&due.alerts);
         self.drop_unreliable_alerts(sink, delivery, &mut due, now, wall);
@@ -283,9 +284,9 @@ impl Alerts {
 
         // `arrange` may have scheduled rechecks for some groups. It takes another evaluation to
         // store their times in the records.
-        self.is_dirty |= !delivery.rechecks.is_empty();
+        self.needs_evaluation |= !delivery.rechecks.is_empty();
 
-        self.enqueue(sink, delivery, due, now, wall, is_any_failing);
+        self.enqueue(sink, delivery, due, now, wall, is_any_target_failing);
     }
 
     /// Drops the alerts that may be wrong. A later search finds them again if they are still due.
@@ -309,7 +310,7 @@ impl Alerts {
 
         // While its link is lossy, this node does not report the gaps that its own loss of the
         // network has caused. Other nodes may be checking those targets without any trouble.
-        if self.avoided.is_lossy(sink) {
+        if self.bad_links.is_lossy(sink) {
             let is_own_gap =
                 |alert: &Alert| alert.act == Act::Begins && self.lacks_uplink(&alert.id);
             due.alerts.retain(|alert| !is_own_gap(alert));
@@ -362,7 +363,7 @@ impl Alerts {
     fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
         let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
         let has_peers = delivery.senders.len() > 1;
-        if is_idle && has_peers && self.avoided.is_lossy(sink) {
+        if is_idle && has_peers && self.bad_links.is_lossy(sink) {
             let at = delivery.failures.timestamp(wall);
             let since = delivery.failing_since().unwrap_or(wall);
             let failure = Failure::of_node(at, since, "the connection loses packets");
@@ -438,7 +439,7 @@ impl Alerts {
             .failures
             .get(&self.me)
             .is_some_and(|failure| failure.spares_sink)
-            && self.avoided.is_lossy(sink);
+            && self.bad_links.is_lossy(sink);
         if !is_deferring {
             self.clear_own_failure(sink, delivery, now);
         }
@@ -461,7 +462,7 @@ impl Alerts {
                 alert.act == Act::Ends && self.is_needless_recovery(sink, delivery, alert);
             if is_needless {
                 delivery.remove_record(&alert.id, &alert.record);
-                self.forget_left_open(sink, delivery, alert.record.group);
+                self.forget_closing_recovery(sink, delivery, alert.record.group);
                 self.write_records(sink, delivery, &alert.id);
             }
             !is_needless

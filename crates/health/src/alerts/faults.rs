@@ -95,7 +95,9 @@ impl Faults {
                 // A published fault continues, perhaps with another description.
                 (Some(text), Some((_, published_text))) => *published_text = Arc::clone(text),
                 // A new fault has lasted long enough to be published.
-                (Some(text), None) if lasted >= FAULT_GRACE && !self.is_duplicate(*fault, text) => {
+                (Some(text), None)
+                    if lasted >= FAULT_GRACE && !self.is_published_by_peer(*fault, text) =>
+                {
                     let millis = i64::try_from(lasted.as_millis()).unwrap_or(i64::MAX);
                     let began = Wall(wall.0.saturating_sub(millis));
                     entry.insert(*fault, (began, Arc::clone(text)));
@@ -114,7 +116,7 @@ impl Faults {
 
     /// Whether another node has already published the same fault of target discovery, so that one
     /// warning suffices.
-    fn is_duplicate(&self, fault: Fault, text: &Arc<str>) -> bool {
+    fn is_published_by_peer(&self, fault: Fault, text: &Arc<str>) -> bool {
         let mut published = self.entries.values().filter_map(|entry| entry.get(&fault));
         fault == Fault::Discovery && published.any(|(_, other)| other == text)
     }

@@ -199,7 +199,7 @@ impl Groups {
                 if !alert.record.has_group() {
                     self.try_join(alert, subject, subjects, delivery, wall);
                 }
-                self.add_to_wait(sink, delivery, alert, subject, wall)
+                self.add_to_wait_if_change(sink, delivery, alert, subject, wall)
             })
             .collect()
     }
@@ -207,7 +207,7 @@ impl Groups {
     /// If `alert` is a change of an existing group, extends that group's wait and returns true.
     /// Returns false for an alert that is sent without waiting, such as a retry or the first
     /// message of a new group.
-    fn add_to_wait(
+    fn add_to_wait_if_change(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,

@@ -35,12 +35,12 @@ use crate::uplink::Avoided;
 impl Alerts {
     /// Applies an input. Call [`Self::turn`] afterwards.
     pub(crate) fn handle(&mut self, now: Time, wall: Wall, input: Input) {
-        self.is_dirty = true;
+        self.needs_evaluation = true;
         match input {
             Input::Plan(plan) => self.apply_plan(&plan, wall),
             Input::Members(members) => self.apply_members(now, wall, members),
             Input::Subject(id, subject) => self.apply_subject(now, wall, id, subject),
-            Input::Complete => self.is_complete = true,
+            Input::Complete => self.has_received_incidents = true,
             Input::Stored(key, entries) => self.apply_stored(now, wall, key, &entries),
             Input::Safe(write) => self.confirm_write(now, write),
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
@@ -65,7 +65,7 @@ impl Alerts {
         // A node that has just started does not know yet which alerts are due. Until it does, it
         // must not tell external monitors that alerting works.
         if self.members.is_none() {
-            self.switches_suspended_until = now + STARTUP;
+            self.all_switches_suspended_until = now + STARTUP;
         }
         self.members = Some(members);
         self.order_senders(wall);
@@ -117,10 +117,10 @@ impl Alerts {
 
     /// Replaces the servers to avoid. A sink that has become reachable again is retried without back-off.
     fn avoid(&mut self, servers: Avoided) {
-        let before = std::mem::replace(&mut self.avoided, servers);
+        let before = std::mem::replace(&mut self.bad_links, servers);
         for delivery in self.deliveries.values_mut() {
             let is_reachable_again = delivery.sink.as_ref().is_some_and(|sink| {
-                before.error(sink).is_some() && self.avoided.error(sink).is_none()
+                before.error(sink).is_some() && self.bad_links.error(sink).is_none()
             });
             if is_reachable_again {
                 delivery.retries = Retries::default();
@@ -227,7 +227,7 @@ impl Alerts {
             if delivery.sink.is_none() {
                 continue;
             }
-            delivery.invalidate(id);
+            delivery.hold_back_queued_alerts(id);
             if delivery.records(id).iter().all(has_incident) {
                 delivery.awaited_incidents.remove(id);
             }
@@ -315,7 +315,7 @@ impl Alerts {
     ) {
         let records = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
         let delivery = self.deliveries.entry(sink).or_default();
-        delivery.invalidate(&id);
+        delivery.hold_back_queued_alerts(&id);
         if records.is_empty() {
             delivery.awaited_incidents.remove(&id);
             delivery.records.remove(&id);

@@ -58,14 +58,20 @@ impl Alerts {
         message.reached.clone_from(&first.record.reached);
         // A sink with `repeat` (Alertmanager) keeps each alert by itself, and needs no context.
         if sink.repeat.is_none() {
-            self.add_others(&mut message, delivery, batch, wall);
+            self.add_other_group_members(&mut message, delivery, batch, wall);
         }
         message
     }
 
     /// Adds the open alerts of the batch's groups that are not in the batch, so that the message
     /// shows the whole incident. Describes up to [`OTHERS_MAX`] of them, and counts the rest.
-    fn add_others(&self, message: &mut Message, delivery: &Delivery, batch: &Batch, wall: Wall) {
+    fn add_other_group_members(
+        &self,
+        message: &mut Message,
+        delivery: &Delivery,
+        batch: &Batch,
+        wall: Wall,
+    ) {
         let groups: BTreeSet<u64> = batch
             .alerts
             .iter()

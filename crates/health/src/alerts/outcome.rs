@@ -129,7 +129,7 @@ impl Alerts {
             // Drop the queued retries, so that they are batched again.
             delivery.queue.retain(|batch| !batch.is_retry());
         }
-        self.end_throttling(sink, delivery, now, batch, answer);
+        self.end_throttling_if_over(sink, delivery, now, batch, answer);
 
         match answer {
             Answer::Delivered => self.apply_delivered(sink, delivery, now, wall, batch),
@@ -149,7 +149,7 @@ impl Alerts {
     /// [`THROTTLED_MARK`], unless the sink has just asked for another pause, or alerts outside
     /// `batch` still wait for a retry. While the mark is set, no node tells external monitors that
     /// alerting works.
-    fn end_throttling(
+    fn end_throttling_if_over(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
@@ -298,7 +298,7 @@ impl Alerts {
         answer: &Answer,
     ) {
         for alert in &batch.alerts {
-            delivery.invalidate(&alert.id);
+            delivery.hold_back_queued_alerts(&alert.id);
             self.update_record(sink, delivery, wall, alert, answer);
         }
 
@@ -312,15 +312,15 @@ impl Alerts {
             // Another incident of the group may have been delivered while this message was in
             // flight, so check again that no recovery is outstanding.
             if batch.closes_group && !delivery.awaits_recovery(group) {
-                self.forget_left_open(sink, delivery, group);
+                self.forget_closing_recovery(sink, delivery, group);
             } else {
-                self.leave_group_open(sink, delivery, recovery);
+                self.keep_closing_recovery(sink, delivery, recovery);
             }
         }
     }
 
     /// Stores a delivered `recovery` that has not closed its group; see [`Delivery::left_open`].
-    fn leave_group_open(&mut self, sink: &Sink, delivery: &mut Delivery, recovery: &Alert) {
+    fn keep_closing_recovery(&mut self, sink: &Sink, delivery: &mut Delivery, recovery: &Alert) {
         let group = recovery.record.group;
         delivery.left_open.insert(group, recovery.clone());
 
@@ -391,7 +391,12 @@ impl Alerts {
 
     /// Deletes the recovery that was kept for closing `group` at the sink
     /// ([`Delivery::left_open`]), if there is one. Sends nothing.
-    pub(super) fn forget_left_open(&mut self, sink: &Sink, delivery: &mut Delivery, group: u64) {
+    pub(super) fn forget_closing_recovery(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        group: u64,
+    ) {
         if delivery.left_open.remove(&group).is_some() {
             self.write(Key::OpenGroup(Arc::clone(&sink.name), group), None);
         }

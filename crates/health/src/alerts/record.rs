@@ -211,7 +211,7 @@ impl DeliveryRecord {
         let mut w = Writer::new();
         for record in all {
             w.field(RECORD_TAG, |w| record.encode(w));
-            w.field(RING_TAG, |w| record.encode_ring(w));
+            w.field(RING_TAG, |w| record.encode_ring_and_flags(w));
 
             if let Some(spare) = record.spare() {
                 w.field(RECORD_TAG, |w| spare.encode(w));
@@ -268,7 +268,7 @@ impl DeliveryRecord {
 
     /// Writes the ring and the flags. The ring's time is stored relative to `began`, which is
     /// shorter.
-    fn encode_ring(&self, w: &mut Writer) {
+    fn encode_ring_and_flags(&self, w: &mut Writer) {
         let (variant, at) = match self.ring {
             Ring::Own(at) => (ring_variant::OWN, at),
             Ring::Shared => (ring_variant::SHARED, self.began),
@@ -281,8 +281,8 @@ impl DeliveryRecord {
         w.number(flag(self.is_gap, GAP_FLAG) | flag(self.is_acknowledged, ACKNOWLEDGED_FLAG));
     }
 
-    /// The inverse of [`Self::encode_ring`].
-    fn decode_ring(&mut self, mut r: Reader<'_>) -> Result<(), DecodeError> {
+    /// The inverse of [`Self::encode_ring_and_flags`].
+    fn decode_ring_and_flags(&mut self, mut r: Reader<'_>) -> Result<(), DecodeError> {
         let variant = r.number()?;
         let at = Wall(self.began.0.wrapping_add(r.signed()?));
         let flags = r.number()?;
@@ -340,7 +340,7 @@ impl DeliveryRecord {
             reached_is_for_recovery,
             reached,
             doubt,
-            // `decode_ring` replaces these three, unless an older release wrote the record. Its
+            // `decode_ring_and_flags` replaces these three, unless an older release wrote the record. Its
             // outage then counts as having rung by itself, so it does not ring again.
             ring: Ring::Own(began),
             is_gap: false,
@@ -370,7 +370,7 @@ impl DeliveryRecord {
                 // If the ring is damaged, assume that it is shared. The target then gets a recheck
                 // and may ring twice, which is better than not at all.
                 if let Some((_, field)) = fields.next_if(|(tag, _)| *tag == RING_TAG)
-                    && record.decode_ring(field).is_err()
+                    && record.decode_ring_and_flags(field).is_err()
                 {
                     record.ring = Ring::Shared;
                 }

@@ -56,7 +56,7 @@ pub(super) struct Retry {
     /// The sink has accepted another message since this alert first failed, so the alert may be at fault.
     is_suspect: bool,
     /// The alert's last failure counts as a failure of the sink, not of the message.
-    blames_sink: bool,
+    counts_against_sink: bool,
 }
 
 impl Retry {
@@ -162,7 +162,7 @@ impl Retries {
 
     /// Whether the failure of any pending alert counts as a failure of the sink.
     pub(super) fn is_sink_to_blame(&self) -> bool {
-        self.alerts.values().any(|retry| retry.blames_sink)
+        self.alerts.values().any(|retry| retry.counts_against_sink)
     }
 
     /// Forgets the retry state of all alerts that are not in `pending`.
@@ -213,7 +213,7 @@ impl Retries {
         // a fresh start in one merged message. If that fails too, the alerts are blamed.
         self.last_batch_number += 1;
         for retry in self.alerts.values_mut() {
-            retry.blames_sink = false;
+            retry.counts_against_sink = false;
             if !retry.is_suspect {
                 retry.is_suspect = true;
                 retry.batch_number = self.last_batch_number;
@@ -250,7 +250,7 @@ impl Retries {
         // recovery. A sink usually rejects a recovery because someone has closed the incident by hand.
         let blames_message =
             message_fault.is_some() && (retry.is_suspect || batch.act() == Act::Ends);
-        retry.blames_sink = !blames_message;
+        retry.counts_against_sink = !blames_message;
 
         let diagnosis = self.diagnose(message_fault, will_split, &retry);
         self.back_off(diagnosis, retry.failures, now);

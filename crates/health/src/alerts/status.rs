@@ -82,13 +82,13 @@ impl Alerts {
         // sink or for all. They resume only once a search for due alerts has begun after that time.
         let suspended_until = delivery
             .switches_suspended_until
-            .max(self.switches_suspended_until);
+            .max(self.all_switches_suspended_until);
         let may_have_backlog = self.evaluated_at < suspended_until;
         // `sink` is `None` if only other nodes can send to it.
         let is_avoided = delivery.sink.as_ref().is_some_and(|sink| {
             // The tests of this node's own network say that it cannot reach the sink reliably.
             let is_unreachable =
-                self.avoided.error(sink).is_some() || delivery.avoided_since.is_some();
+                self.bad_links.error(sink).is_some() || delivery.bad_link_since.is_some();
             is_unreachable || may_have_backlog
         });
 

@@ -77,18 +77,18 @@ impl UsableSinks {
     /// The inverse of [`Self::encode`]. Skips the fields that only a newer release knows.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
-        let mut able = Self::default();
+        let mut usable = Self::default();
         while let Some((tag, mut field)) = r.field()? {
             match tag {
-                tag::INCARNATION => able.incarnation = field.number()?,
+                tag::INCARNATION => usable.incarnation = field.number()?,
                 tag::SINK => {
-                    able.sinks.insert(field.number()?);
+                    usable.sinks.insert(field.number()?);
                 }
-                tag::SUPPORTS_GAPS => able.supports_gaps = field.number()? > 0,
+                tag::SUPPORTS_GAPS => usable.supports_gaps = field.number()? > 0,
                 _ => {}
             }
         }
-        Ok(able)
+        Ok(usable)
     }
 }
 
@@ -98,17 +98,17 @@ mod tests {
 
     #[test]
     fn an_entry_is_valid_only_for_the_process_that_wrote_it() {
-        let able = UsableSinks::new(5_000, ["chat", "pager"].into_iter());
-        assert_eq!(UsableSinks::decode(&able.encode()), Ok(able.clone()));
-        assert!(able.has_sink("chat") && !able.has_sink("mail"));
+        let usable = UsableSinks::new(5_000, ["chat", "pager"].into_iter());
+        assert_eq!(UsableSinks::decode(&usable.encode()), Ok(usable.clone()));
+        assert!(usable.has_sink("chat") && !usable.has_sink("mail"));
         let matches =
-            [4_999, 5_000, 5_999, 6_000].map(|incarnation| able.is_from_process(incarnation));
+            [4_999, 5_000, 5_999, 6_000].map(|incarnation| usable.is_from_process(incarnation));
         assert_eq!(matches, [false, true, true, false]);
         let later = |incarnation| UsableSinks {
             incarnation,
-            ..able.clone()
+            ..usable.clone()
         };
-        assert!(able.is_current(&later(5_100)) && !able.is_current(&later(5_900)));
-        assert!(!able.is_current(&UsableSinks::new(5_000, std::iter::empty())));
+        assert!(usable.is_current(&later(5_100)) && !usable.is_current(&later(5_900)));
+        assert!(!usable.is_current(&UsableSinks::new(5_000, std::iter::empty())));
     }
 }
