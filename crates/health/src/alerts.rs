@@ -148,7 +148,7 @@ pub(crate) struct Alerts {
     silences_received: BTreeMap<Arc<str>, Time>,
     /// The delivery state of each sink, by name.
     deliveries: BTreeMap<Arc<str>, Delivery>,
-    /// See [`Input::Avoid`].
+    /// The sinks' servers that are unreachable from this node, or to which its link is lossy.
     bad_links: Avoided,
     /// See [`Input::Complete`].
     has_received_incidents: bool,
@@ -211,7 +211,9 @@ impl Alerts {
     /// A target that has stayed in one state long enough stops flapping. An outage that has lasted
     /// too long stops being part of the flapping, and gets an alert of its own.
     fn expire_flapping(&mut self, now: Time, wall: Wall) {
-        // Forget the targets that have become stable, so that the end of their flapping is sent.
+        // Flapping ends in two places. `stable_at`, on the monotonic clock, holds back the recovery
+        // of a flapping warning that a sink has received. The loop below, on the wall clock,
+        // removes the flapping incident itself. The recovery is sent only after both.
         self.stable_at.retain(|_, until| *until > now);
         if let Some(until) = self.stable_at.values().min() {
             self.evaluate_at(*until);
@@ -222,9 +224,10 @@ impl Alerts {
             next_expiry = Some(next_expiry.map_or(at, |next| next.min(at)));
         };
         for (id, subject) in &mut self.subjects {
-            // Until `continues_until`, the current outage counts as one more short outage of the
-            // flapping target, and shares the alert of the earlier ones.
-            match subject.continues_until {
+            // Until this time, the current outage counts as one more short outage of the flapping
+            // target, and shares the alert of the earlier ones.
+            let shares_flapping_alert_until = subject.continues_until;
+            match shares_flapping_alert_until {
                 Some(at) if at > wall => note_expiry(at),
                 Some(_) => {
                     Arc::make_mut(subject).continues_until = None;
@@ -235,8 +238,8 @@ impl Alerts {
                 None => {}
             }
 
-            // A target that has kept its state until `look_at` no longer flaps.
-            match subject.look_at {
+            let flapping_ends_at = subject.look_at;
+            match flapping_ends_at {
                 Some(at) if at > wall => note_expiry(at),
                 Some(_) => end_flapping(Arc::make_mut(subject)),
                 None => {}
@@ -301,8 +304,8 @@ impl Alerts {
     /// Begins or continues the evaluations, dispatches each sink's messages, and publishes the
     /// status. Does nothing before the time that `deadline` returns.
     ///
-    /// The callback `is_any_target_failing` returns whether any target has failed a check but is not
-    /// marked as down yet. New alerts wait briefly for such a target, so that they can share a
+    /// The callback `is_any_target_failing` returns whether any target has failed a check but is
+    /// not marked as down yet. New alerts wait briefly for such a target, so that they can share a
     /// message.
     pub(crate) fn turn(&mut self, now: Time, wall: Wall, is_any_target_failing: &dyn Fn() -> bool) {
         let is_due = self.deadline().is_some_and(|at| at <= now);
@@ -313,7 +316,8 @@ impl Alerts {
         self.next_dispatch = None;
         self.silences.renew_budget();
 
-        // An evaluation may take several turns. A new one begins only after the last has ended.
+        // An evaluation may take several turns. A new one begins only after the last has ended. It
+        // discards the silences' backlog, which therefore needs no work in that turn.
         let is_evaluating = self.next_slice_at.is_some();
         if !is_evaluating && self.next_evaluation().is_some_and(|due| due <= now) {
             self.begin_evaluations(now, wall);
@@ -374,6 +378,12 @@ impl Alerts {
         if self.next_slice_at.is_none() {
             self.drop_healthy_subjects();
         }
+    }
+
+    /// Whether an incident that this node lacks has really ended. After a start, a stall or a
+    /// reconnection, it may be missing only because this node has not learned of it yet.
+    fn knows_all_incidents(&self, now: Time) -> bool {
+        self.has_received_incidents && now >= self.catch_up_until
     }
 
     /// Sets whether a config revision is waiting to be applied. While one is waiting, an unknown target does

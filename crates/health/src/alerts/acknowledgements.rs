@@ -120,23 +120,38 @@ impl<'a> Acknowledgements<'a> {
 /// a later one of the same kind and subject.
 fn is_same_incident(scope: &Scope, acknowledged_at: Wall, alert: &OpenAlert) -> bool {
     let subject = &alert.subject;
-    let kind = alert.id.kind.incident();
+    let incident_kind = alert.id.kind.incident();
     // For a certificate or a domain, `began` is the expiry, which a renewal changes.
-    let is_expiry_warning = kind.asset().is_some();
+    let is_expiry_warning = incident_kind.asset().is_some();
     if is_expiry_warning {
         return scope.began == alert.began;
     }
 
     let was_for_earlier_incident = subject
-        .incident(kind)
+        .incident(incident_kind)
         .is_some_and(|incident| scope.began < subject.floor(incident));
     if was_for_earlier_incident {
         return false;
     }
 
-    // Only for an outage does the floor suffice. Any other incident must also have begun before it
-    // was acknowledged. The start that was stored then counts too, in case the clocks differ.
-    alert.id.kind == AlertKind::Outage || alert.earliest_start <= scope.began.max(acknowledged_at)
+    // The floor suffices to tell a target's outages apart.
+    if alert.id.kind == AlertKind::Outage {
+        return true;
+    }
+
+    // Any other incident must also have begun before it was acknowledged. If clocks differ, the
+    // start that the acknowledgement has stored (`scope.began`) can be later than that.
+    let latest_allowed_start = scope.began.max(acknowledged_at);
+    alert.earliest_start <= latest_allowed_start
+}
+
+/// Whether `record` is about a gap but lacks `is_gap`, because an older release wrote it.
+///
+/// Such a gap is never acknowledged at a sink. After a rollback, the older release would reuse the
+/// gap's key if the target then went down, and an acknowledged key wakes nobody. A record with
+/// `is_gap` is safe, because it is stored with a spare key for that case.
+fn is_unmarked_gap(alert: &OpenAlert, record: &DeliveryRecord) -> bool {
+    alert.id.kind == AlertKind::Gap && !record.is_gap
 }
 
 impl Alerts {
@@ -200,8 +215,8 @@ impl Alerts {
 
     /// The alerts that pass acknowledgements on to a sink that supports them, such as a pager. The
     /// sink acknowledges a whole group at once, so a group is included only if operators have
-    /// acknowledged all of its open alerts. It then gets one alert for each member whose
-    /// acknowledgement the sink has not received yet.
+    /// acknowledged all of its open alerts, and none is an [unmarked gap](is_unmarked_gap). It then
+    /// gets one alert for each member whose acknowledgement the sink has not received yet.
     pub(super) fn due_acknowledgements(
         &self,
         sink: &Sink,
@@ -223,12 +238,7 @@ impl Alerts {
             let Some(alert) = self.alert_of(id, record.kind, wall) else {
                 return false;
             };
-            // A gap's record lacks `is_gap` if an older release wrote it. After a rollback, that
-            // release would send the outage after the gap under the same key. If the key were
-            // acknowledged, that outage would wake nobody. `record.rs` prevents this only for
-            // records with the flag.
-            let is_unmarked_gap = alert.id.kind == AlertKind::Gap && !record.is_gap;
-            !is_unmarked_gap && acknowledgements.suppress(&alert)
+            !is_unmarked_gap(&alert, record) && acknowledgements.suppress(&alert)
         };
         for &group in delivery.members.keys() {
             if !delivery.member_records(group).all(is_acknowledged) {
@@ -249,18 +259,18 @@ impl Alerts {
         alerts
     }
 
-    /// Whether the subject `id` no longer has an incident of this kind, and this node is
-    /// responsible for ending its alert at some sink. That is the sink's sender, or every node if
-    /// the sink was removed from the config.
+    /// Whether this node must end the acknowledgement of the subject `id`'s incident of this kind.
+    /// That is so if the incident is over, but some sink still has its record, and either:
+    ///
+    /// - This node is that sink's sender, and the recovery is due.
+    /// - The sink was removed from the config. It then has no sender, but its record remains, and
+    ///   could make the acknowledgement apply to the next incident.
     fn must_end_acknowledgement(&self, id: &str, kind: Kind, now: Time) -> bool {
         let is_over = self
             .subjects
             .get(id)
             .is_some_and(|subject| subject.incident(kind).is_none());
-        // After a start, a stall or a reconnection, an incident may be missing only because this
-        // node has not learned of it yet.
-        let knows_all_incidents = self.has_received_incidents && now >= self.catch_up_until;
-        if !is_over || !knows_all_incidents {
+        if !is_over || !self.knows_all_incidents(now) {
             return false;
         }
 
@@ -270,8 +280,8 @@ impl Alerts {
                 .iter()
                 .any(|record| record.kind == kind);
             let is_removed = !delivery.is_configured();
-            // A peer's record can arrive before the incident itself. The incident is then awaited,
-            // and no recovery is sent.
+            // A peer's record can arrive before its incident. No recovery is due while this node
+            // waits for that incident.
             let sends_recovery =
                 || self.is_sender(delivery) && !delivery.awaited_incidents.contains_key(id);
             has_record && (is_removed || sends_recovery())

@@ -50,19 +50,21 @@ struct Waiting {
 impl Waiting {
     /// The priority of the message for `alert`, or `None` if the alert is held back. An alert that
     /// is known to have been attempted is never held back.
-    fn priority_unless_held(&self, alert: &Alert, is_unattempted: bool) -> Option<Priority> {
+    fn priority_unless_held(&self, alert: &Alert, is_attempted: bool) -> Option<Priority> {
         let record = &alert.record;
-        let has_failed_again = is_unattempted && self.blocked.contains(&alert.incident());
+        // The subject has recovered and failed again, and neither alert has been attempted.
+        let is_in_blocked_pair = !is_attempted && self.blocked.contains(&alert.incident());
         let is_outage = record.kind == Kind::Outage;
-        let may_wait = is_unattempted && is_outage;
+        let may_wait = !is_attempted && is_outage;
         let is_reminder = record.delivery_count > 0 && record.is_delivered;
 
         match alert.act {
-            Act::Begins if has_failed_again => None,
+            // The alert about the new failure waits for the recovery from the earlier one.
+            Act::Begins if is_in_blocked_pair => None,
             Act::Begins if may_wait && self.holds_outages => None,
             Act::Begins if is_outage && !is_reminder => Some(Priority::Outage),
             // The alert about the new failure waits for this recovery, which makes it urgent.
-            Act::Ends if has_failed_again => Some(Priority::BlockingRecovery),
+            Act::Ends if is_in_blocked_pair => Some(Priority::BlockingRecovery),
             Act::Ends if may_wait && self.holds_recoveries => None,
             Act::Ends => Some(Priority::Recovery),
             Act::Begins | Act::Repeats | Act::Acknowledges => Some(Priority::Routine),
@@ -75,7 +77,7 @@ impl Waiting {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct BatchKey {
     priority: Priority,
-    /// See [`Batch::failures`].
+    /// How many attempts have failed or were doubtful; `None` unless the message is a retry.
     failures: Option<u32>,
     /// Some node has attempted to send the alerts.
     is_attempted: bool,
@@ -156,9 +158,13 @@ impl Alerts {
 
         let outages_waited = update_wait_timer(&mut delivery.outages_waiting_since, &problems, now);
         let holds_outages = outages_waited.is_some_and(|waited| {
+            // These alerts have been found and will soon be decided, so even an overdue alert waits
+            // for them.
             if are_more_alerts_imminent(sink, due, waited, wall) {
                 return true;
             }
+
+            // Any other alerts are only a guess, for which an overdue alert does not wait.
             if self.is_any_overdue(sink, &problems, wall) {
                 return false;
             }
@@ -182,7 +188,8 @@ impl Alerts {
     }
 
     /// Whether one of the alerts about `outages` has been due for [`OVERDUE`], which ends the wait
-    /// for further outages. Gaps and lost nodes do not count.
+    /// for further outages. Gaps and lost nodes do not count: they are reported only some time
+    /// after their start, so the start does not show since when their alert has been due.
     ///
     /// Only a cluster needs this. Each node that takes over the sending restarts the batching
     /// timer, which could delay an alert again and again.
@@ -191,10 +198,12 @@ impl Alerts {
             let Some(subject) = self.subjects.get(&alert.id) else {
                 return false;
             };
-            // An alert is due once the outage has lasted for the sink's delay (`after`). An outage
-            // that follows a gap has the gap's start, so also wait for the time at which the target
-            // went down (`since`).
-            let due_at = after(alert.record.began, sink.after).max(subject.since);
+            // An alert is due once the outage has lasted for the sink's delay, and the target is
+            // down. The latter can be later, because after a gap, `record.began` is the gap's
+            // start.
+            let sink_delay = sink.after;
+            let went_down_at = subject.since;
+            let due_at = after(alert.record.began, sink_delay).max(went_down_at);
             let is_failing_target = !subject.is_unchecked && !subject.is_node;
             is_failing_target && after(due_at, OVERDUE) <= wall
         };
@@ -229,17 +238,20 @@ impl Alerts {
         waiting: &Waiting,
     ) -> Option<BatchKey> {
         let record = &alert.record;
-        let is_unattempted = delivery.is_unattempted(alert);
-        let priority = waiting.priority_unless_held(alert, is_unattempted)?;
+        let is_attempted = delivery.is_attempted(alert);
+        let priority = waiting.priority_unless_held(alert, is_attempted)?;
 
-        // Doubtful attempts are stored in the record, so they count even if another node has made
-        // them.
+        // Use this node's own count of failures. If it has none, the doubtful attempts count as
+        // failures. They are stored in the record, and so include those of other nodes.
+        let own_failures = retry.map(|retry| retry.failures);
         let doubtful_attempts = alert.doubt().map(|doubt| doubt.attempts.into());
+        let failures = own_failures.or(doubtful_attempts);
+
         let is_keyed = sink.is_keyed && !Defect::GroupsShareAMessage.is_in(self.defect);
         Some(BatchKey {
             priority,
-            failures: retry.map(|retry| retry.failures).or(doubtful_attempts),
-            is_attempted: !is_unattempted,
+            failures,
+            is_attempted,
             retry_batch: retry.map(|retry| retry.batch_number),
             act: alert.act,
             kind: record.kind,
@@ -333,9 +345,12 @@ fn fill_queue(delivery: &mut Delivery, batches: BTreeMap<BatchKey, Vec<Alert>>) 
     }
 
     delivery.queue.make_contiguous().sort_by_key(|batch| {
-        // A lower `Priority` is more urgent. Rank `Routine` like `Recovery` here, so that a new
-        // warning does not wait behind recoveries that keep failing.
-        let urgency = batch.priority.min(Priority::Recovery);
+        // A lower `Priority` is more urgent. Warnings (`Routine`) rank with recoveries here, so
+        // that `retry` below puts a new warning before recoveries that keep failing.
+        let urgency = match batch.priority {
+            Priority::Routine => Priority::Recovery,
+            other => other,
+        };
         // First attempts (`None`) precede retries. Among retries that have failed equally often,
         // the smallest goes first, because it is the most likely to succeed.
         let retry = batch

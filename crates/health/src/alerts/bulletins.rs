@@ -403,14 +403,15 @@ fn period_id(record: &Record, span: Span) -> u64 {
 /// marked as sent, because it was delivered or is given up, or the record says when to try again.
 /// Also updates the sink's latest error and the time of its last delivery, which operators see.
 fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer) {
-    // Prepare for a retry whatever the answer is. If none follows, these values are never used.
+    // Assume that the attempt has failed. `failures`, `pause` and `reached` apply only to further
+    // attempts at this bulletin, so they do no harm if it was delivered.
     let previous = record.attempt.for_bulletin(id);
     let failures = previous.failures + 1;
     let mut attempt = Attempt {
         serial: record.attempt.serial + 1,
         id,
         failures,
-        pause: Duration::from_secs(1 << failures.min(16)).min(BULLETIN_RETRY_MAX),
+        pause: back_off(failures),
         reached: previous.reached,
         failure: None,
     };
@@ -448,16 +449,17 @@ fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: A
     record.trim();
 }
 
-/// Records that a bulletin needs no further attempt, as of the time `at`. Also advances
-/// `record.since`, before which updates are neither sent nor listed, so that the record stays
-/// small.
-fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
+/// The pause before the next attempt, which doubles with each of the bulletin's `failures`.
+fn back_off(failures: u32) -> Duration {
+    Duration::from_secs(1 << failures.min(16)).min(BULLETIN_RETRY_MAX)
+}
+
+/// Records that a bulletin needs no further attempt. Also advances `record.since`, before which
+/// updates are neither sent nor listed, so that the record stays small.
+fn mark_sent(record: &mut Record, news: News, wall: Wall) {
     match news {
         News::Post(post) => {
             record.posts.insert(post.id, post.at);
-            // If this node's clock were far ahead, `record.since` would move into the future, and
-            // no further update would be sent. So use the time of the post if that is earlier.
-            at = at.min(post.at);
         }
         News::Planned(period, replaced) => {
             mark_announced(record, &period);
@@ -468,7 +470,15 @@ fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
         News::Withdrawn(span) => mark_withdrawn(record, span),
     }
 
-    record.since = record.since.max(Wall(at.0 - AGE_MAX_MS));
+    let present = match news {
+        // If this node's clock were far ahead, `record.since` would move into the future, and no
+        // further update would be sent. So use the time of the post if that is earlier.
+        News::Post(post) => wall.min(post.at),
+        // Maintenance has no time of posting, so this node's clock is taken as it is.
+        News::Planned(..) | News::Withdrawn(_) => wall,
+    };
+    let cutoff = Wall(present.0 - AGE_MAX_MS);
+    record.since = record.since.max(cutoff);
 }
 
 fn mark_announced(record: &mut Record, period: &Planned) {

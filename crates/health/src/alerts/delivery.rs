@@ -98,9 +98,10 @@ pub(super) struct Delivery {
     pub(super) gaps_ended: BTreeMap<Arc<str>, Wall>,
     /// Since when new outage alerts have waited for others to be batched with them.
     pub(super) outages_waiting_since: Option<Time>,
-    /// Since when the sink's servers have failed this node's uplink tests.
+    /// Since when this node's link to the sink has been down or lossy, as of the last evaluation.
     pub(super) bad_link_since: Option<Time>,
-    /// No node has reached the sink for a long time, so many alerts may have piled up.
+    /// At the last evaluation, no node had reached the sink for so long that many alerts may have
+    /// piled up.
     pub(super) was_failing_for_long: bool,
     /// When this node resumes its regular calls to the sink after the sink was unreachable. This applies only
     /// to a dead man's switch, which is an external monitor that expects such calls.
@@ -357,16 +358,20 @@ impl Delivery {
 
     /// Whether no node is known to have attempted to send an alert.
     pub(super) fn is_unattempted(&self, alert: &Alert) -> bool {
+        !self.is_attempted(alert)
+    }
+
+    /// Whether some node is known to have attempted to send an alert.
+    pub(super) fn is_attempted(&self, alert: &Alert) -> bool {
         let record = &alert.record;
         // A record is stored before each first attempt, so an undelivered one means that a node has
         // tried.
         let has_undelivered_record =
             alert.act == Act::Begins && !alert.is_first && !record.is_delivered;
-        let is_attempted = has_undelivered_record
+        has_undelivered_record
             || record.is_partly_delivered()
             || alert.doubt().is_some()
-            || self.retries.get(alert).is_some();
-        !is_attempted
+            || self.retries.get(alert).is_some()
     }
 
     /// The stored record that `alert` updates, if there is one.

@@ -42,6 +42,7 @@ impl Alerts {
             if let Some(error) = self.bad_links.error(sink) {
                 delivery.retries.record_start(&batch);
                 self.apply_answer(sink, delivery, now, wall, &batch, &Answer::Refused(error));
+                // Only an evaluation queues the retry, and no input will arrive to cause one.
                 self.needs_evaluation = true;
             } else {
                 self.start_attempt(sink, delivery, now, wall, batch);
@@ -134,8 +135,9 @@ impl Alerts {
             (Act::Begins, Kind::Outage) => delivery.outages_waiting_since = None,
             (Act::Ends, Kind::Outage) => delivery.recoveries_waiting_since = None,
             _ => {
-                // Warnings have one timer per *collection*, which is their act and kind. A reminder
-                // belongs to no collection, so it resets no timer.
+                // Warnings and their recoveries have one timer per *collection* of alerts that wait
+                // for each other. Reminders, repeats and acknowledgements belong to none, so look
+                // for an alert that does. If the batch has no such alert, no timer is reset.
                 let collection = batch
                     .alerts
                     .iter()
@@ -147,9 +149,9 @@ impl Alerts {
         }
     }
 
-    /// Starts an attempt to send `batch`: notes the start for the retries and the batching, stores
-    /// the delivery records of new incidents, and builds the message. [`Self::send_ready_messages`]
-    /// hands the message over once those records are durable, or after [`SAFE_AFTER`].
+    /// Starts an attempt to send `batch`: stores the delivery records of new incidents, and builds
+    /// the message. [`Self::send_ready_messages`] hands the message over once those records are
+    /// durable, or after [`SAFE_AFTER`].
     fn start_attempt(
         &mut self,
         sink: &Sink,
@@ -159,6 +161,8 @@ impl Alerts {
         mut batch: Batch,
     ) {
         delivery.retries.record_start(&batch);
+        // Update each group's count of unsent recoveries before the message is built, because the
+        // recovery that leaves none closes the group.
         delivery.subtract_started_recoveries(&batch);
         self.reset_batching_timer(delivery, &batch);
 
@@ -166,13 +170,14 @@ impl Alerts {
 
         let message = self.message(sink, delivery, &batch, wall);
         batch.closes_group = message.items.iter().any(|item| item.closes_group);
+        let writes_deadline = now + SAFE_AFTER;
         delivery.attempts.push(Attempt {
             id: message.id,
             unsent: Some(Box::new(message)),
             batch,
             unconfirmed_writes,
             started: now,
-            deadline: now + SAFE_AFTER,
+            deadline: writes_deadline,
         });
     }
 

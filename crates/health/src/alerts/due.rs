@@ -73,7 +73,8 @@ pub(super) struct Due {
     pub(super) is_incomplete: bool,
     /// A silence has changed since the evaluation began.
     pub(super) have_silences_changed: bool,
-    /// An alert that the sink has not received is on hold until a check result confirms the incident.
+    /// A target's alert that the sink has not received is on hold until a check confirms the
+    /// incident.
     pub(super) has_pending: bool,
     /// Some alert waits for a check; see [`Subject::awaits_check`].
     pub(super) awaits_checks: bool,
@@ -132,8 +133,9 @@ impl Evaluation<'_> {
         self.find_recoveries_and_repeats(delivery, slice_size)
     }
 
-    /// Finds the due alerts about the open incidents of the next `slice_size` subjects, and notes
-    /// the silences that suppress others. Returns whether all subjects have now been visited.
+    /// Finds the due alerts about the open incidents of the next `slice_size` subjects. For an
+    /// alert that is due but silenced, notes the silence in [`Delivery::silenced_by`]. Returns
+    /// whether all subjects have now been visited.
     fn find_problems(&mut self, delivery: &mut Delivery, slice_size: usize) -> bool {
         let mut subjects = following(self.subjects, self.due.last_subject.as_deref());
         let mut records_by_id = Cursor::new(&delivery.records);
@@ -155,6 +157,7 @@ impl Evaluation<'_> {
         }
 
         self.due.last_subject = last.cloned();
+        // `record_to_send` has collected these, because it cannot change `delivery`.
         delivery.silenced_by.extend(self.due.silenced_by.drain(..));
         subjects.next().is_none()
     }
@@ -256,13 +259,15 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        // A pending incident is not sent until a check has confirmed it. If the sink has not
-        // received its alert yet, set `has_pending`. Otherwise, the sink would seem to have nothing
-        // left to send, and its failures would be cleared.
+        // A pending incident is not sent until it is confirmed. Whether the sink subscribes to it
+        // depends on the level that it will have then, so this precedes `is_for_sink`.
         if incident.level == PENDING {
             let is_sent = records
                 .iter()
                 .any(|record| record.is_delivered && record.is_about(subject, incident));
+            // Without `has_pending`, the sink would seem to have nothing left to send, and its
+            // failures would be cleared. It is only for alerts that wait for a check, and nodes are
+            // not checked.
             self.due.has_pending |= !is_sent && !subject.is_node;
             return None;
         }
@@ -283,7 +288,11 @@ impl Evaluation<'_> {
                 self.due.silenced_by.push((Arc::clone(id), title));
                 None
             }
-            Suppression::Silenced(_) | Suppression::Unknown => None,
+            // The sink has received an earlier alert, so this one, such as a reminder, names no
+            // silence.
+            Suppression::Silenced(_) => None,
+            // The silences have not been matched yet. A later evaluation decides.
+            Suppression::Unknown => None,
         }
     }
 
@@ -372,14 +381,16 @@ impl Evaluation<'_> {
             incident.kind == Kind::Outage && subject.is_unchecked && self.sink.repeat.is_none();
 
         // Any record that is about this incident has been outgrown, or no new one would be needed.
-        // A key is derived from the start, so the new record needs a different start. Take 1 ms
-        // after the latest of them, or after the incident's earliest possible start (`floor`).
-        // Every node thus finds the same new key without reading a clock.
+        // A key is derived from the start, so the new record needs a different start. It is
+        // computed without reading a clock, so that every node finds the same key.
         let outgrown = records
             .iter()
             .filter(|record| record.is_about(subject, incident));
-        if let Some(began) = outgrown.map(|record| record.began).max() {
-            record.began = after(began.max(incident.floor), Duration::from_millis(1));
+        if let Some(latest_start) = outgrown.map(|record| record.began).max() {
+            // The record of a flapping target may predate this outage's `floor`. The new one must
+            // not, or it would count as that of an earlier outage once this one has lasted.
+            let used_until = latest_start.max(incident.floor);
+            record.began = after(used_until, Duration::from_millis(1));
         }
         record
     }
@@ -407,11 +418,11 @@ impl Evaluation<'_> {
         outage: &Incident,
     ) -> bool {
         // Count the earlier outages of a flapping target towards the delay. A target that is down
-        // most of the time, but never for long, would otherwise never be reported as down.
+        // most of the time, but never for long, would otherwise never be reported as down. A gap
+        // does not continue those outages, because the target may be healthy.
         let mut delay = self.sink.after;
-        if !subject.is_unchecked
-            && let Some(flapping) = self.unsilenced_flapping(id, subject)
-        {
+        let is_gap = subject.is_unchecked;
+        if !is_gap && let Some(flapping) = self.unsilenced_flapping(id, subject) {
             delay = delay.saturating_sub(flapping.downtime);
         }
 
@@ -422,7 +433,8 @@ impl Evaluation<'_> {
         // An alert that is almost due already suppresses the alerts of the target's dependents.
         // Otherwise, a dependent that went down slightly earlier would be reported before its
         // cause.
-        let is_imminent = after(outage.began, delay) <= after(self.wall, DEPENDENCY_WAIT);
+        let due_at = after(outage.began, delay);
+        let is_imminent = due_at <= after(self.wall, DEPENDENCY_WAIT);
         if is_imminent && !subject.is_node {
             self.due.imminent.insert(Arc::clone(id));
         }
@@ -445,9 +457,13 @@ impl Evaluation<'_> {
     /// Decides whether to resend an incident that has the delivery record `sent`, and returns the
     /// record for the new alert.
     ///
-    /// All recipients get it again if its delivery is not confirmed, if the incident has become
-    /// more severe, or if a reminder is due. Otherwise, only those that the last message missed get
-    /// it.
+    /// All recipients get it again in three cases. Otherwise, only those that the last message
+    /// missed get it.
+    ///
+    /// - Its delivery is not confirmed. That is a retry, which is sent even outside the sink's
+    ///   hours.
+    /// - The incident has become more severe, and the sink's hours allow a new alert.
+    /// - A reminder is due, which is never so outside the sink's hours.
     fn record_to_resend(
         &mut self,
         delivery: &Delivery,
@@ -463,23 +479,26 @@ impl Evaluation<'_> {
             // `delivery_count` counts the earlier deliveries. Reset it when an unconfirmed outage
             // is confirmed, so that the message reads as a new alert and not as a reminder.
             let is_newly_confirmed = is_worse && incident.kind == Kind::Outage;
+            let delivery_count = if is_newly_confirmed {
+                0
+            } else {
+                sent.delivery_count
+            };
             return Some(DeliveryRecord {
                 level: incident.level,
-                delivery_count: if is_newly_confirmed {
-                    0
-                } else {
-                    sent.delivery_count
-                },
+                delivery_count,
+                // This is a new message, which has reached nobody yet.
                 reached: Vec::new(),
                 reached_is_for_recovery: false,
+                // It also serves as the one resend that a record from a backup needs.
                 is_restored: false,
                 ..*sent
             });
         }
 
-        // Keep `reached`, so that only the remaining recipients get the message. The partial
-        // delivery has added 1 to `delivery_count`, and this delivery will add 1 again. Subtract 1,
-        // because both are the same message.
+        // Complete the last message: keep `reached`, so that only the remaining recipients get it.
+        // Every delivery adds 1 to `delivery_count`, even a partial one. Take that back, so that
+        // the message is counted only once.
         sent.is_partly_delivered().then(|| DeliveryRecord {
             delivery_count: sent.delivery_count.saturating_sub(1),
             ..sent.clone()
@@ -507,8 +526,8 @@ impl Evaluation<'_> {
                 .is_some_and(|span| self.has_lasted(sent.sent_at, span))
     }
 
-    /// Whether the sink learns of an expired certificate or domain through the target's outage, so
-    /// that the warning about the expiry would only repeat it.
+    /// Whether the warning about an expired certificate or domain is withheld, because the sink
+    /// learns of the expiry through the target's outage, or because it is too early to tell.
     ///
     /// The warning is then merely not sent. Its incident stays open, because ending it would tell
     /// the sink that the certificate or domain was renewed.
@@ -535,11 +554,15 @@ impl Evaluation<'_> {
             .records(id)
             .iter()
             .any(|record| record.is_about(subject, outage));
-        if is_sent || outage.level == PENDING {
+        if is_sent {
+            return true;
+        }
+        // Whether the sink gets a pending outage is known only after its check, so wait for that.
+        if outage.level == PENDING {
             return true;
         }
 
-        // The outage has not been sent, so it replaces the warning only if it will be.
+        // The outage is decided but unsent, so it replaces the warning only if it will be sent.
         self.is_for_sink(subject, outage)
             && self.suppression(id, subject, Kind::Outage) == Suppression::Clear
     }

@@ -29,6 +29,7 @@
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
+use ownership::Member;
 
 use super::delivery::{Alert, Delivery};
 use super::due::{Due, Evaluation};
@@ -36,16 +37,24 @@ use super::record::NO_GROUP;
 use super::retry::Retries;
 use super::sender::{FAILING_MARK, Failure, REJECTED_MARK, THROTTLED_MARK};
 use super::silences::{Query, Suppression};
-use super::{Act, Alerts, DeliveryRecord, Hours, SLICE_EVERY, Sink, after, node_of_fault};
+use super::{
+    Act, Alerts, DeliveryRecord, Hours, SLICE_EVERY, Sink, UsableSinks, after, node_of_fault,
+};
 use crate::defect::Defect;
 use crate::timing::{BACKLOG, LOSSY_MAX, POLL_EVERY, SETTLE};
+
+/// After a failure of this length, alerts may have piled up.
+const LONG_FAILURE: Duration = SETTLE;
+/// How long dead man's switches are not called after such a failure, so that those alerts are sent
+/// first.
+const SWITCH_SUSPENSION: Duration = BACKLOG;
 
 impl Alerts {
     /// Begins an evaluation for a sink, if this node is its sender.
     ///
-    /// Every node first discards the sink's queue and applies the timers that have run out. If it
-    /// knows all incidents, it then updates the stored failures, which decide who the sender is.
-    /// Only the sender goes on to schedule the periodic repeats and to start the search, which
+    /// Every node first discards the sink's queue and updates its timers. If it knows all
+    /// incidents, it then updates the stored failures, which decide who the sender is. Only the
+    /// sender goes on to schedule the periodic repeats and to start the search, which
     /// [`Self::continue_evaluation`] runs.
     pub(super) fn begin_evaluation(
         &mut self,
@@ -55,18 +64,20 @@ impl Alerts {
         wall: Wall,
     ) {
         self.discard_previous_evaluation(delivery);
+        // Stop waiting for incidents that a peer's record has announced, but that have not come.
         self.expire_awaited_incidents(sink, delivery, now);
-        self.suspend_switches_after_failure(sink, delivery, now, wall);
+        // Alerts pile up during a failure. Until they are sent, do not claim that alerting works.
+        self.suspend_switch_after_bad_link(sink, delivery, now);
+        self.suspend_all_switches_after_failure(delivery, now, wall);
 
-        // After a start, a stall or a reconnection, a missing incident would be mistaken for a
-        // recovery. Try again later.
-        let may_lack_incidents = !self.has_received_incidents || now < self.catch_up_until;
-        if may_lack_incidents {
+        // A missing incident would be mistaken for a recovery. Try again later.
+        if !self.knows_all_incidents(now) {
             self.evaluate_at(self.catch_up_until.max(now + POLL_EVERY));
             return;
         }
 
-        // The stored failures decide which node sends, so update them first.
+        // The stored failures decide which node sends, so update them first. A node also gets one
+        // if it should not send, because its release is too old or its link is lossy.
         self.expire_oldest_failure(sink, delivery, now);
         self.exclude_older_releases(sink, delivery, now, wall);
         self.defer_to_peers(sink, delivery, now, wall);
@@ -118,9 +129,11 @@ impl Alerts {
         }
     }
 
-    /// How much longer to wait for the incident of `id`, before the recovery of its `records` is
-    /// sent. This is zero unless the link to some peer is lossy, and the recovery may be wrong
-    /// without that peer's delayed writes.
+    /// How much longer the recovery waits, when a peer's `records` about `id` have arrived but this
+    /// node sees no such incident.
+    ///
+    /// This is zero unless the link to some peer is lossy, and a write that is still on its way may
+    /// show that the recovery is wrong.
     fn extra_wait_for_lossy_peer(&self, id: &str, records: &[DeliveryRecord]) -> Duration {
         if !self.has_lossy_peer {
             return Duration::ZERO;
@@ -128,8 +141,9 @@ impl Alerts {
 
         // No check on this node would find a peer's fault, so only that peer can report it.
         let is_unknown_fault = node_of_fault(id).is_some() && !self.subjects.contains_key(id);
-        // If the peer's attempt has failed, it has deleted the record, and that deletion may still
-        // be on its way. The sink would then get a recovery for an alert that it never saw.
+        // A count of 0 means that the peer wrote the record before an attempt whose result is not
+        // known here. If that attempt has failed, the record's deletion is still on its way, and
+        // the sink would get a recovery for an alert that it never saw.
         let is_never_delivered = records.iter().all(|record| record.delivery_count == 0);
         if is_unknown_fault || is_never_delivered {
             LOSSY_MAX
@@ -138,45 +152,43 @@ impl Alerts {
         }
     }
 
-    /// Suspends the calls to dead man's switches for [`BACKLOG`] when a sink works again after
-    /// failing for at least [`SETTLE`]. The calls would claim that alerting works, which is not
-    /// true until the alerts that have piled up are sent.
-    ///
-    /// The calls are suspended until `switches_suspended_until`. [`Delivery`] has that field for
-    /// one sink, and [`Alerts`] for all sinks.
-    fn suspend_switches_after_failure(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        now: Time,
-        wall: Wall,
-    ) {
-        // If this node's own link to the sink has recovered, suspend the calls to this sink only.
+    /// Suspends this node's calls to `sink`, if that is a dead man's switch, when its link to the
+    /// sink works again after being down or lossy for long.
+    fn suspend_switch_after_bad_link(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         let is_link_bad = self.bad_links.error(sink).is_some() || self.bad_links.is_lossy(sink);
         if is_link_bad {
             delivery.bad_link_since.get_or_insert(now);
         } else if let Some(since) = delivery.bad_link_since.take()
-            && now.since(since) >= SETTLE
+            && now.since(since) >= LONG_FAILURE
         {
-            delivery.switches_suspended_until = now + BACKLOG;
+            delivery.switches_suspended_until = now + SWITCH_SUSPENSION;
         }
 
-        // If the sink has recovered after no node could reach it, suspend the calls to every sink.
-        // `has_backlog` still says whether it had been failing for long at the previous evaluation.
+        // Evaluate again when the suspension ends, so that its end is published.
+        if delivery.switches_suspended_until > now {
+            self.evaluate_at(delivery.switches_suspended_until);
+        }
+    }
+
+    /// Suspends the calls to all dead man's switches when the sink of `delivery` works again, after
+    /// no node could reach it for long.
+    fn suspend_all_switches_after_failure(
+        &mut self,
+        delivery: &mut Delivery,
+        now: Time,
+        wall: Wall,
+    ) {
         let failure = delivery.failures.get(FAILING_MARK);
         let has_just_recovered = delivery.was_failing_for_long && failure.is_none();
         if has_just_recovered {
-            self.all_switches_suspended_until = now + BACKLOG;
+            self.all_switches_suspended_until = now + SWITCH_SUSPENSION;
         }
         delivery.was_failing_for_long =
-            failure.is_some_and(|failure| after(failure.at, SETTLE) <= wall);
+            failure.is_some_and(|failure| after(failure.at, LONG_FAILURE) <= wall);
 
-        // Evaluate again when a suspension ends, so that its end is published.
+        // Evaluate again when the suspension ends, so that its end is published.
         if self.all_switches_suspended_until > now {
             self.evaluate_at(self.all_switches_suspended_until);
-        }
-        if delivery.switches_suspended_until > now {
-            self.evaluate_at(delivery.switches_suspended_until);
         }
     }
 
@@ -256,12 +268,15 @@ impl Alerts {
         wall: Wall,
         is_any_target_failing: &dyn Fn() -> bool,
     ) {
+        // Count the recoveries before any are dropped. A dropped one may still be due, so the
+        // others must not close its group.
         delivery.recount_unsent_recoveries(&due.alerts);
         self.drop_unreliable_alerts(sink, delivery, &mut due, now, wall);
         if let Some(next) = due.next_due_at {
             self.evaluate_at_wall(now, wall, next);
         }
 
+        // A failed first attempt may have deleted the record, and with it the alert's group.
         restore_groups_of_retries(delivery, &mut due.alerts);
 
         // Add the alerts that are about whole groups: the recovery that closes a group, and the
@@ -371,6 +386,13 @@ impl Alerts {
         }
     }
 
+    /// Whether the link to the sink is still lossy, and this node's stored failure is one that does
+    /// not count against the sink, as [`Self::defer_to_peers`] stores it.
+    fn is_deferring_to_peers(&self, sink: &Sink, delivery: &Delivery) -> bool {
+        let own_failure = delivery.failures.get(&self.me);
+        own_failure.is_some_and(|failure| failure.spares_sink) && self.bad_links.is_lossy(sink)
+    }
+
     /// Stops nodes that run older releases from becoming the sender, by storing a [`Failure`] in
     /// the name of each. Those releases do not know gaps, or targets that only some zones check,
     /// and would send false recoveries for both. They do know to give way after a failure.
@@ -383,13 +405,16 @@ impl Alerts {
         now: Time,
         wall: Wall,
     ) {
-        let older: Vec<Arc<str>> = self
-            .members
+        let is_too_old = |member: &Member, published: &UsableSinks| {
+            let lacks_gaps = !published.supports_gaps;
+            let lacks_zones = self.needs_zones && !member.supports_zones;
+            lacks_gaps || lacks_zones
+        };
+        // A standalone node has no list of members.
+        let members = self.members.as_deref().unwrap_or_default();
+        let older: Vec<Arc<str>> = members
             .iter()
-            .flatten()
-            .filter(|(member, able)| {
-                !able.supports_gaps || (self.needs_zones && !member.supports_zones)
-            })
+            .filter(|(member, published)| is_too_old(member, published))
             .map(|(member, _)| Arc::clone(&member.name))
             .collect();
         let first_up_to_date = delivery.senders.iter().find(|node| !older.contains(node));
@@ -425,22 +450,17 @@ impl Alerts {
     /// Resets the retries, and deletes this node's failure and the marks, when nothing is left to
     /// send. Normally, a successful delivery does that. But if the failed alerts are no longer due,
     /// there may be no delivery for days, and the sink would be shown as failing meanwhile.
+    ///
+    /// This node's failure stays while it leaves the sending to peers because of a lossy link.
     fn clear_failures_when_idle(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         delivery.retries = Retries::default();
         if let Some(pause) = &mut delivery.requested_pause {
-            // Setting `spares_sink` stops the sink from counting as failing, but keeps its
-            // requested pause.
+            // The pause that the sink has requested still applies, but no longer shows it as
+            // failing.
             pause.failure.spares_sink = true;
         }
 
-        // The failure that `defer_to_peers` has stored must stay while the link is lossy. It is
-        // about this node and not about the sink, so it has `spares_sink` set.
-        let is_deferring = delivery
-            .failures
-            .get(&self.me)
-            .is_some_and(|failure| failure.spares_sink)
-            && self.bad_links.is_lossy(sink);
-        if !is_deferring {
+        if !self.is_deferring_to_peers(sink, delivery) {
             self.clear_own_failure(sink, delivery, now);
         }
 
@@ -462,6 +482,8 @@ impl Alerts {
                 alert.act == Act::Ends && self.is_needless_recovery(sink, delivery, alert);
             if is_needless {
                 delivery.remove_record(&alert.id, &alert.record);
+                // If a delivered recovery was kept in order to close the group later, delete that
+                // too, or every evaluation would find it again.
                 self.forget_closing_recovery(sink, delivery, alert.record.group);
                 self.write_records(sink, delivery, &alert.id);
             }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
-use base::{Time, Wall};
+use base::{Duration, Time, Wall};
 use model::State;
 
 use super::{Fault, Incident, Kind, Subject, fault_id};
@@ -22,6 +22,10 @@ use crate::timing::{FAULT_GRACE, GATHER, NEWS_MAX};
 
 /// The longest description, in bytes.
 const TEXT_MAX: usize = 2_000;
+
+/// How long the entry of a node that is not a member is kept. The entry may arrive before the news
+/// that its node has joined, and this is the longest wait for such news.
+const ORPHAN_GRACE: Duration = NEWS_MAX;
 
 /// The tag of the field that holds one fault in a stored entry.
 const FAULT_TAG: u64 = 1;
@@ -94,7 +98,8 @@ impl Faults {
             match (&report.text, entry.get_mut(fault)) {
                 // A published fault continues, perhaps with another description.
                 (Some(text), Some((_, published_text))) => *published_text = Arc::clone(text),
-                // A new fault has lasted long enough to be published.
+                // A new fault has lasted long enough to be published, and no peer's warning covers
+                // it.
                 (Some(text), None)
                     if lasted >= FAULT_GRACE && !self.is_published_by_peer(*fault, text) =>
                 {
@@ -106,7 +111,8 @@ impl Faults {
                 (None, Some(_)) if report.is_over(now) => {
                     entry.remove(fault);
                 }
-                // The fault is too recent, a duplicate, only just gone, or was never published.
+                // The fault is too recent, covered by a peer, only just gone, or was never
+                // published.
                 (Some(_), None) | (None, _) => {}
             }
         }
@@ -146,14 +152,20 @@ impl Faults {
             if before.get(&fault) == entry.get(&fault) {
                 continue;
             }
+            let id = fault_id(node, fault);
+            if is_removed {
+                subjects.push((id, None));
+                continue;
+            }
+
             let mut subject = match entry.get(&fault) {
                 Some((began, text)) => subject_with_fault(node, fault, *began, text),
-                // The fault is over. A subject that is up and has no incident ends the warning.
-                None => Subject::returned_node(node, wall),
+                None => subject_without_fault(node, wall),
             };
+            // `rises_in` is how long a recovery takes to show. It delays only the recoveries of
+            // outages, so it has no effect here; `warning_wait` times those of faults.
             subject.rises_in = GATHER;
-            let subject = (!is_removed).then(|| Arc::new(subject));
-            subjects.push((fault_id(node, fault), subject));
+            subjects.push((id, Some(Arc::new(subject))));
         }
 
         if !is_removed {
@@ -168,7 +180,7 @@ impl Faults {
     }
 
     /// Notes which nodes have an entry but are not members, for example after a rename. Returns
-    /// those for which that has been so for [`NEWS_MAX`], whose entries are to be deleted.
+    /// those for which that has been so for [`ORPHAN_GRACE`], whose entries are to be deleted.
     pub(crate) fn track_orphans(
         &mut self,
         now: Time,
@@ -181,7 +193,7 @@ impl Faults {
             .collect();
 
         let all = self.orphans.iter();
-        let expired = all.filter(|(_, since)| now.since(**since) >= NEWS_MAX);
+        let expired = all.filter(|(_, since)| now.since(**since) >= ORPHAN_GRACE);
         expired.map(|(node, _)| Arc::clone(node)).collect()
     }
 }
@@ -201,6 +213,12 @@ fn subject_with_fault(node: &Arc<str>, fault: Fault, began: Wall, text: &Arc<str
         incidents: [Incident::warning(Kind::Fault(fault), began)].into(),
         ..Subject::lost_node(node, began, "")
     }
+}
+
+/// The subject for a node whose fault is over. It is up and has no incident, which ends the
+/// warning.
+fn subject_without_fault(node: &Arc<str>, wall: Wall) -> Subject {
+    Subject::returned_node(node, wall)
 }
 
 fn encode(entry: &Entry) -> Vec<u8> {

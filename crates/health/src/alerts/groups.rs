@@ -119,7 +119,8 @@ impl Groups {
         }
     }
 
-    /// Adds the delivery record of an outage to the summary of its group.
+    /// Adds the delivery record of an outage to the summary of its group, and to the index in which
+    /// new outages look for a group to join.
     pub(super) fn add(&mut self, record: &DeliveryRecord, subject: &Subject) {
         let group = self.by_key.entry(record.group).or_default();
         group.size += 1;
@@ -130,10 +131,12 @@ impl Groups {
             group.first_failed_at = earlier(group.first_failed_at, Some(onset.failed_at));
             group.last_passed_at = group.last_passed_at.max(Some(onset.passed_at));
         }
+        // No confirmation will follow if the target is down now, or if the sink was told so before.
         group.has_unconfirmed_member |= subject
             .incident(Kind::Outage)
             .is_some_and(|outage| outage.level.max(record.level) < CERTAIN);
 
+        // Save the work if no outage will search the index.
         if self.has_new_outages {
             self.by_cause.add(record, subject);
         }
@@ -199,6 +202,7 @@ impl Groups {
                 if !alert.record.has_group() {
                     self.try_join(alert, subject, subjects, delivery, wall);
                 }
+                // The result says whether the alert is a change, and so is taken out.
                 self.add_to_wait_if_change(sink, delivery, alert, subject, wall)
             })
             .collect()
@@ -215,7 +219,7 @@ impl Groups {
         subject: &Subject,
         wall: Wall,
     ) -> bool {
-        if !delivery.is_unattempted(alert) {
+        if delivery.is_attempted(alert) {
             return false;
         }
         let Some(group) = self.by_key.get_mut(&alert.record.group) else {
@@ -238,6 +242,7 @@ impl Groups {
     /// Reduces `by_cause` to the groups that a new outage can still join, and prepares it for
     /// searching.
     fn index_joinable_groups(&mut self, delivery: &Delivery, alerts: &[Alert], wall: Wall) {
+        // Without new outages, `by_cause` is empty and is not searched.
         if !self.has_new_outages {
             return;
         }
@@ -245,9 +250,7 @@ impl Groups {
         // A group is closing if it is no longer open and one of its recoveries has been attempted
         // or is in flight. The sink may then have closed the key already, and a key is never opened
         // twice, so a new outage must not join.
-        let attempted = alerts
-            .iter()
-            .filter(|alert| !delivery.is_unattempted(alert));
+        let attempted = alerts.iter().filter(|alert| delivery.is_attempted(alert));
         let closing: BTreeSet<u64> = attempted
             .chain(delivery.in_flight())
             .filter(|alert| alert.act == Act::Ends)
@@ -256,8 +259,9 @@ impl Groups {
             .collect();
 
         let is_joinable = |key| {
-            let sharing = &self.by_key[&key].sharing;
-            !closing.contains(&key) && sharing.ring_for_joiner(wall).is_some()
+            // A group gives out its ring until its recheck is due.
+            let accepts_joiners = self.by_key[&key].sharing.ring_for_joiner(wall).is_some();
+            accepts_joiners && !closing.contains(&key)
         };
         self.by_cause.index(is_joinable);
     }
@@ -272,9 +276,9 @@ impl Groups {
         delivery: &Delivery,
         wall: Wall,
     ) {
-        // A target that is already a member has this first alert because it needs a new key, so it
-        // must not join the same group again. Nor may a target join if another explanation for its
-        // failure, such as a silence, has ended since the group's first message.
+        // A member gets another first alert only when it must ring again, so it must not rejoin its
+        // own group. Nor may a target join if another explanation for its failure, such as a
+        // silence, has ended since the group's first message.
         let own_records = delivery.records(&alert.id);
         let may_join = |key: &u64| {
             let is_member = own_records.iter().any(|record| record.group == *key);
@@ -289,13 +293,11 @@ impl Groups {
         };
 
         let group = &self.by_key[&key];
+        // The index has only groups that it is not too late to join, so there is a ring.
         if let Some(ring) = group.sharing.ring_for_joiner(wall) {
             alert.record.group = key;
             alert.record.ring = ring;
-            // After a rollback, an older release would send the outage that follows a gap under the
-            // gap's key. If that key is acknowledged, the outage would wake nobody. The flag makes
-            // `record.rs` store a second record that prevents this.
-            alert.record.is_acknowledged = alert.record.is_gap && group.is_acknowledged;
+            alert.record.is_acknowledged = needs_spare_key(&alert.record, group);
         }
     }
 
@@ -308,17 +310,20 @@ impl Groups {
         let mut next = None;
         for (key, group) in &self.by_key {
             let sharing = &group.sharing;
-            // The end matters only if some target has joined the group, or is about to.
-            let has_joiners = sharing.has_joiner_without_recheck() || group.alert_wait.is_some();
-            if !has_joiners || Defect::SharingNeverEnds.is_in(self.defect) {
+            // The end of the sharing matters only to a target that has joined but has no time for
+            // its recheck yet, or whose alert still waits and may join.
+            let needs_recheck_time = sharing.has_joiner_without_recheck();
+            let has_waiting_alert = group.alert_wait.is_some();
+            let does_end_matter = needs_recheck_time || has_waiting_alert;
+            // A `Defect` is a deliberate bug, which tests enable to prove that they would notice
+            // it.
+            if !does_end_matter || Defect::SharingNeverEnds.is_in(self.defect) {
                 continue;
             }
 
-            // The recheck has no time while the sharing lasts.
+            // This is `None` while the sharing lasts.
             let recheck_at = sharing.recheck_at(wall);
-            if sharing.has_joiner_without_recheck()
-                && let Some(at) = recheck_at
-            {
+            if needs_recheck_time && let Some(at) = recheck_at {
                 delivery.rechecks.insert(*key, at);
             }
 
@@ -329,6 +334,16 @@ impl Groups {
         }
         next
     }
+}
+
+/// Whether the record of a target that joins `group` must be marked as acknowledged from the start,
+/// which causes it to be stored with a spare key for older releases.
+///
+/// Only a gap needs that. After a rollback, an older release would reuse the gap's key if the
+/// target then went down, and an acknowledged key wakes nobody. With a spare key, it uses that one
+/// instead. Any other record is marked only when its own acknowledgement is delivered.
+const fn needs_spare_key(joiner: &DeliveryRecord, group: &Group) -> bool {
+    joiner.is_gap && group.is_acknowledged
 }
 
 /// Forgets the end of each gap whose recovery has been delivered, or whose target has another
@@ -343,8 +358,9 @@ fn forget_ended_gaps(delivery: &mut Delivery, subjects: &BTreeMap<Arc<str>, Arc<
 /// When the target of the due recovery `alert` recovered, which is when that recovery begins to
 /// wait. For a gap, this time is also noted in `delivery.gaps_ended`.
 ///
-/// Returns `None` if the recovery must not wait, because the target was deleted or is not up. If it
-/// has failed again, for example, its next alert cannot be sent before this recovery.
+/// Returns `None` if the recovery must not wait, because the target was deleted, is not up, or is
+/// in a new gap. If it has failed again, for example, its next alert cannot be sent before this
+/// recovery.
 fn recovered_at(
     alert: &Alert,
     subject: &Subject,
@@ -360,12 +376,15 @@ fn recovered_at(
     if came_up_after_alert {
         return Some(subject.since);
     }
-    if subject.incident(Kind::Outage).is_some() {
+
+    // The target has counted as up all along, so the alert was about a gap. A gap does not change
+    // the state, so an outage of a target that is up is another gap.
+    let is_in_new_gap = subject.incident(Kind::Outage).is_some();
+    if is_in_new_gap {
         return None;
     }
 
-    // The target has counted as up all along, so the alert was about a gap. No status records the
-    // end of a gap, so use the time at which this node first saw it.
+    // No status records the end of a gap, so use the time at which this node first saw it.
     let ended_at = delivery
         .gaps_ended
         .entry(Arc::clone(&alert.id))
@@ -386,19 +405,22 @@ impl Group {
         self.recovery_wait = Some(wait.merged_with(self.recovery_wait));
     }
 
-    /// Extends the wait of the group's alerts by `alert`, and returns true, if its target joins the
-    /// group or is now confirmed as down. Returns false for any other alert, such as a reminder.
-    /// `sink_delay` is the sink's setting `after`, which delays the first alert about an outage.
+    /// Extends the wait of the group's alerts by `alert`, and returns true, if that alert may wait:
+    /// its target joins the group, or is confirmed as down while other members may still follow.
+    /// Reminders and alerts about jobs never wait.
+    ///
+    /// `sink_delay` is the time by which the sink delays the first alert about an outage.
     fn extend_alert_wait(
         &mut self,
         alert: &Alert,
         subject: &Subject,
         sink_delay: Duration,
     ) -> bool {
-        // `delivery_count` counts the deliveries, and is reset when an unconfirmed outage is
-        // confirmed. A confirmation is worth delaying only if those of other members may follow.
-        let is_confirmation = alert.record.delivery_count == 0;
-        let may_wait = alert.is_first || (is_confirmation && self.has_unconfirmed_member);
+        // A first alert that already has a group is joining it.
+        let is_joining = alert.is_first;
+        // `delivery_count` is reset when an unconfirmed outage is confirmed.
+        let is_confirmation = !is_joining && alert.record.delivery_count == 0;
+        let may_wait = is_joining || (is_confirmation && self.has_unconfirmed_member);
         if !may_wait {
             return false;
         }
@@ -407,11 +429,13 @@ impl Group {
             return false;
         };
 
-        let delay = if alert.is_first {
+        let delay = if is_joining {
             sink_delay
         } else {
             Duration::ZERO
         };
+        // The alert is not due before the target has entered its current state. For a confirmation,
+        // or after a gap, that is later than the record's start.
         let became_due = after(alert.record.began, delay).max(subject.since);
         let cause_began = self.cause_began_at(onset.failed_at);
         let wait = Wait {
@@ -455,20 +479,24 @@ impl Group {
 /// The latest time until which an alert about `subject` waits for alerts about other targets with
 /// the same cause and the same settings. `delay` is by how much the sink delays those alerts.
 fn alert_deadline(subject: &Subject, cause_began: Wall, became_due: Wall, delay: Duration) -> Wall {
-    // All such targets are down within `down_within`, and their nodes report within `GATHER`.
+    // `down_within` is the longest time from a failure until the target is marked as down. The
+    // nodes then report within `GATHER`.
     let all_due_by = after(cause_began, subject.down_within + GATHER + delay);
     // If even this alert is later than that, checks were missed, and the others may be late too.
-    // Give them a short time for one more check.
-    let deadline = if all_due_by < became_due {
-        after(became_due, subject.falls_in.min(BATCH_WAIT_MAX))
+    // Give them a short time for one more check, which has a result within `falls_in`.
+    let one_more_check = subject.falls_in.min(BATCH_WAIT_MAX);
+    let were_checks_missed = all_due_by < became_due;
+    let expected_by = if were_checks_missed {
+        after(became_due, one_more_check)
     } else {
         all_due_by
     };
 
     // `down_within` allows for long timeouts. But targets that fail in the same way go down within
-    // one interval of each other, so a longer wait would be useless.
-    let spread = (subject.interval + GATHER).max(OVERDUE);
-    deadline.min(after(became_due, spread))
+    // one interval of each other, so a longer wait would be useless. Any alert may wait for
+    // `OVERDUE`, so there is no need to cut a wait shorter than that.
+    let longest_wait = (subject.interval + GATHER).max(OVERDUE);
+    expected_by.min(after(became_due, longest_wait))
 }
 
 fn earlier(one: Option<Wall>, other: Option<Wall>) -> Option<Wall> {

@@ -193,7 +193,9 @@ impl Alerts {
             (None, None) => None,
         };
 
-        self.note_subject_changed(&id, subject.as_deref());
+        // The queued alerts describe the old state, so they wait for the next evaluation.
+        self.hold_back_alerts_about(&id);
+        self.stop_awaiting_if_arrived(&id, subject.as_deref());
         self.track_stability(now, &id, before.as_deref(), subject.as_deref());
         if before != subject {
             // The cached answers to which silences match the subject may be wrong now.
@@ -215,20 +217,23 @@ impl Alerts {
         }
     }
 
-    /// Holds back the queued alerts about a subject that has changed, until the next evaluation.
-    ///
+    /// Holds back every sink's queued alerts about the subject `id`, until the next evaluation.
+    fn hold_back_alerts_about(&mut self, id: &Arc<str>) {
+        for delivery in self.deliveries.values_mut() {
+            if delivery.sink.is_some() {
+                delivery.hold_back_queued_alerts(id);
+            }
+        }
+    }
+
     /// If a peer's delivery record has arrived before its incident, the sink has been waiting for
     /// that incident (`awaited_incidents`). Ends that wait once each record has its incident.
-    fn note_subject_changed(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
+    fn stop_awaiting_if_arrived(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
         let has_incident = |record: &DeliveryRecord| {
             subject.is_some_and(|subject| subject.incident(record.kind).is_some())
         };
         for delivery in self.deliveries.values_mut() {
-            if delivery.sink.is_none() {
-                continue;
-            }
-            delivery.hold_back_queued_alerts(id);
-            if delivery.records(id).iter().all(has_incident) {
+            if delivery.sink.is_some() && delivery.records(id).iter().all(has_incident) {
                 delivery.awaited_incidents.remove(id);
             }
         }

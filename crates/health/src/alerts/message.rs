@@ -32,8 +32,9 @@ use super::{Act, Alerts, End, Item, Kind, Message, Sink, Subject};
 const OTHERS_MAX: usize = 1_000;
 
 impl Alerts {
-    /// Builds the message for `batch`, and gives it a new id. If a silence has delayed an alert,
-    /// moves its title from [`Delivery::silenced_by`] into the message.
+    /// Builds the message for `batch`, with a new id and the other members of the batch's groups.
+    /// If a silence has delayed an alert, the silence's title moves from [`Delivery::silenced_by`]
+    /// to the item's `held_by`.
     pub(super) fn message(
         &mut self,
         sink: &Sink,
@@ -56,7 +57,7 @@ impl Alerts {
         let mut message = Message::new(self.last_number, Arc::clone(&sink.name), first.act, items);
         // All alerts of a batch have reached the same recipients so far, which this message skips.
         message.reached.clone_from(&first.record.reached);
-        // A sink with `repeat` (Alertmanager) keeps each alert by itself, and needs no context.
+        // A sink with `repeat` (Alertmanager) keeps each alert by itself, and needs no groups.
         if sink.repeat.is_none() {
             self.add_other_group_members(&mut message, delivery, batch, wall);
         }
@@ -77,20 +78,31 @@ impl Alerts {
             .iter()
             .map(|alert| alert.record.group)
             .collect();
-        let mut members = groups.into_iter().flat_map(|group| {
+        let members = groups.into_iter().flat_map(|group| {
             let ids = delivery.members.get(&group).into_iter().flatten();
             ids.map(move |id| (id, group))
         });
 
-        // `listed` holds the members that the message shows already, beginning with those in the
-        // batch. The subject of a first alert is not a member yet. Leave those out, because there
-        // are thousands in a mass outage.
+        // `listed` has the members that must not be described again, beginning with those in the
+        // batch. It does not need the subjects of first alerts, which are not members yet, and of
+        // which a mass outage has thousands.
         let in_batch = batch.alerts.iter().filter(|alert| !alert.is_first);
         let mut listed: BTreeSet<&Arc<str>> = in_batch.map(|alert| &alert.id).collect();
+        let mut places_left = OTHERS_MAX;
+        let mut only_counted = 0;
 
-        // `insert` returns false for a member that is listed already.
-        let unlisted = members.by_ref().filter(|(id, _)| listed.insert(id));
-        for (id, group) in unlisted.take(OTHERS_MAX) {
+        for (id, group) in members {
+            if listed.contains(id) {
+                continue;
+            }
+            if places_left == 0 {
+                only_counted += 1;
+                continue;
+            }
+            listed.insert(id);
+            places_left -= 1;
+
+            // The record is gone if the member's recovery was delivered since the last evaluation.
             let Some(record) = delivery.record_in(group, id) else {
                 continue;
             };
@@ -103,13 +115,11 @@ impl Alerts {
             };
             message.others.push(self.item(delivery, &alert, wall));
         }
+
         message
             .others
             .sort_by(|one, other| listing_order(one).cmp(&listing_order(other)));
-
-        // `members` continues after the last one that was described.
-        let further = members.filter(|(id, _)| !listed.contains(id));
-        message.other_count = message.others.len() + further.count();
+        message.other_count = message.others.len() + only_counted;
     }
 
     /// Describes one alert for a message: when its incident began and ended, and how it relates to
@@ -120,7 +130,9 @@ impl Alerts {
         let tracked = self.subjects.get(id).cloned();
         let subject = tracked.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
 
-        // A gap is recorded as an outage. It differs in that the target has never gone down.
+        // A gap is recorded as an outage, but has no time at which the target went down. If the
+        // target's history has no outage for the record, its level decides: a gap is never
+        // confirmed.
         let is_outage = record.kind == Kind::Outage;
         let went_down = if is_outage {
             subject.outage_start(record.began, record.level)
@@ -145,6 +157,8 @@ impl Alerts {
 
         Item {
             kind: record.kind,
+            // `began` identifies the incident, and `since` is the start to show. They differ for an
+            // outage that follows a gap, or that rings again.
             began: record.began,
             since: went_down.unwrap_or(record.began),
             is_gap,

@@ -108,14 +108,15 @@ impl OpenAlert {
         !self.keys.is_empty()
     }
 
-    /// Adds the key and the start time from a delivery record that is about this alert.
+    /// Adds the key of a delivery record that is about this alert, and updates both start times. An
+    /// existing acknowledgement is compared with `earliest_start`, and a new one stores `began`.
     fn add_record(&mut self, record: &DeliveryRecord) {
         self.keys.push(record.group);
         self.earliest_start = self.earliest_start.min(record.began);
 
-        // No shared status gives the start of these incidents, so each node has its own, and the
-        // sender's may be later. Use the later one, so that the sender does not take an
-        // acknowledgement for that of an earlier incident.
+        // No shared status gives the start of these incidents, so each node has its own. The sender
+        // ignores an acknowledgement whose stored `began` is too early for the sender's incident,
+        // so use the record's start if that is later.
         let is_dated_by_each_node = matches!(
             self.id.kind,
             AlertKind::Gap | AlertKind::Node | AlertKind::Zone
@@ -331,19 +332,24 @@ impl Search<'_> {
             return;
         };
 
+        // A flapping target has an outage alert even while it is up. The alert about a gap or a
+        // lost node has another `AlertKind`, and its acknowledgement suppresses no warning.
+        let mut has_outage_alert = false;
+        if let Some(alert) = self.alerts.alert_of(id, Kind::Outage, self.wall) {
+            has_outage_alert = alert.id.kind == AlertKind::Outage;
+            self.add(alert);
+        }
+
         // While the target is down, the acknowledgement of its outage suppresses all its warnings.
         // While a flapping target is up, it suppresses only the warning about the flapping.
         let is_down = subject.incident(Kind::Outage).is_some() && !subject.is_unchecked;
-        let mut has_outage = false;
-
-        // `Kind::ALL` begins with the outage, so `has_outage` is known before any warning.
-        for &kind in Kind::ALL {
-            let is_suppressed_with_outage = has_outage && (is_down || kind == Kind::Flapping);
+        let warning_kinds = Kind::ALL.iter().filter(|kind| **kind != Kind::Outage);
+        for &kind in warning_kinds {
+            let is_suppressed_with_outage = has_outage_alert && (is_down || kind == Kind::Flapping);
             if is_suppressed_with_outage {
                 continue;
             }
             if let Some(alert) = self.alerts.alert_of(id, kind, self.wall) {
-                has_outage |= alert.id.kind == AlertKind::Outage;
                 self.add(alert);
             }
         }
@@ -378,10 +384,11 @@ impl Search<'_> {
     /// has received it. The sink then never receives it, and would be notified of every server
     /// behind the router instead.
     fn add_dependents(&mut self) {
-        // The second test excludes a flapping target that is up, whose alert is still open.
-        let is_outage = |alert: &OpenAlert| {
-            alert.id.kind.incident() == Kind::Outage
-                && alert.subject.incident(Kind::Outage).is_some()
+        let is_ongoing_outage = |alert: &OpenAlert| {
+            let is_about_outage = alert.id.kind.incident() == Kind::Outage;
+            // The outage alert of a flapping target stays open while the target is up.
+            let is_ongoing = alert.subject.incident(Kind::Outage).is_some();
+            is_about_outage && is_ongoing
         };
         // Each entry is a subject whose dependents remain to be visited, and the alert that
         // suppresses them.
@@ -389,7 +396,7 @@ impl Search<'_> {
             .found
             .items
             .iter()
-            .filter(|alert| is_outage(alert))
+            .filter(|alert| is_ongoing_outage(alert))
             .map(|alert| (alert.id.subject(), alert.id.clone()))
             .collect();
         if to_visit.is_empty() || self.found.has_more {
@@ -399,13 +406,16 @@ impl Search<'_> {
         let alerts = self.alerts;
         let mut dependents = alerts.dependents_by_parent();
         while let Some((parent, cause)) = to_visit.pop() {
-            let is_parent_unchecked = alerts.has_gap(&parent);
+            let parent_has_gap = alerts.has_gap(&parent);
             // Removing the entry ensures that a dependency cycle is followed only once.
             for id in dependents.remove(&*parent).unwrap_or_default() {
                 // A parent's outage suppresses any outage of a dependent, but a parent's gap
                 // suppresses only a gap.
-                let is_suppressed =
-                    alerts.has_outage(id) && (!is_parent_unchecked || alerts.has_gap(id));
+                let is_suppressed = if parent_has_gap {
+                    alerts.has_outage(id) && alerts.has_gap(id)
+                } else {
+                    alerts.has_outage(id)
+                };
                 if !is_suppressed {
                     continue;
                 }

@@ -146,9 +146,9 @@ impl Alerts {
     }
 
     /// Forgets a pause that the sink has requested, if it is over. Then clears the
-    /// [`THROTTLED_MARK`], unless the sink has just asked for another pause, or alerts outside
-    /// `batch` still wait for a retry. While the mark is set, no node tells external monitors that
-    /// alerting works.
+    /// [`THROTTLED_MARK`], unless a pause still applies or other alerts wait for a retry. The mark
+    /// keeps all nodes from telling external monitors that alerting works, which is not true until
+    /// the delayed alerts are sent.
     fn end_throttling_if_over(
         &mut self,
         sink: &Sink,
@@ -160,6 +160,8 @@ impl Alerts {
         delivery.requested_pause.take_if(|pause| pause.until <= now);
 
         let is_paused = delivery.requested_pause.is_some() || matches!(answer, Answer::Later(..));
+        // The retries still include `batch` if it was one. For a first attempt they do not, so this
+        // overlooks as many other retries as the batch has alerts.
         let has_other_retries = delivery.retries.count() > batch.alerts.len();
         if !is_paused && !has_other_retries {
             self.clear_failure(sink, delivery, now, THROTTLED_MARK.into());
@@ -211,14 +213,14 @@ impl Alerts {
             spares_sink: !delivery.retries.is_sink_to_blame(),
         };
 
-        // A pause that only some recipients ask for must not hold up the alerts for the others, so
-        // it is ignored for a resend.
+        // A *resend* goes only to the recipients that an earlier attempt has missed. If they ask
+        // for a pause, it is ignored, because it must not hold up the alerts for the others.
         if let Answer::Later(wait, _) = failed.answer
             && !failed.is_resend()
         {
             // The sink asks for a pause, which replaces the back-off. It would throttle other nodes
             // too, so this node remains the sender.
-            delivery.retries.not_before = now;
+            delivery.retries.cancel_back_off(now);
             delivery.requested_pause = Some(RequestedPause {
                 until: now + *wait,
                 failure: failure.clone(),
@@ -235,6 +237,7 @@ impl Alerts {
                 .id
                 .trim_start_matches(char::is_control);
             let rejected = Failure {
+                // `failure.at` may be moved ahead to order the senders. Readers need the real time.
                 at: wall,
                 why: format!("{name}: {}", failed.why).into(),
                 ..failure
@@ -298,6 +301,7 @@ impl Alerts {
         answer: &Answer,
     ) {
         for alert in &batch.alerts {
+            // The queued alerts were computed from the old record.
             delivery.hold_back_queued_alerts(&alert.id);
             self.update_record(sink, delivery, wall, alert, answer);
         }
@@ -319,7 +323,8 @@ impl Alerts {
         }
     }
 
-    /// Stores a delivered `recovery` that has not closed its group; see [`Delivery::left_open`].
+    /// Stores a delivered `recovery` that has not closed its group. It is sent again to close the
+    /// group if no other recovery does; see [`Delivery::left_open`].
     fn keep_closing_recovery(&mut self, sink: &Sink, delivery: &mut Delivery, recovery: &Alert) {
         let group = recovery.record.group;
         delivery.left_open.insert(group, recovery.clone());
@@ -331,8 +336,9 @@ impl Alerts {
     /// Updates the delivery record of one alert, given the sink's `answer`, and stores it if it has
     /// changed.
     ///
-    /// A delivered problem also opens its group. A delivered recovery causes the subject's other
-    /// incidents of the same kind to be sent again.
+    /// A delivered problem also opens its group. A delivered recovery may make the sink close
+    /// everything of that kind about the subject, such as a new outage that has begun since. The
+    /// subject's other records of that kind are therefore marked to be sent again.
     fn update_record(
         &mut self,
         sink: &Sink,
@@ -342,34 +348,22 @@ impl Alerts {
         answer: &Answer,
     ) {
         let stored = delivery.record_of(alert);
-        // The record that replaces the stored one; `None` deletes it.
-        let mut updated = match answer {
-            Answer::Delivered => record_after_delivery(alert, stored, Reach::All, wall),
-            Answer::Partial(reached, _) | Answer::Doubtful(reached, _) if !reached.is_empty() => {
-                record_after_delivery(alert, stored, Reach::Only(reached), wall)
-            }
-            Answer::Lost(_) | Answer::Partial(..) | Answer::Doubtful(..) => {
-                record_after_unknown_result(alert, stored)
-            }
-            // The message did not arrive. If the record was created for this attempt, delete it, so that the
-            // sink gets no recovery for an alert that it never saw.
-            Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => {
-                let is_from_this_attempt = alert.is_first && stored == Some(&alert.record);
-                if !is_from_this_attempt || Defect::UnsentAlertsRecover.is_in(self.defect) {
-                    return;
-                }
-                None
-            }
-        };
-        // Count a doubtful attempt, so that its repeats slow down; see `doubt.rs`.
-        if matches!(answer, Answer::Doubtful(..))
-            && let Some(record) = &mut updated
-        {
-            record.doubt = Some(alert.next_doubt(wall));
+        // A message that did not arrive changes nothing, unless the record was created for it.
+        let has_not_arrived = matches!(
+            answer,
+            Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..)
+        );
+        let is_from_this_attempt = alert.is_first && stored == Some(&alert.record);
+        let may_delete = is_from_this_attempt && !Defect::UnsentAlertsRecover.is_in(self.defect);
+        if has_not_arrived && !may_delete {
+            return;
         }
 
+        let updated = record_after_answer(alert, stored, answer, wall);
         let mut has_changed = updated.as_ref() != stored;
         let is_delivered = *answer == Answer::Delivered;
+
+        // This needs the old record, to tell whether the subject is a member of the group already.
         if is_delivered && alert.act == Act::Begins {
             mark_group_open(delivery, alert);
         }
@@ -378,11 +372,13 @@ impl Alerts {
             None => delivery.remove_record(&alert.id, &alert.record),
         }
 
-        if is_delivered && alert.act == Act::Ends {
-            has_changed |= self.mark_others_for_resend(delivery, alert);
-        } else if is_delivered && sink.repeat.is_some() {
-            // The current round of periodic repeats can skip this incident.
-            delivery.repeated.insert(alert.incident());
+        if is_delivered {
+            if alert.act == Act::Ends {
+                has_changed |= self.mark_others_for_resend(delivery, alert);
+            } else if sink.repeat.is_some() {
+                // The current round of periodic repeats can skip this incident.
+                delivery.repeated.insert(alert.incident());
+            }
         }
         if has_changed {
             self.write_records(sink, delivery, &alert.id);
@@ -510,6 +506,35 @@ impl Alerts {
         let key = Key::Delivery(Arc::clone(&sink.name), Arc::clone(id));
         self.write(key, record)
     }
+}
+
+/// The record that replaces the `stored` one, given the sink's `answer` to `alert`; `None` if the
+/// record is to be deleted. If the message did not arrive, call this only for a record that was
+/// created for this attempt.
+fn record_after_answer(
+    alert: &Alert,
+    stored: Option<&DeliveryRecord>,
+    answer: &Answer,
+    wall: Wall,
+) -> Option<DeliveryRecord> {
+    let mut record = match answer {
+        Answer::Delivered => record_after_delivery(alert, stored, Reach::All, wall),
+        Answer::Partial(reached, _) | Answer::Doubtful(reached, _) if !reached.is_empty() => {
+            record_after_delivery(alert, stored, Reach::Only(reached), wall)
+        }
+        // Nobody is known to have the message, but some recipients may.
+        Answer::Lost(_) | Answer::Partial(..) | Answer::Doubtful(..) => {
+            record_after_unknown_result(alert, stored)
+        }
+        // The sink must get no recovery for an alert that it never saw.
+        Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => None,
+    }?;
+
+    // Count a doubtful attempt, so that its repeats slow down; see `doubt.rs`.
+    if matches!(answer, Answer::Doubtful(..)) {
+        record.doubt = Some(alert.next_doubt(wall));
+    }
+    Some(record)
 }
 
 /// Which of its remaining recipients a message has reached.

@@ -97,7 +97,8 @@ pub(crate) struct DeliveryRecord {
 }
 
 impl DeliveryRecord {
-    /// The record of an incident that has not been sent.
+    /// The record for the first attempt to send an incident. It is stored before that attempt, so
+    /// `at`, the time at which the alert was found to be due, stands in for the time of sending.
     pub(crate) const fn new(incident: &Incident, at: Wall) -> Self {
         Self {
             kind: incident.kind,
@@ -305,9 +306,9 @@ impl DeliveryRecord {
         };
         let began = Wall(r.signed()?);
         let level = r.small("level")?;
-        let delivery = r.number()?;
-        let at = Wall(r.signed()?);
-        let times = r.small("times")?;
+        let delivered_state = r.number()?;
+        let sent_at = Wall(r.signed()?);
+        let delivery_count = r.small("times")?;
         let group = r.number()?;
 
         // The remaining values are written only after a partial or doubtful delivery.
@@ -332,16 +333,16 @@ impl DeliveryRecord {
             kind,
             began,
             level,
-            is_delivered: delivery != delivered::NO,
-            is_restored: delivery == delivered::BEFORE_RESTORE,
-            sent_at: at,
-            delivery_count: times,
+            is_delivered: delivered_state != delivered::NO,
+            is_restored: delivered_state == delivered::BEFORE_RESTORE,
+            sent_at,
+            delivery_count,
             group,
             reached_is_for_recovery,
             reached,
             doubt,
-            // `decode_ring_and_flags` replaces these three, unless an older release wrote the record. Its
-            // outage then counts as having rung by itself, so it does not ring again.
+            // `decode_ring_and_flags` replaces these three, unless an older release wrote the
+            // record. Its outage then counts as having rung by itself, so it does not ring again.
             ring: Ring::Own(began),
             is_gap: false,
             is_acknowledged: false,

@@ -55,7 +55,8 @@ pub(super) struct Retry {
     rejections: u32,
     /// The sink has accepted another message since this alert first failed, so the alert may be at fault.
     is_suspect: bool,
-    /// The alert's last failure counts as a failure of the sink, not of the message.
+    /// The alert's last failure counts towards showing the sink as failing. This does not affect
+    /// when or how the alert is retried.
     counts_against_sink: bool,
 }
 
@@ -63,6 +64,12 @@ impl Retry {
     /// Whether the alert is unlikely to be delivered soon.
     const fn is_stuck(&self) -> bool {
         self.failures >= STUCK || self.rejections > 0
+    }
+
+    /// Marks the alert as one whose message has just been split or merged, and so has not been
+    /// tried in that form.
+    const fn mark_untried(&mut self) {
+        self.failures = 0;
     }
 
     /// Gives a message that is at fault a delay of its own, which does not hold up the other
@@ -209,15 +216,18 @@ impl Retries {
         }
         self.failures_in_a_row = 0;
 
-        // The failures may have been the sink's fault, so give the alerts that are not suspect yet
-        // a fresh start in one merged message. If that fails too, the alerts are blamed.
         self.last_batch_number += 1;
         for retry in self.alerts.values_mut() {
+            // The sink works, so no earlier failure may show it as failing.
             retry.counts_against_sink = false;
+
+            // The sink may have been down until now, so each alert gets one immediate retry, in one
+            // merged message. Being suspect means that it has had that chance: a further failure
+            // points to the message.
             if !retry.is_suspect {
                 retry.is_suspect = true;
                 retry.batch_number = self.last_batch_number;
-                retry.failures = 0;
+                retry.mark_untried();
                 retry.not_before = Time::ZERO;
             }
         }
@@ -225,8 +235,11 @@ impl Retries {
 
     /// Schedules the retries of a failed message, and returns the likely cause of the failure.
     ///
-    /// Counts the failure, decides whether the sink or the message is to blame, and starts the
-    /// back-off. The message is then retried either whole or in two halves.
+    /// Counts the failure, and makes three separate decisions:
+    ///
+    /// - Whether it counts towards showing the sink as failing.
+    /// - The [`Diagnosis`], which sets the back-off and whether this node remains the sender.
+    /// - Whether the message is retried whole or in two halves, and with a delay of its own.
     pub(super) fn record_failure(
         &mut self,
         batch: &Batch,
@@ -245,12 +258,7 @@ impl Retries {
         let will_split =
             should_split(batch, answer, &retry) && !Defect::FailedBatchesStayWhole.is_in(defect);
 
-        // By default, blame the sink. This includes rejections, because the sink's URL may no longer exist.
-        // Blame a rejected message instead if the sink has accepted other messages, or if the message is a
-        // recovery. A sink usually rejects a recovery because someone has closed the incident by hand.
-        let blames_message =
-            message_fault.is_some() && (retry.is_suspect || batch.act() == Act::Ends);
-        retry.counts_against_sink = !blames_message;
+        retry.counts_against_sink = counts_against_sink(message_fault, &retry, batch.act());
 
         let diagnosis = self.diagnose(message_fault, will_split, &retry);
         self.back_off(diagnosis, retry.failures, now);
@@ -259,10 +267,10 @@ impl Retries {
         self.may_skip_back_off |= batch.priority == Priority::Outage;
 
         match message_fault {
-            // The sink is at fault, so the back-off is the only delay.
+            // Nothing points to the message, so the back-off is the only delay.
             None => {}
-            // The halves get no delay of their own. Having no failures marks them as untried.
-            Some(_) if will_split => retry.failures = 0,
+            // The halves get no delay of their own.
+            Some(_) if will_split => retry.mark_untried(),
             Some(message_fault) => retry.postpone(message_fault, now),
         }
 
@@ -302,8 +310,13 @@ impl Retries {
         })
     }
 
-    /// Delays all retries to the sink, after a message has failed `failures` times. The pause is
-    /// long only if the sink itself may be unavailable.
+    /// Ends the back-off at `now`, because a pause that the sink has requested replaces it.
+    pub(super) const fn cancel_back_off(&mut self, now: Time) {
+        self.not_before = now;
+    }
+
+    /// Sets the back-off, after a message has failed `failures` times. The pause is long only if
+    /// the sink itself may be unavailable, and zero while a message is being split.
     fn back_off(&mut self, diagnosis: Diagnosis, failures: u32, now: Time) {
         let (shortest, _) = RETRY_TEMPORARY;
         let pause = match diagnosis {
@@ -312,9 +325,12 @@ impl Retries {
             Diagnosis::Sink => delay(RETRY_TEMPORARY, failures),
         };
 
-        // Some messages, such as first attempts, are sent during a back-off. Their failure must not extend
-        // the back-off, so keep the earlier end time.
-        self.not_before = if self.not_before > now {
+        // Some messages, such as first attempts, are sent during a back-off. Their failure must not
+        // extend it, or new alerts could put off the retries for ever. It does shorten the back-off
+        // if its own pause ends sooner, so that the halves of a message, for example, are sent at
+        // once.
+        let is_backing_off = self.not_before > now;
+        self.not_before = if is_backing_off {
             self.not_before.min(now + pause)
         } else {
             now + pause
@@ -335,6 +351,17 @@ impl Retries {
             self.alerts.insert(alert.key(), Retry { group, ..retry });
         }
     }
+}
+
+/// Whether a failure counts towards showing the sink as failing. Even a rejection usually does,
+/// because the sink's URL may no longer exist.
+///
+/// A failure that points to the message does not count if the sink is known to work, or if the
+/// message is a recovery. A sink usually rejects that because someone has closed the incident by
+/// hand.
+fn counts_against_sink(message_fault: Option<MessageFault>, retry: &Retry, act: Act) -> bool {
+    let is_only_the_message = message_fault.is_some() && (retry.is_suspect || act == Act::Ends);
+    !is_only_the_message
 }
 
 /// A delay that starts at the first value of `range`, and doubles with each failure up to the

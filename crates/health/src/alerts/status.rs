@@ -78,18 +78,21 @@ impl Alerts {
 
     /// The state of one sink, as readers see it.
     fn standing(&self, name: &Arc<str>, delivery: &Delivery) -> Standing {
-        // The calls to a dead man's switch are suspended until `switches_suspended_until`, for this
-        // sink or for all. They resume only once a search for due alerts has begun after that time.
+        // After a start or a long failure, the calls to a dead man's switch are suspended, for this
+        // sink or for all, so that the backlog is sent first. It may remain until a search for due
+        // alerts has begun after the suspension.
         let suspended_until = delivery
             .switches_suspended_until
             .max(self.all_switches_suspended_until);
         let may_have_backlog = self.evaluated_at < suspended_until;
+
         // `sink` is `None` if only other nodes can send to it.
-        let is_avoided = delivery.sink.as_ref().is_some_and(|sink| {
-            // The tests of this node's own network say that it cannot reach the sink reliably.
-            let is_unreachable =
-                self.bad_links.error(sink).is_some() || delivery.bad_link_since.is_some();
-            is_unreachable || may_have_backlog
+        let must_skip_switch_call = delivery.sink.as_ref().is_some_and(|sink| {
+            let is_unreachable_now = self.bad_links.error(sink).is_some();
+            // This also covers a lossy link, and lasts until an evaluation has seen the link
+            // recover.
+            let was_link_bad = delivery.bad_link_since.is_some();
+            is_unreachable_now || was_link_bad || may_have_backlog
         });
 
         Standing {
@@ -97,7 +100,7 @@ impl Alerts {
             sender: delivery.sender().cloned(),
             failure: delivery.failure_of_sink().cloned(),
             rejected: delivery.failures.get(sender::REJECTED_MARK).cloned(),
-            is_avoided,
+            is_avoided: must_skip_switch_call,
         }
     }
 }

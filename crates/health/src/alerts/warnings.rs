@@ -62,7 +62,8 @@ impl Alerts {
         });
     }
 
-    /// How long each collection waits, which is the shortest wait of its alerts.
+    /// How long each collection waits, which is the shortest wait of those of its alerts that
+    /// others may follow. A collection without such an alert is left out, and does not wait.
     fn shortest_waits(
         &self,
         delivery: &Delivery,
@@ -73,9 +74,11 @@ impl Alerts {
             let Some((act, kind)) = self.collection(delivery, alert) else {
                 continue;
             };
-            // A recovery starts a wait only if other warnings of its group still last, because only
-            // then can further recoveries follow.
-            if act == Act::Begins || delivery.is_open(alert.record.group) {
+            // Further recoveries can follow only while the group is open, which means that it has a
+            // warning that has not ended. The warning of this recovery has ended, and does not
+            // count.
+            let may_be_followed = act == Act::Begins || delivery.is_open(alert.record.group);
+            if may_be_followed {
                 let wait = self.warning_wait(alert);
                 let shortest = waits.entry((act, kind)).or_insert(wait);
                 *shortest = wait.min(*shortest);

@@ -38,15 +38,19 @@ struct OnsetRange {
 }
 
 impl OnsetRange {
-    /// When the target of an outage or gap began to fail; `None` if that is not known.
+    /// The range in which the target of an outage or gap began to fail; `None` if it is not known.
     fn of(subject: &Subject) -> Option<Self> {
         let onset = subject.onset?;
-        // An outage that follows a gap takes over the gap's start, so the target may have been
-        // failing since then. That does not hold if the target may have passed a check on another
-        // node after that start.
-        let failed_at = match subject.incident(Kind::Outage) {
-            Some(outage) if outage.began >= onset.passed_at => outage.began.min(onset.failed_at),
-            _ => onset.failed_at,
+        // An outage that follows a gap takes over the gap's start, and so begins before the first
+        // failed check. The target may have been failing since that start, unless it has passed a
+        // check afterwards. `passed_at` includes a pass that another node is assumed to have seen.
+        let start_without_later_pass = subject
+            .incident(Kind::Outage)
+            .map(|outage| outage.began)
+            .filter(|began| *began >= onset.passed_at);
+        let failed_at = match start_without_later_pass {
+            Some(began) => began.min(onset.failed_at),
+            None => onset.failed_at,
         };
 
         Some(Self {
@@ -55,6 +59,12 @@ impl OnsetRange {
             // perhaps too early. The range must not end before it begins.
             failed_at: failed_at.max(onset.passed_at),
         })
+    }
+
+    /// Whether this range begins no later than `other` ends. Two ranges overlap if that holds both
+    /// ways.
+    fn begins_by_end_of(self, other: Self) -> bool {
+        self.passed_at <= other.failed_at
     }
 }
 
@@ -151,6 +161,9 @@ impl Sharing {
 
 /// The notified outages that a new one is compared with, by their possible causes. Each is given by
 /// the range in which it began, and the key of its group.
+///
+/// After [`Self::index`], each list is sorted by start, and no range lies within an earlier one.
+/// The ends are therefore ascending too.
 #[derive(Debug, Default)]
 pub(super) struct OutagesByCause(BTreeMap<CorrelationKey, Vec<(OnsetRange, u64)>>);
 
@@ -195,22 +208,23 @@ impl OutagesByCause {
         subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
         defect: Option<Defect>,
     ) -> impl Iterator<Item = u64> + use<'a> {
-        let own = OnsetRange::of(subject);
+        let onset = OnsetRange::of(subject);
         correlation_keys(subject)
             .into_iter()
             .filter_map(move |cause| {
-                let own = own?;
+                // A target whose onset is not known joins no group.
+                let own = onset?;
                 let outages = self.0.get(&cause)?;
+                // A shared dependency is ruled out unless it is down.
                 if !cause.may_be_cause(subjects) {
                     return None;
                 }
 
-                // Two ranges overlap if each begins before the other ends. Of the ranges that begin
-                // before `own` ends, the last one ends latest (see `index`), so it suffices to test
-                // that one.
-                let count = outages.partition_point(|(other, _)| other.passed_at <= own.failed_at);
+                // Both the starts and the ends of `outages` are ascending. Of the ranges that begin
+                // early enough, the last thus ends latest, so it suffices to test that one.
+                let count = outages.partition_point(|(other, _)| other.begins_by_end_of(own));
                 let (other, group) = outages[..count].last()?;
-                let overlaps = own.passed_at <= other.failed_at;
+                let overlaps = own.begins_by_end_of(*other);
                 (overlaps || Defect::JoinsWithoutTest.is_in(defect)).then_some(*group)
             })
     }
