@@ -140,7 +140,7 @@ pub(crate) struct Alerts {
     stable_at: BTreeMap<Arc<str>, Time>,
     /// A dead man's switch is an external monitor that raises an alarm when this node stops calling it. The
     /// calls are suspended until this time, because some alerts may not have been delivered yet.
-    switches_suspended_until: Time,
+    all_switches_suspended_until: Time,
     silences: Silences,
     /// See [`AlertStatus::lapsed`].
     lapsed: Arc<BTreeSet<Arc<str>>>,
@@ -148,10 +148,10 @@ pub(crate) struct Alerts {
     silences_received: BTreeMap<Arc<str>, Time>,
     /// The delivery state of each sink, by name.
     deliveries: BTreeMap<Arc<str>, Delivery>,
-    /// See [`Input::Avoid`].
-    avoided: Avoided,
+    /// The sinks' servers that are unreachable from this node, or to which its link is lossy.
+    bad_links: Avoided,
     /// See [`Input::Complete`].
-    is_complete: bool,
+    has_received_incidents: bool,
     /// A config revision is waiting to be applied, and may define targets that this node does not know yet.
     awaits_targets: bool,
     is_stopping: bool,
@@ -164,7 +164,7 @@ pub(crate) struct Alerts {
     /// arrive first.
     catch_up_until: Time,
     /// Something has changed since the last evaluation began, so another is needed.
-    is_dirty: bool,
+    needs_evaluation: bool,
     /// When the last evaluation began.
     evaluated_at: Time,
     /// When the next evaluation is needed even if no input arrives.
@@ -211,7 +211,9 @@ impl Alerts {
     /// A target that has stayed in one state long enough stops flapping. An outage that has lasted
     /// too long stops being part of the flapping, and gets an alert of its own.
     fn expire_flapping(&mut self, now: Time, wall: Wall) {
-        // Forget the targets that have become stable, so that the end of their flapping is sent.
+        // Flapping ends in two places. `stable_at`, on the monotonic clock, holds back the recovery
+        // of a flapping warning that a sink has received. The loop below, on the wall clock,
+        // removes the flapping incident itself. The recovery is sent only after both.
         self.stable_at.retain(|_, until| *until > now);
         if let Some(until) = self.stable_at.values().min() {
             self.evaluate_at(*until);
@@ -222,9 +224,10 @@ impl Alerts {
             next_expiry = Some(next_expiry.map_or(at, |next| next.min(at)));
         };
         for (id, subject) in &mut self.subjects {
-            // Until `continues_until`, the current outage counts as one more short outage of the
-            // flapping target, and shares the alert of the earlier ones.
-            match subject.continues_until {
+            // Until this time, the current outage counts as one more short outage of the flapping
+            // target, and shares the alert of the earlier ones.
+            let shares_flapping_alert_until = subject.continues_until;
+            match shares_flapping_alert_until {
                 Some(at) if at > wall => note_expiry(at),
                 Some(_) => {
                     Arc::make_mut(subject).continues_until = None;
@@ -235,8 +238,8 @@ impl Alerts {
                 None => {}
             }
 
-            // A target that has kept its state until `look_at` no longer flaps.
-            match subject.look_at {
+            let flapping_ends_at = subject.look_at;
+            match flapping_ends_at {
                 Some(at) if at > wall => note_expiry(at),
                 Some(_) => end_flapping(Arc::make_mut(subject)),
                 None => {}
@@ -284,7 +287,7 @@ impl Alerts {
 
     /// When the next evaluation begins; `None` if nothing calls for one.
     fn next_evaluation(&self) -> Option<Time> {
-        let wanted = if self.is_dirty {
+        let wanted = if self.needs_evaluation {
             Time::ZERO
         } else {
             self.evaluation_due?
@@ -301,10 +304,10 @@ impl Alerts {
     /// Begins or continues the evaluations, dispatches each sink's messages, and publishes the
     /// status. Does nothing before the time that `deadline` returns.
     ///
-    /// The callback `is_any_failing` returns whether any target has failed a check but is not
-    /// marked as down yet. New alerts wait briefly for such a target, so that they can share a
+    /// The callback `is_any_target_failing` returns whether any target has failed a check but is
+    /// not marked as down yet. New alerts wait briefly for such a target, so that they can share a
     /// message.
-    pub(crate) fn turn(&mut self, now: Time, wall: Wall, is_any_failing: &dyn Fn() -> bool) {
+    pub(crate) fn turn(&mut self, now: Time, wall: Wall, is_any_target_failing: &dyn Fn() -> bool) {
         let is_due = self.deadline().is_some_and(|at| at <= now);
         if !is_due {
             return;
@@ -313,7 +316,8 @@ impl Alerts {
         self.next_dispatch = None;
         self.silences.renew_budget();
 
-        // An evaluation may take several turns. A new one begins only after the last has ended.
+        // An evaluation may take several turns. A new one begins only after the last has ended. It
+        // discards the silences' backlog, which therefore needs no work in that turn.
         let is_evaluating = self.next_slice_at.is_some();
         if !is_evaluating && self.next_evaluation().is_some_and(|due| due <= now) {
             self.begin_evaluations(now, wall);
@@ -321,11 +325,11 @@ impl Alerts {
             // Match more of the backlog. The alerts of those incidents were left out, because it
             // was unknown whether they are silenced, so they need another evaluation.
             self.silences.resume(&self.subjects);
-            self.is_dirty = true;
+            self.needs_evaluation = true;
         }
 
         if self.next_slice_at.is_some_and(|at| at <= now) {
-            self.continue_evaluations(now, wall, is_any_failing);
+            self.continue_evaluations(now, wall, is_any_target_failing);
         }
         if self.silences.has_backlog() {
             // This timer causes another turn, which has a new budget for the backlog.
@@ -340,7 +344,7 @@ impl Alerts {
     /// for each sink. The first slice is due at once.
     fn begin_evaluations(&mut self, now: Time, wall: Wall) {
         self.evaluated_at = now;
-        self.is_dirty = false;
+        self.needs_evaluation = false;
         self.evaluation_due = None;
 
         self.expire_flapping(now, wall);
@@ -359,11 +363,16 @@ impl Alerts {
 
     /// Runs one slice of each sink's evaluation. Once all have finished, drops the subjects that
     /// are no longer needed.
-    fn continue_evaluations(&mut self, now: Time, wall: Wall, is_any_failing: &dyn Fn() -> bool) {
+    fn continue_evaluations(
+        &mut self,
+        now: Time,
+        wall: Wall,
+        is_any_target_failing: &dyn Fn() -> bool,
+    ) {
         // Each evaluation that remains unfinished sets `next_slice_at` again.
         self.next_slice_at = None;
         self.for_each_sink(|this, sink, delivery| {
-            this.continue_evaluation(sink, delivery, now, wall, is_any_failing)
+            this.continue_evaluation(sink, delivery, now, wall, is_any_target_failing)
         });
 
         if self.next_slice_at.is_none() {
@@ -371,10 +380,16 @@ impl Alerts {
         }
     }
 
+    /// Whether an incident that this node lacks has really ended. After a start, a stall or a
+    /// reconnection, it may be missing only because this node has not learned of it yet.
+    fn knows_all_incidents(&self, now: Time) -> bool {
+        self.has_received_incidents && now >= self.catch_up_until
+    }
+
     /// Sets whether a config revision is waiting to be applied. While one is waiting, an unknown target does
     /// not count as removed and gets no recovery, because the revision may define the target.
     pub(crate) const fn set_revision_pending(&mut self, awaits: bool) {
-        self.is_dirty |= self.awaits_targets && !awaits;
+        self.needs_evaluation |= self.awaits_targets && !awaits;
         self.awaits_targets = awaits;
     }
 

@@ -35,12 +35,12 @@ use crate::uplink::Avoided;
 impl Alerts {
     /// Applies an input. Call [`Self::turn`] afterwards.
     pub(crate) fn handle(&mut self, now: Time, wall: Wall, input: Input) {
-        self.is_dirty = true;
+        self.needs_evaluation = true;
         match input {
             Input::Plan(plan) => self.apply_plan(&plan, wall),
             Input::Members(members) => self.apply_members(now, wall, members),
             Input::Subject(id, subject) => self.apply_subject(now, wall, id, subject),
-            Input::Complete => self.is_complete = true,
+            Input::Complete => self.has_received_incidents = true,
             Input::Stored(key, entries) => self.apply_stored(now, wall, key, &entries),
             Input::Safe(write) => self.confirm_write(now, write),
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
@@ -65,7 +65,7 @@ impl Alerts {
         // A node that has just started does not know yet which alerts are due. Until it does, it
         // must not tell external monitors that alerting works.
         if self.members.is_none() {
-            self.switches_suspended_until = now + STARTUP;
+            self.all_switches_suspended_until = now + STARTUP;
         }
         self.members = Some(members);
         self.order_senders(wall);
@@ -117,10 +117,10 @@ impl Alerts {
 
     /// Replaces the servers to avoid. A sink that has become reachable again is retried without back-off.
     fn avoid(&mut self, servers: Avoided) {
-        let before = std::mem::replace(&mut self.avoided, servers);
+        let before = std::mem::replace(&mut self.bad_links, servers);
         for delivery in self.deliveries.values_mut() {
             let is_reachable_again = delivery.sink.as_ref().is_some_and(|sink| {
-                before.error(sink).is_some() && self.avoided.error(sink).is_none()
+                before.error(sink).is_some() && self.bad_links.error(sink).is_none()
             });
             if is_reachable_again {
                 delivery.retries = Retries::default();
@@ -193,7 +193,9 @@ impl Alerts {
             (None, None) => None,
         };
 
-        self.note_subject_changed(&id, subject.as_deref());
+        // The queued alerts describe the old state, so they wait for the next evaluation.
+        self.hold_back_alerts_about(&id);
+        self.stop_awaiting_if_arrived(&id, subject.as_deref());
         self.track_stability(now, &id, before.as_deref(), subject.as_deref());
         if before != subject {
             // The cached answers to which silences match the subject may be wrong now.
@@ -215,20 +217,23 @@ impl Alerts {
         }
     }
 
-    /// Holds back the queued alerts about a subject that has changed, until the next evaluation.
-    ///
+    /// Holds back every sink's queued alerts about the subject `id`, until the next evaluation.
+    fn hold_back_alerts_about(&mut self, id: &Arc<str>) {
+        for delivery in self.deliveries.values_mut() {
+            if delivery.sink.is_some() {
+                delivery.hold_back_queued_alerts(id);
+            }
+        }
+    }
+
     /// If a peer's delivery record has arrived before its incident, the sink has been waiting for
     /// that incident (`awaited_incidents`). Ends that wait once each record has its incident.
-    fn note_subject_changed(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
+    fn stop_awaiting_if_arrived(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
         let has_incident = |record: &DeliveryRecord| {
             subject.is_some_and(|subject| subject.incident(record.kind).is_some())
         };
         for delivery in self.deliveries.values_mut() {
-            if delivery.sink.is_none() {
-                continue;
-            }
-            delivery.invalidate(id);
-            if delivery.records(id).iter().all(has_incident) {
+            if delivery.sink.is_some() && delivery.records(id).iter().all(has_incident) {
                 delivery.awaited_incidents.remove(id);
             }
         }
@@ -315,7 +320,7 @@ impl Alerts {
     ) {
         let records = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
         let delivery = self.deliveries.entry(sink).or_default();
-        delivery.invalidate(&id);
+        delivery.hold_back_queued_alerts(&id);
         if records.is_empty() {
             delivery.awaited_incidents.remove(&id);
             delivery.records.remove(&id);
