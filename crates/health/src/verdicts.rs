@@ -55,6 +55,7 @@ use crate::context::Context;
 use crate::uplink::{self, Attempt, Avoided, Uplink};
 use amend::Amendments;
 pub(crate) use cause::{Cause, is_cut_off_detail};
+use coverage::LateReview;
 use overall::Overalls;
 use votes::rounds::VoteRounds;
 use votes::voter::ConfirmationProbes;
@@ -65,6 +66,12 @@ struct Why {
     /// [`Reason::None`] if nothing has failed.
     reason: Reason,
     detail: Option<Arc<str>>,
+}
+
+impl Why {
+    fn is_failure(&self) -> bool {
+        self.reason != Reason::None
+    }
 }
 
 /// What the rest of the node must do.
@@ -129,12 +136,7 @@ pub(crate) struct Verdicts {
     decisive_checks: VecDeque<(Time, Slot, Ticket)>,
     /// Whether this node receives too few packets from its peers, although it considers them alive.
     is_cut_off: bool,
-    /// The names of the peers whose watermarks are long overdue, as of the last review for gaps.
-    reviewed_overdue_owners: Vec<Arc<str>>,
-    /// The time of that review.
-    late_reviewed_at: Time,
-    /// Whether that review is still running.
-    is_reviewing_late: bool,
+    late_review: LateReview,
     /// Maps each peer whose watermarks are overdue, even briefly, to the time at which they became overdue.
     overdue_since: BTreeMap<Arc<str>, Time>,
     /// Maps each failing target that a peer owns to (when the owner's report arrived, failure duration then).

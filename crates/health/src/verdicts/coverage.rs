@@ -33,6 +33,29 @@ use crate::defect::Defect;
 use crate::targets::Row;
 use crate::timing::{PEER_TIMEOUT, RESTART, REVIEW_LATE_EVERY, REVIEW_PER_TARGET};
 
+/// The last review that late owners have caused.
+#[derive(Debug, Default)]
+pub(super) struct LateReview {
+    /// The names of the owners that were long overdue when it was requested.
+    owners: Vec<Arc<str>>,
+    is_running: bool,
+    /// When it was last known to be running, which is where the pause before the next one begins.
+    pause_began_at: Time,
+}
+
+impl LateReview {
+    /// Records whether the alerts are still busy with a review. No alert is sent during one, so the
+    /// pause must not begin before this review has ended. A slow node would otherwise begin each
+    /// review before it has finished the last.
+    fn record_progress(&mut self, now: Time, is_any_review_running: bool) {
+        if !is_any_review_running {
+            self.is_running = false;
+        } else if self.is_running {
+            self.pause_began_at = now;
+        }
+    }
+}
+
 /// Whether the watermarks of a target's owner prove a recent check, which ran at or after `since` if that is
 /// set.
 fn is_recently_checked_by_peer(cx: &Context<'_>, row: &Row, since: Option<Time>) -> bool {
@@ -63,9 +86,9 @@ fn pause_between_reviews(cx: &Context<'_>, has_same_owners: bool) -> Duration {
 }
 
 impl Verdicts {
-    /// Records which `owners` are late now, and requests a review if that may have changed any gap.
-    /// No event tells when a target of a late owner becomes stale, so the review is repeated for as
-    /// long as an owner stays late.
+    /// Records which `owners` are overdue (late) now, and requests a review if that may have
+    /// changed any gap. No event tells when a target of such an owner becomes stale, so the review
+    /// is repeated for as long as an owner stays overdue.
     ///
     /// `is_reviewing` is whether the alerts are still busy with a review, whoever has requested it.
     pub(crate) fn set_late_owners(
@@ -78,27 +101,23 @@ impl Verdicts {
         for name in owners {
             self.overdue_since.entry(Arc::clone(name)).or_insert(cx.now);
         }
-        let reviewed_overdue_owners = self.long_overdue_owners(cx);
+        self.late_review.record_progress(cx.now, is_reviewing);
 
-        // The pause before the next review begins when the one requested here has ended, so keep
-        // moving its start until then. No alert is sent during a review, and a slow node would
-        // otherwise begin each review before it has finished the last.
-        self.is_reviewing_late = self.is_reviewing_late && is_reviewing;
-        if self.is_reviewing_late {
-            self.late_reviewed_at = cx.now;
-        }
-
-        // `self.reviewed_overdue_owners` holds the owners as of the last review. If there were none
-        // and are none, lateness has neither begun nor ended a gap.
-        let has_same_owners = self.reviewed_overdue_owners == reviewed_overdue_owners;
-        if has_same_owners && reviewed_overdue_owners.is_empty() {
+        // An owner that is only briefly overdue may be restarting, and causes no gap. If none is
+        // long overdue, and none was at the last review, no gap has begun or ended.
+        let long_overdue = self.long_overdue_owners(cx);
+        let has_same_owners = long_overdue == self.late_review.owners;
+        if has_same_owners && long_overdue.is_empty() {
             return;
         }
 
-        if cx.now.since(self.late_reviewed_at) >= pause_between_reviews(cx, has_same_owners) {
-            self.reviewed_overdue_owners = reviewed_overdue_owners;
-            self.late_reviewed_at = cx.now;
-            self.is_reviewing_late = true;
+        let paused_for = cx.now.since(self.late_review.pause_began_at);
+        if paused_for >= pause_between_reviews(cx, has_same_owners) {
+            self.late_review = LateReview {
+                owners: long_overdue,
+                is_running: true,
+                pause_began_at: cx.now,
+            };
             self.effects.push_back(Effect::AllGapsChanged);
         }
     }
@@ -117,7 +136,7 @@ impl Verdicts {
     /// Whether the target is stale and its owner's watermarks have been overdue for at least `RESTART`.
     fn is_stale_at_overdue_owner(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let is_owner = |node: &Arc<str>| cx.cluster.ownership.is_owner(slot, node);
-        if !self.reviewed_overdue_owners.iter().any(is_owner) {
+        if !self.late_review.owners.iter().any(is_owner) {
             return false;
         }
 
@@ -182,9 +201,9 @@ impl Verdicts {
     }
 
     /// The cause of a target's gap, or `None` if it has no gap. This is
-    /// [`Self::recorded_gap_cause`], brought up to date with what this node has learned since.
+    /// [`Self::original_gap_cause`], brought up to date with what this node has learned since.
     pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
-        let mut cause = self.recorded_gap_cause(cx, slot)?;
+        let mut cause = self.original_gap_cause(cx, slot)?;
 
         // The cause may name one lost path, such as "no response from" a private network. If the
         // whole uplink has proved to be lost since then, the alert should say that instead.
@@ -217,7 +236,9 @@ impl Verdicts {
 
     /// Why no node gets results for a target, judging by its zones, its inconclusive checks and
     /// yields, and its owner's watermarks. `None` if it has results, or is paused and needs none.
-    fn recorded_gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
+    ///
+    /// The cause is as it was first found. [`Self::gap_cause`] adds what has been learned since.
+    fn original_gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let row = cx.row(slot);
         if row.is_paused() || Defect::LostZoneIsSilent.is_in(cx.defect) {
             return None;
@@ -249,8 +270,9 @@ impl Verdicts {
             self.gap_cause_of_peer_target(cx, slot)
         };
 
-        // A target that one owner after another yields has a gap too, even if the present owner has
-        // not tried it yet. Its time without a result includes that of all these owners.
+        // In a *relay*, one owner after another yields the target. A long relay is a gap even if
+        // the present owner has not tried yet, so `None` then becomes the cause of the first yield.
+        // A `Some` keeps its reason, and its `without_result_for` is raised to cover the relay.
         self.yields.cause_with_relay(cx.now, slot, cause)
     }
 
@@ -351,19 +373,24 @@ impl Verdicts {
     ) -> Option<Reason> {
         let checks = self.overalls.zone_checks(slot).iter();
         let mut zones = checks.map(|&check| cx.unmasked_row(check));
-        let failing = zones.clone().find(|zone| zone.is_outage())?;
-        let has_failed_throughout = failing.since() <= outage_began;
+
+        // The first failing zone stands for all: it gives the reason, and only its failure is
+        // compared with the start of the outage.
+        let failing_zone = zones.clone().find(|zone| zone.is_outage())?;
+        let original_failure_continues = failing_zone.since() <= outage_began;
 
         let has_recovered = |zone: &Row| {
-            let has_turned_up = zone.state() == State::Up && zone.since() >= outage_began;
-            // If that `up` is the zone's first status, the zone is new and has never seen the
-            // failure. That is no recovery while the original failure continues.
+            // A zone that still has its first status is new, and has never seen the failure. Its
+            // `up` is no recovery while the original failure continues.
             let is_new_zone = zone.transition() == 1;
-            has_turned_up && !(is_new_zone && has_failed_throughout)
+            if is_new_zone && original_failure_continues {
+                return false;
+            }
+            zone.state() == State::Up && zone.since() >= outage_began
         };
         if zones.any(has_recovered) {
             return None;
         }
-        Some(failing.status().reason)
+        Some(failing_zone.status().reason)
     }
 }

@@ -87,11 +87,12 @@ impl Verdicts {
     /// Whether a dependency may yet go down and explain the outage of `dependent`. `onset` says
     /// when the dependent last passed and first failed.
     ///
-    /// The dependency has no outage so far. `slot` is its own check, or one of its per-zone checks.
+    /// `slot` is the dependency's own check, or one of its per-zone checks. The dependency as a
+    /// whole has no outage so far, but a per-zone check may have one.
     fn may_go_down(&self, cx: &Context<'_>, slot: Slot, dependent: &OpenRow, onset: Onset) -> bool {
-        // Only a per-zone check can have an outage here. If that began after the dependent's last
-        // pass, the other zones may be about to follow. An older outage has not brought the whole
-        // dependency down, and does not explain why the dependent fails now.
+        // If one zone's outage began after the dependent's last pass, the other zones may be about
+        // to follow. An older outage has not brought the whole dependency down, and does not
+        // explain why the dependent fails now.
         let check = cx.row(slot);
         if check.is_outage() {
             return check.since() >= onset.passed_at;
@@ -118,14 +119,19 @@ impl Verdicts {
         }
 
         // The dependency's owner reports only failures, so its silence is the only sign of a pass.
-        // That silence means something once the owner has had the time to learn of the dependent's
-        // failure, to check the dependency and to report the result.
-        let time_to_learn =
-            dependent.definition.timeout + dependent.definition.interval.min(RECHECK);
+        // That silence means something once there has been time for four steps:
+        //
+        // 1. The dependent's first failing check ends.
+        // 2. The owner starts an extra check of the dependency. It spaces such checks by the
+        //    dependent's interval, but by `RECHECK` at most.
+        // 3. That check ends.
+        // 4. The owner's report arrives.
+        let dependent_timeout = dependent.definition.timeout;
+        let wait_for_extra_check = dependent.definition.interval.min(RECHECK);
         let (_interval, check_timeout) = check.interval_and_timeout();
         let report_due = after(
             onset.failed_at,
-            time_to_learn + check_timeout + REPORT_TAKES,
+            dependent_timeout + wait_for_extra_check + check_timeout + REPORT_TAKES,
         );
         cx.wall() < report_due
     }

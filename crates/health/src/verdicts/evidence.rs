@@ -52,6 +52,16 @@ struct Excuse {
     detail: Arc<str>,
 }
 
+impl Excuse {
+    /// This node cannot judge the target, but another node may be able to.
+    fn unable(detail: Arc<str>) -> Self {
+        Self {
+            reason: InconclusiveReason::Unable,
+            detail,
+        }
+    }
+}
+
 /// Whether a failed check has waited too long for the test of its path.
 fn has_expired(now: Time, attempt: &Attempt, probed: &Probed) -> bool {
     now.since(attempt.started) >= probed.timeout + TEST_TIMEOUT
@@ -61,7 +71,7 @@ fn has_expired(now: Time, attempt: &Attempt, probed: &Probed) -> bool {
 /// network cannot be to blame: the check has not failed, has not left this machine, or has failed
 /// because of the target's own response.
 ///
-/// `path` is `None` if the check has no address on another machine.
+/// `path` is `None` in two cases: the check has stayed on this machine, or its address is unknown.
 fn symptom_of(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Option<Symptom> {
     let CheckResult::Failed(reason) = result else {
         return None;
@@ -73,11 +83,13 @@ fn symptom_of(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Opt
     if transit.is_forwarded {
         return Some(Symptom::Unknown);
     }
-    // An address that is on no path is one of this machine's own.
+    // The check has stayed on this machine if the probe says so (`local`), or if it has an address
+    // that is on no path, which must be one of this machine's own.
     let has_stayed_on_machine = path.is_none() && (probed.local || probed.address.is_some());
     if has_stayed_on_machine {
         return None;
     }
+    // The proxy is unreachable or refuses this node, so no host behind it can respond.
     if failed_at_proxy(probed) {
         return Some(Symptom::Silence);
     }
@@ -86,7 +98,7 @@ fn symptom_of(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Opt
     if reason == Reason::NameServer {
         return Some(Symptom::Stall);
     }
-    // The check has no address, as with a plugin.
+    // The other case without a path: the address is unknown, as with a plugin.
     let Some(path) = path else {
         return Some(Symptom::Unknown);
     };
@@ -96,9 +108,11 @@ fn symptom_of(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Opt
     let is_proxied = transit.proxy.is_some();
     let has_reached_target = !is_proxied && transit.handshake.is_some_and(|took| took <= PROMPT);
     match reason {
+        // The target has responded at first, and then stopped.
         Reason::Timeout(_) if has_reached_target => Some(Symptom::Stall),
+        // Any other timeout, and also `Unreachable`, which `is_timeout` includes.
         _ if reason.is_timeout() => Some(Symptom::Silence),
-        // The error page may be the proxy's own.
+        // The proxy has responded, but the error page may be its own and not the target's.
         Reason::Status(500 | 502..=504) if is_proxied => Some(Symptom::Unknown),
         // A router that is offline may refuse connections to the internet.
         Reason::Refused if uplink::is_outward(path) => Some(Symptom::Refusal),
@@ -114,6 +128,21 @@ fn failed_at_proxy(probed: &Probed) -> bool {
             probed.transit.is_proxy_unreachable && reason != Reason::Denied
         }
         CheckResult::Passed | CheckResult::Inconclusive(_) => false,
+    }
+}
+
+/// Describes a check that has [failed at its proxy](failed_at_proxy). Such a check always names its
+/// proxy, and has a detail if that was unreachable, so `None` is not expected.
+fn describe_proxy_failure(probed: &Probed, reason: Reason) -> Option<Arc<str>> {
+    match reason {
+        // A proxy that sends a status is reachable, so the status must be 407, Proxy Authentication
+        // Required.
+        Reason::Status(_) => {
+            let (proxy, _host) = probed.transit.proxy.as_ref()?;
+            Some(format!("the proxy {} rejects the credentials", proxy.name).into())
+        }
+        // The proxy is unreachable, and the probe has described why.
+        _ => probed.detail.clone(),
     }
 }
 
@@ -151,19 +180,21 @@ fn has_room_for_test(timeout: Duration) -> bool {
 fn proof_needed_since(cx: &Context<'_>, probed: &Probed) -> Time {
     let active = &cx.active[probed.slot.index()];
     let has_timed_out = is_timeout(probed.result);
-    // For such a target, `check_started` schedules a test that runs during the check.
-    let may_have_been_tested = active.rule.fall == 1 && has_room_for_test(probed.timeout);
+    // If a target goes down at its first failure, `check_started` schedules a test that runs early
+    // in the check, provided that the timeout is long enough.
+    let may_have_early_test = active.rule.fall == 1 && has_room_for_test(probed.timeout);
 
-    if has_timed_out && may_have_been_tested {
-        // The network may have failed after that test and before the timeout, so require a new
-        // test.
+    if has_timed_out && may_have_early_test {
+        // The network may have failed after the early test, and have caused this one timeout, which
+        // suffices for a `down`. So require a new test.
         cx.now
     } else if !has_timed_out && active.has_failures() {
         // The previous check has failed too, and may have started a test. Accept any test since
         // that check, so that this failure need not wait for another.
         active.last_start - active.interval
     } else {
-        // Usually, any test since the start of the check will do.
+        // Usually, any test since the start of the check will do. With a higher `fall`, a loss that
+        // begins after that test cannot have caused the earlier failures that a `down` needs.
         active.last_start
     }
 }
@@ -230,6 +261,12 @@ impl Verdicts {
     /// Requests a test of `path`, or of all paths if it is `None`. The test can wait a second.
     fn request_test(&mut self, now: Time, path: Option<PathId>) {
         let is_urgent = false;
+        self.request_test_with_urgency(now, path, is_urgent);
+    }
+
+    /// Like [`Self::request_test`], but an urgent test shortens the usual pause of a second between
+    /// two tests.
+    fn request_test_with_urgency(&mut self, now: Time, path: Option<PathId>, is_urgent: bool) {
         self.uplink
             .handle(now, uplink::Input::TestRequested(path, is_urgent));
     }
@@ -283,6 +320,10 @@ impl Verdicts {
                 Proof::Given
             }
         };
+
+        // Two things override the proof. With the setting `ignore_uplink`, a failure counts anyway.
+        // An `Excuse`, such as an unreachable proxy, makes the result inconclusive and replaces its
+        // detail.
         let (result, proof) = self.apply_overrides(cx, &mut probed, result, proof);
 
         // Tell the agent at once how the check is judged, even if the proof is pending.
@@ -294,20 +335,23 @@ impl Verdicts {
         };
         self.effects.push_back(Effect::Judged(slot, judged));
 
-        // A pending failure is already in `unproven`, and is applied when its test has finished.
-        // Any other result is applied now, and supersedes an earlier failure that still waits
-        // there.
+        // `seek_proof` has put a pending failure into `unproven`, where it waits for its test. Any
+        // other result is applied now, and supersedes an earlier failure that still waits there.
         if proof != Proof::Pending {
             self.unproven.remove(&slot);
             self.apply_result_by_proof(cx, slot, proof, result, probed.detail);
         }
     }
 
-    /// Applies the two rules that take precedence over the proof of a path: the target's setting
-    /// `ignore_uplink`, and an [`Excuse`]. Returns the result and the proof to go on with.
+    /// Applies the two rules that take precedence over the proof of a path, and returns the result
+    /// and the proof to go on with:
     ///
-    /// If either rule applies, no test could change the result, so the proof becomes `Given`. An
-    /// excuse also replaces `probed.detail`.
+    /// 1. With the target's setting `ignore_uplink`, a check fails even if this node may be to
+    ///    blame.
+    /// 2. A pass or a failure becomes inconclusive if it has an [`Excuse`]: a reason why it says
+    ///    nothing about the target. The excuse replaces `probed.detail`.
+    ///
+    /// If either rule applies, no test could change the result, so the proof becomes `Given`.
     fn apply_overrides(
         &self,
         cx: &Context<'_>,
@@ -315,22 +359,26 @@ impl Verdicts {
         result: CheckResult,
         proof: Proof,
     ) -> (CheckResult, Proof) {
-        let excuse = self.find_excuse(cx, probed, result);
-        let has_no_name_server =
-            result == CheckResult::Inconclusive(InconclusiveReason::NameServer);
+        let slot = probed.slot;
+        let ignores_uplink = || cx.row(slot).definition().ignore_uplink;
 
-        // With `ignore_uplink`, the user wants a failure to count even if this node may be to
-        // blame.
-        let is_doubted = proof != Proof::Given || excuse.is_some() || has_no_name_server;
-        let is_doubted_failure = is_doubted && result != CheckResult::Passed;
-        if is_doubted_failure && cx.row(probed.slot).definition().ignore_uplink {
-            let failure = if has_no_name_server {
-                CheckResult::Failed(Reason::NameServer)
-            } else {
-                result
-            };
-            return (failure, Proof::Given);
-        }
+        let excuse = match result {
+            CheckResult::Passed => self.excuse_for_pass(cx, probed),
+            CheckResult::Failed(reason) => {
+                let excuse = self.excuse_for_failure(cx, probed, reason);
+                let may_be_own_fault = proof != Proof::Given || excuse.is_some();
+                if may_be_own_fault && ignores_uplink() {
+                    return (result, Proof::Given);
+                }
+                excuse
+            }
+            // The probe itself has blamed this node, whose name servers do not respond. The first
+            // rule makes that a failure too. Every other inconclusive result stays as it is.
+            CheckResult::Inconclusive(InconclusiveReason::NameServer) if ignores_uplink() => {
+                return (CheckResult::Failed(Reason::NameServer), Proof::Given);
+            }
+            CheckResult::Inconclusive(_) => None,
+        };
 
         if let Some(excuse) = excuse {
             probed.detail = Some(excuse.detail);
@@ -340,7 +388,8 @@ impl Verdicts {
     }
 
     /// Counts a result, counts it as inconclusive, or discards it, depending on the proof of its
-    /// path. A discarded check is repeated.
+    /// path. A discarded check is repeated. No caller passes `Pending`, because such a failure
+    /// stays in `unproven` until it has another proof.
     fn apply_result_by_proof(
         &mut self,
         cx: &mut Context<'_>,
@@ -357,8 +406,8 @@ impl Verdicts {
                 let inconclusive = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
                 self.apply_result(cx, slot, inconclusive, None);
             }
-            // The path may not have worked when the check started, so the check must be repeated. With a
-            // short interval, the next regular check is soon enough.
+            // The path may not have worked when the check started, so the check must be repeated.
+            // With a short interval, the next regular check is soon enough. `Pending` cannot occur.
             Proof::Outdated | Proof::Pending => {
                 if cx.active[slot.index()].interval > RETRY_AFTER {
                     self.effects.push_back(Effect::CheckSoon(slot));
@@ -367,51 +416,39 @@ impl Verdicts {
         }
     }
 
-    /// Returns why a pass or a failure says nothing about its target, whatever the other hosts on its path
+    /// Returns why a pass must not end the target's outage, or `None` if the pass counts.
+    fn excuse_for_pass(&self, cx: &Context<'_>, probed: &Probed) -> Option<Excuse> {
+        // The name did not resolve, so the probe fell back to the last known address. Users still
+        // cannot reach the target by its name.
+        if probed.transit.is_address_stale && cx.row(probed.slot).is_outage() {
+            return Some(Excuse {
+                reason: InconclusiveReason::NameServer,
+                detail: STALE_ADDRESS.into(),
+            });
+        }
+
+        // A target may fail only from other nodes, such as those on another continent.
+        let detail = self.outage_elsewhere(cx, probed.slot);
+        detail.map(Excuse::unable)
+    }
+
+    /// Returns why a failure says nothing about its target, whatever the other hosts on its path
     /// do. Returns `None` if there is no such reason.
-    fn find_excuse(
+    fn excuse_for_failure(
         &self,
         cx: &Context<'_>,
         probed: &Probed,
-        result: CheckResult,
+        reason: Reason,
     ) -> Option<Excuse> {
-        let slot = probed.slot;
-        let path = self.uplink.get(cx.active[slot.index()].path);
+        if failed_at_proxy(probed) {
+            return describe_proxy_failure(probed, reason).map(Excuse::unable);
+        }
 
-        let detail = match result {
-            // The name did not resolve, so the probe fell back to the last known address. Users
-            // still cannot reach the target by its name, so this pass must not end an outage.
-            CheckResult::Passed if probed.transit.is_address_stale && cx.row(slot).is_outage() => {
-                return Some(Excuse {
-                    reason: InconclusiveReason::NameServer,
-                    detail: STALE_ADDRESS.into(),
-                });
-            }
-            // A target may fail only from other nodes, such as those on another continent. A pass
-            // here does not end such an outage. Any other pass needs no excuse.
-            CheckResult::Passed => self.outage_elsewhere(cx, slot)?,
-
-            // The only status that counts as a failure of the proxy is 407, Proxy Authentication Required.
-            CheckResult::Failed(Reason::Status(_)) if failed_at_proxy(probed) => {
-                let (proxy, _) = probed.transit.proxy.as_ref()?;
-                format!("the proxy {} rejects the credentials", proxy.name).into()
-            }
-            // The proxy is unreachable, and the probe has described why.
-            CheckResult::Failed(_) if failed_at_proxy(probed) => probed.detail.clone()?,
-
-            // Peers reach the targets on a foreign path, but none of those has ever responded to
-            // this node. The path probably belongs to another site.
-            CheckResult::Failed(reason)
-                if reason.is_timeout() && path.is_some_and(Path::is_foreign) =>
-            {
-                NO_ROUTE.into()
-            }
-            CheckResult::Failed(_) | CheckResult::Inconclusive(_) => return None,
-        };
-        Some(Excuse {
-            reason: InconclusiveReason::Unable,
-            detail,
-        })
+        // Peers reach the targets on a foreign path, but none of those has ever responded to this
+        // node. The path probably belongs to another site.
+        let path = self.uplink.get(cx.active[probed.slot.index()].path);
+        let has_no_route = reason.is_timeout() && path.is_some_and(Path::is_foreign);
+        has_no_route.then(|| Excuse::unable(NO_ROUTE.into()))
     }
 
     /// Tells the uplink that a target has responded to a check, which shows that the target's path
@@ -482,7 +519,8 @@ impl Verdicts {
             since: tested_since,
         };
 
-        // What the uplink already knows may settle the question.
+        // `evaluate` records the failure, and judges it by what the uplink already knows. It resets
+        // `responses_in_silence`, unless that shows the target to be independent of the witnesses.
         let proof = self
             .uplink
             .evaluate(cx.now, &attempt, &mut active.responses_in_silence);
@@ -493,23 +531,26 @@ impl Verdicts {
             return proof;
         }
 
-        // Isolated timeouts are common, so only the last two failures before a `down` trigger a
-        // test. The counters do not include this failure yet, so it is the next one for them.
+        // The counters do not include this failure yet, so it is the next one for them. A failure
+        // that needs its proof at once for another reason is treated as decisive too.
         let active = &cx.active[slot.index()];
-        let is_decisive = self.needs_proof_at_once(cx, slot) || goes_down_after(active, 1);
+        let is_decisive = goes_down_after(active, 1) || self.needs_proof_at_once(cx, slot);
+
+        // Isolated timeouts are common, so only a decisive failure and the one before it trigger a
+        // test.
         if is_decisive || goes_down_after(active, 2) {
-            // An urgent test shortens the usual pause of a second between two tests. A frequently
-            // checked target could fail `fall` times within that pause, and the test would miss a
-            // loss that has ended by then. A decisive failure that came without a timeout is urgent
-            // too.
-            let is_frequent = active.interval < RETRANSMISSION;
-            let is_urgent = is_frequent || (is_decisive && !is_timeout(probed.result));
-            let suspicion = uplink::Input::TestRequested(path_of(route), is_urgent);
-            self.uplink.handle(cx.now, suspicion);
+            // Tests are usually a second apart, which is too slow in two cases. A target that is
+            // checked more often could fail `fall` times in between, and the test would miss a loss
+            // that has ended by then. And a decisive failure without a timeout, such as a refusal,
+            // may come right after a test, so that the pause would delay the verdict.
+            let is_checked_often = active.interval < RETRANSMISSION;
+            let is_quick_and_decisive = is_decisive && !is_timeout(probed.result);
+            let is_urgent = is_checked_often || is_quick_and_decisive;
+            self.request_test_with_urgency(cx.now, path_of(route), is_urgent);
         }
 
-        // Only the decisive failure waits for the test's result. A standby writes no status, so it never
-        // waits.
+        // Only a decisive failure waits for the test's result. A standby writes no status, so it
+        // never waits.
         let must_wait = is_decisive && active.role != Role::ActiveStandby;
         if !must_wait {
             return Proof::Given;
@@ -552,7 +593,9 @@ impl Verdicts {
         let interval = Duration::ZERO;
         let route = self.uplink.route(cx.now, probed, interval);
         let symptom = symptom_of(probed, result, path_of(route));
-        self.record_extra_pass(cx, probed);
+        if probed.result == CheckResult::Passed {
+            self.record_extra_pass(cx, probed);
+        }
 
         // Only a conclusive result says something about the route.
         let tested_route = match result {
@@ -668,8 +711,9 @@ impl Verdicts {
                 uplink::Output::Contact(contact, address) => {
                     self.contact_witness(cx, contact, address)
                 }
-                // A test has finished.
                 uplink::Output::TestFinished => self.reevaluate_unproven(cx),
+                // Some path is *cut*, so that failures on it are inconclusive, or it works again.
+                // The output does not say which path, and neither handler needs to know.
                 uplink::Output::Cut(true) => self.path_lost(cx),
                 uplink::Output::Cut(false) => self.path_returned(cx),
                 uplink::Output::Paths(paths) => self.report_paths(cx.now, paths),
@@ -759,11 +803,13 @@ impl Verdicts {
             has_expired(cx.now, attempt, probed)
         });
         for (slot, (attempt, probed)) in Vec::from_iter(expired) {
-            // The test has not finished. If a witness has responded to every attempt so far, the
-            // path works and is only slow, so the failure counts. `judges` returns the paths whose
-            // tests the failure was waiting for.
-            let is_responding = self.uplink.judges(&attempt).any(Path::is_responding);
-            let proof = if is_responding {
+            // The test has not finished. If some witness has missed no response in it so far, the
+            // path works and is only slow, so the failure counts.
+            let is_only_slow = {
+                let mut awaited_paths = self.uplink.judges(&attempt);
+                awaited_paths.any(Path::is_responding)
+            };
+            let proof = if is_only_slow {
                 Proof::Given
             } else {
                 Proof::Missing
@@ -778,11 +824,14 @@ impl Verdicts {
         let mut tests_needed = BTreeSet::new();
         for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
             let (attempt, _) = self.unproven[&slot];
+            // `evaluate` resets this count, unless it shows the target to be independent of the
+            // witnesses.
             let responses = &mut cx.active[slot.index()].responses_in_silence;
             let proof = self.uplink.evaluate(cx.now, &attempt, responses);
 
             if proof == Proof::Pending {
-                // As in `seek_proof`, the test for a refusal is urgent.
+                // A refusal takes no time, so the usual pause between two tests would be most of
+                // the wait for the verdict.
                 let is_urgent = attempt.symptom == Symptom::Refusal;
                 tests_needed.insert((path_of(attempt.route), is_urgent));
             } else if let Some((_attempt, probed)) = self.unproven.remove(&slot) {
@@ -792,8 +841,7 @@ impl Verdicts {
 
         // The checks that still wait may have started after the last test, so request a new one.
         for (path, is_urgent) in tests_needed {
-            self.uplink
-                .handle(cx.now, uplink::Input::TestRequested(path, is_urgent));
+            self.request_test_with_urgency(cx.now, path, is_urgent);
         }
     }
 }

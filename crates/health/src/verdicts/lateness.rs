@@ -13,6 +13,8 @@
 //! A watermark's [`Basis`] says what it promises: `Settled` that the checks have left no verdict
 //! pending, and `Progress` only that they had results.
 
+use std::collections::BTreeMap;
+
 use base::{Duration, NodeId, Time};
 
 use super::Verdicts;
@@ -31,9 +33,10 @@ impl Verdicts {
 
     /// Recomputes which watermarks are late and which owners are excused. Returns the events to
     /// log: one for each watermark that has become late or has caught up, and one with the age of
-    /// each of this node's own.
+    /// each of this node's own, whether or not it has advanced.
     ///
-    /// `has_alert` returns whether there is already an alert about the named node.
+    /// `has_alert` returns whether there is already an alert about the named node. Such a node's
+    /// restart does not make its watermarks punctual again.
     pub(crate) fn review_watermarks(
         &mut self,
         cx: &Context<'_>,
@@ -50,6 +53,8 @@ impl Verdicts {
 
         let mut events = Vec::new();
         for (&(owner, interval, basis), watermark) in cx.freshness.watermarks.held() {
+            // An owner may have a watermark of each basis for one interval. Only the newer one is
+            // reviewed, so the key needs no basis.
             if is_superseded(cx, owner, interval, basis, watermark.at) {
                 continue;
             }
@@ -65,16 +70,9 @@ impl Verdicts {
                 continue;
             }
 
-            // This node could check nothing while it slept, so it is excused when it wakes. Any
-            // other owner keeps the time of its last excuse, if it has one.
-            let excused_at = if is_own && has_just_woken {
-                Some(now)
-            } else {
-                excused_before.get(&key).copied()
-            };
-            if let Some(at) = excused_at {
-                self.excused_watermarks.insert(key, at);
-            }
+            // This node could check nothing while it slept, so it is excused when it wakes.
+            let is_excused_now = is_own && has_just_woken;
+            let excused_at = self.update_excuse(now, key, is_excused_now, &excused_before);
 
             // The log shows the real age, but only a part of it may be held against the owner.
             let age = watermark.at.age(now);
@@ -93,6 +91,7 @@ impl Verdicts {
                     is_late,
                 });
             }
+            // Despite its name, this event is logged at every review.
             if is_own {
                 events.push(LogEvent::WatermarkAdvanced {
                     interval,
@@ -102,6 +101,24 @@ impl Verdicts {
             }
         }
         events
+    }
+
+    /// Records and returns when the owner of the watermark `key` was last excused, if ever. That is
+    /// `now`, or else the time in `excused_before`.
+    fn update_excuse(
+        &mut self,
+        now: Time,
+        key: (NodeId, Duration),
+        is_excused_now: bool,
+        excused_before: &BTreeMap<(NodeId, Duration), Time>,
+    ) -> Option<Time> {
+        let excused_at = if is_excused_now {
+            now
+        } else {
+            *excused_before.get(&key)?
+        };
+        self.excused_watermarks.insert(key, excused_at);
+        Some(excused_at)
     }
 }
 

@@ -37,14 +37,19 @@ impl Verdicts {
     /// Yields targets on behalf of members whose release cannot run their probes. Call it once a second; each
     /// call continues the scan of the targets.
     pub(crate) fn yield_for_older(&mut self, cx: &mut Context<'_>) {
-        if cx.members().older_than(WIRE).is_empty() {
+        let has_older_member = !cx.members().older_than(WIRE).is_empty();
+        if !has_older_member {
             return;
         }
-        // The index is a wire version, and the value lists the members that lack it.
-        let lacking_by_version: Vec<_> = (0..=WIRE)
+
+        // For each wire version, the first member by name that has it writes the yields of those
+        // that lack it. The index here is a version, and the value lists the members that lack it
+        // if this node is that writer. Otherwise the list is empty.
+        let yield_for_by_version: Vec<_> = (0..=WIRE)
             .map(|wire| members_to_yield_for(cx, wire))
             .collect();
-        if lacking_by_version.iter().all(Vec::is_empty) {
+        let is_left_to_other_nodes = yield_for_by_version.iter().all(Vec::is_empty);
+        if is_left_to_other_nodes {
             return;
         }
 
@@ -55,12 +60,13 @@ impl Verdicts {
             let Some(needed_version) = probe_wire_version(row.probe_tag()) else {
                 continue;
             };
-            let Some(older_members) = lacking_by_version.get(usize::from(needed_version)) else {
+            let Some(older_members) = yield_for_by_version.get(usize::from(needed_version)) else {
                 continue;
             };
 
             for node in older_members {
                 if !self.yields.has_yielded(node, row.name()) {
+                    // The store calls a yield "unable".
                     let yield_key = unable_key(node, row.name());
                     let empty_cause = Vec::new();
                     cx.cluster.write(cx.now, yield_key, Some(empty_cause));

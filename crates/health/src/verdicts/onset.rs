@@ -83,7 +83,7 @@ impl Verdicts {
     /// When one target times out, this node probes others to test its network. If one of those
     /// fails a moment later, that pass is often the only proof that the two did not fail together.
     pub(super) fn record_extra_pass(&mut self, cx: &Context<'_>, probed: &Probed) {
-        if cx.is_checked_here(probed.slot) && probed.result == CheckResult::Passed {
+        if cx.is_checked_here(probed.slot) {
             let started = cx.now - probed.latency.unwrap_or(probed.timeout);
             self.extra_passes
                 .insert(probed.slot, cx.clock.wall(started));
@@ -139,21 +139,25 @@ fn estimate_onset(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: 
     let row = cx.row(slot);
     let active = &cx.active[slot.index()];
 
-    // This check is not counted yet, so any failures in the counters are from before a takeover or
-    // a restart, or have led to an unconfirmed outage, whose status has taken their onset.
-    // Their times are unknown here. Assume that they were one interval apart, and move both
-    // the first failure and the check before it back by that much.
+    // This check is not counted yet, but the counters may hold earlier failures that have no onset:
+    //
+    // - They are from before a takeover or a restart.
+    // - Or they have led to an unconfirmed outage, and their onset has moved into its status.
+    //
+    // Their times are unknown here, so assume that they were one interval apart.
     let interval_millis = i64::try_from(active.interval.as_millis()).expect("at most a day");
     let streak_millis = interval_millis * i64::from(active.counters.failures);
     let failed_at = Wall(cx.clock.wall(active.last_start).0 - streak_millis);
 
     let due_before_streak = Wall(previous_due.0 - streak_millis);
     let passed_at = match active.last_passed() {
+        // This node knows of a pass, so there is no need to count back over the streak. If another
+        // node may have seen a later one, assume the latest possible, which is `previous_due`.
         Some(passed_here) => last_pass_on_any_node(cx, passed_here, previous_due),
         // The target is new or resumed, and has never passed. A pass would have marked it as up.
         None if row.state() == State::Unknown => row.since(),
-        // The target was yielded, so the check before the streak was no pass either. Go back by one
-        // more interval.
+        // The target was yielded, so at least one check before the streak was no pass either.
+        // Assume that it was only one, which gives the most recent pass that is possible.
         None if is_yielded => Wall(due_before_streak.0 - interval_millis),
         // Assume that the check before the streak has passed, on another node or before a restart.
         None => due_before_streak,

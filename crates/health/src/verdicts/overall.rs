@@ -299,10 +299,11 @@ impl Verdicts {
     }
 
     /// Evaluates a target, if this node owns it, has loaded its config, and the target is not
-    /// paused. Returns whether a status or warnings have been written.
+    /// paused. Otherwise only forgets the target's timers, and a paused target also loses its
+    /// warning about a partial outage.
     ///
-    /// Otherwise only forgets the target's timers. A paused target also loses its warning about a
-    /// partial outage.
+    /// Returns whether the target was evaluated and a write may now be waiting to be sent, so that
+    /// the caller can make the node run again.
     fn evaluate_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) -> bool {
         let Some(overall) = self.overalls.by_target.get(&slot) else {
             self.overalls.forget_timers(slot);
@@ -321,7 +322,8 @@ impl Verdicts {
         let version_before = cx.cluster.store.version();
         self.combine_zones(cx, slot, overall.settings, warnings);
 
-        // A status goes to the store directly, whereas warnings are written through an effect.
+        // A status goes to the store directly, whereas warnings are written through an effect. An
+        // earlier effect in the queue may match too, which at worst costs a needless evaluation.
         let has_written_status = cx.cluster.store.version() != version_before;
         let writes_warnings = |effect: &Effect| matches!(effect, Effect::Warnings(..));
         has_written_status || self.effects.iter().any(writes_warnings)
@@ -349,6 +351,8 @@ impl Verdicts {
         // Usually every zone is up and the status says so already, which leaves no status to write.
         let is_up_everywhere = zones.iter().all(|zone| zone.sees_now(State::Up));
         let result = if is_up_everywhere && self.shows_plain_up(cx, slot) {
+            // A `down` may have been waiting for further zones to fail. None fails now, so stop the
+            // timer of that wait.
             self.overalls.down_delayed_since.remove(&slot);
             CheckResult::Passed
         } else {
@@ -393,12 +397,16 @@ impl Verdicts {
         // the state that the zone last saw, which is in the real row behind the mask.
         let real_row = cx.row_behind_mask(check.slot).unwrap_or(check);
         let state = real_row.state();
-        let failure = (state != State::Up).then(|| real_row.status());
-        let reason = failure
+        let status_unless_up = (state != State::Up).then(|| real_row.status());
+        let reason = status_unless_up
             .as_ref()
             .map_or(Reason::None, |status| status.reason);
-        let trace_id = failure.as_ref().and_then(trace_id_of);
+        let trace_id = status_unless_up.as_ref().and_then(trace_id_of);
 
+        // The data is fresh if the zone has a verdict, a recent check, and no gap. The last two
+        // are about the present, so they use `check` as it is shown: a masked check has a gap.
+        // Recency is judged "remotely", by the watermarks of the check's owner. A node without
+        // peers has no watermarks and needs none, because it runs every check itself.
         let has_verdict = matches!(state, State::Up | State::Down) || reason == Reason::Unconfirmed;
         let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, cx.now, || cx.wall());
         let is_fresh = has_verdict && is_recent && self.gap_cause(cx, check.slot).is_none();
@@ -460,7 +468,9 @@ impl Verdicts {
 
         // In a full outage, the zones fail within moments of each other. If the first one made the
         // target `down` at once, the notification would name only that zone. So wait briefly while
-        // some zone still sees the target up.
+        // some zone still sees the target up. A check that is running there ends within the
+        // timeout, and its status arrives within `SPREAD`. `GATHER` limits the wait if the timeout
+        // is long.
         let is_up_somewhere = zones.iter().any(|zone| zone.saw_recently(State::Up));
         let (_interval, timeout) = cx.row(slot).interval_and_timeout();
         let delay_max = GATHER.min(timeout + SPREAD);
@@ -473,6 +483,7 @@ impl Verdicts {
         let detail = describe_zones(zones);
         self.write_overall_status(cx, slot, current, state, Why { reason, detail });
 
+        // `Unknown` is an unconfirmed outage here. The zones never call for `Paused`.
         match state {
             State::Up => CheckResult::Passed,
             State::Down | State::Unknown | State::Paused => CheckResult::Failed(reason),

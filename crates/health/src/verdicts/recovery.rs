@@ -49,7 +49,9 @@ fn can_any_node_end_outage(row: &Row, entry: &StatusEntry) -> bool {
         return true;
     }
 
-    // One node of a two-node cluster has declared the outage without the vote of the other.
+    // One node of a two-node cluster has declared the outage without the vote of the other. The
+    // two were out of contact, so no vote shows that they see the target differently, and the
+    // failure may have been due to the same loss of contact.
     if entry.sole_voter().is_some() {
         return true;
     }
@@ -63,11 +65,14 @@ impl Verdicts {
     /// Decides whether a pass on this node must be ignored, because only other nodes have seen the target's
     /// outage. If so, returns a message that names them. `None` means that the pass counts.
     pub(super) fn outage_elsewhere(&self, cx: &Context<'_>, slot: Slot) -> Option<Arc<str>> {
-        // The pass counts if there is no outage, or if this node has seen the failure or has no peers.
+        // The pass counts if the target is up, if one of this node's own checks has seen the
+        // failure, or if there are no other nodes. These tests need no stored status, and cover
+        // most passes.
         let active = &cx.active[slot.index()];
         if active.counters.state == State::Up || active.has_failed || cx.is_alone {
             return None;
         }
+        // A target that is not up need not have an outage. It may be new, for example.
         let row = cx.row(slot);
         if !row.is_outage() {
             return None;
@@ -78,7 +83,8 @@ impl Verdicts {
             return None;
         }
 
-        // Otherwise only the nodes that saw the failure may end the outage.
+        // Otherwise only the nodes that saw the failure may end the outage. This node can be one of
+        // them although `has_failed` is not set: as a voter, or from before its restart.
         let me = &cx.members().name;
         let mut observers = nodes_that_saw_failure(&entry);
         if observers.contains(&me) {
@@ -86,7 +92,8 @@ impl Verdicts {
         }
 
         // If none of them can be expected to check the target again, the pass counts after all. The
-        // outage could otherwise never end.
+        // outage could otherwise never end. But if the target passed here even during the outage,
+        // another pass proves little, so this node then waits longer for a dead observer.
         let votes = votes_in(&entry);
         let has_voted_pass = votes.iter().any(|vote| vote.node == *me && saw_pass(vote));
         observers.retain(|name| self.is_worth_waiting_for(cx, slot, name, has_voted_pass));

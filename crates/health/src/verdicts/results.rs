@@ -32,11 +32,20 @@ use super::{Effect, Verdicts, Why};
 use crate::cluster::Dated;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::targets::{Counters, Role};
+use crate::targets::{ActiveCheck, Counters, Role};
+
+/// Counts a pass or a failure in a target's streak, and records whether it confirms the current
+/// status. Returns the state that the result calls for, or `None` if the state stays.
+fn count_in_streak(active: &mut ActiveCheck, passed: bool) -> Option<State> {
+    let new_state = active.counters.step(active.rule, passed);
+    active.confirms_status = new_state.is_none() && active.counters.is_at_rest();
+    new_state
+}
 
 impl Verdicts {
-    /// Counts the final result of a check, after any test of its path. A pass or a failure may change the
-    /// target's state. Most inconclusive results begin or continue a gap.
+    /// Counts the final result of a check, once it is known whether this node's own network is to
+    /// blame. A pass or a failure may change the target's state. Most inconclusive results begin or
+    /// continue a gap.
     pub(super) fn apply_result(
         &mut self,
         cx: &mut Context<'_>,
@@ -57,7 +66,8 @@ impl Verdicts {
             CheckResult::Passed => self.count_pass(cx, slot, detail),
             CheckResult::Failed(reason) => self.count_failure(cx, slot, Why { reason, detail }),
             // A container that is being started or replaced keeps its state. The daemon has
-            // responded, so there is no gap.
+            // responded, so there is no gap. If the target is up, a pass has just that effect. In
+            // any other state, a pass would count towards a recovery.
             CheckResult::Inconclusive(InconclusiveReason::Starting) => {
                 if cx.active[slot.index()].counters.state == State::Up {
                     self.count_pass(cx, slot, detail);
@@ -70,12 +80,13 @@ impl Verdicts {
                 self.wait_for_heartbeat(cx, slot)
             }
             CheckResult::Inconclusive(inconclusive) => {
-                // An inconclusive check usually leaves the status alone. The exceptions are causes
-                // that can last for days, during which the status would be outdated: one that only
-                // a config change removes, and a domain registry that does not answer.
+                // An inconclusive check usually leaves the status alone. But two kinds of cause can
+                // last for days, so they may replace the outdated status with `unknown`. The first
+                // is one that only a config change removes.
                 self.declare_gap_if_permanent(cx, slot, inconclusive);
+                // The second is a domain registry that does not answer.
                 if inconclusive.is_about_registry() {
-                    self.advance_watermark_without_registry(cx, slot, inconclusive, detail.clone());
+                    self.handle_silent_registry(cx, slot, inconclusive, detail.clone());
                 }
                 self.count_inconclusive(cx, slot, inconclusive, detail);
             }
@@ -83,22 +94,25 @@ impl Verdicts {
     }
 
     /// Counts a passing check towards the `rise` rule, and acts if that makes the target up. The
-    /// pass may also end the target's gap and advance the watermarks.
+    /// pass may also end the target's gap or this node's yield, and advance the watermarks.
     fn count_pass(&mut self, cx: &mut Context<'_>, slot: Slot, detail: Option<Arc<str>>) {
         let active = &mut cx.active[slot.index()];
         active.has_passed = true;
+        // Remember the time of the pass. If the target fails later, it bounds when that began.
         active.passed_or_settled.raise(Dated::of(active.last_start));
 
         // Only a node that has seen a target fail may end its outage, because the target may be
-        // failing only from other nodes. So `has_failed` stays set until the target is up again.
-        if active.counters.state == State::Up {
+        // failing only from other nodes. So `has_failed` stays set for all the passes of a
+        // recovery, and is cleared by the first pass after it.
+        let was_already_up = active.counters.state == State::Up;
+        if was_already_up {
             active.has_failed = false;
         }
 
         let before = active.counters;
         let passed = true;
-        let new_state = active.counters.step(active.rule, passed);
-        self.end_gap_or_yield(cx, slot, CheckResult::Passed, new_state);
+        let new_state = count_in_streak(active, passed);
+        self.end_gap_or_take_back(cx, slot, CheckResult::Passed, new_state);
 
         // A target that is down gets a new reason, such as "refused" instead of "timeout", only
         // after several such failures in a row. A pass restarts that count. The map is nearly
@@ -112,7 +126,7 @@ impl Verdicts {
     }
 
     /// Counts a failed check towards the `fall` rule, and acts if that makes the target down. The
-    /// failure may also end the target's gap and advance the watermarks.
+    /// failure may also end the target's gap or this node's yield, and advance the watermarks.
     ///
     /// If the target is down already, the failure may instead change the reason of its outage, for
     /// example from "timeout" to "refused".
@@ -122,51 +136,55 @@ impl Verdicts {
 
         let before = active.counters;
         let passed = false;
-        let new_state = active.counters.step(active.rule, passed);
-        self.end_gap_or_yield(cx, slot, CheckResult::Failed(why.reason), new_state);
+        let new_state = count_in_streak(active, passed);
+        self.end_gap_or_take_back(cx, slot, CheckResult::Failed(why.reason), new_state);
 
+        // The alert about the outage may be on hold until a further check has failed.
         if cx.row(slot).is_outage() {
             self.effects.push_back(Effect::StillFailing(slot));
         }
 
-        let keeps_state = new_state.is_none();
-        let changes_reason = keeps_state && self.count_new_reason(cx, slot, why.reason);
-        if changes_reason {
-            self.declare_new_reason(cx, slot, why.reason, why.detail);
-        } else {
-            self.act_on_counted_result(cx, slot, before, new_state, why);
+        // `count_new_reason` counts nothing and returns false unless the target is down already.
+        if new_state.is_none() {
+            let must_change_reason = self.count_new_reason(cx, slot, why.reason);
+            if must_change_reason {
+                return self.declare_new_reason(cx, slot, why.reason, why.detail);
+            }
         }
+        self.act_on_counted_result(cx, slot, before, new_state, why);
     }
 
-    /// Ends the target's gap, or only this node's yield of it, if a pass or a failure that has just
-    /// been counted allows that. Also records whether the result confirms the current status.
+    /// Acts on the evidence that this node can check a target, after a pass or a failure has been
+    /// counted. There are three cases:
+    ///
+    /// - The result confirms the status or makes the target up, or the target has an outage. The
+    ///   gap ends, which includes taking the target back if this node has yielded it.
+    /// - It is any other pass, or this node's second verdict as a standby. The target is taken
+    ///   back, but the gap stays.
+    /// - It is any other failure. The gap stays, or its alert would be resolved before the alert
+    ///   about the outage is raised.
     ///
     /// `new_state` is the state that the result calls for, or `None` if the state stays.
-    fn end_gap_or_yield(
+    fn end_gap_or_take_back(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
         result: CheckResult,
         new_state: Option<State>,
     ) {
-        // The check confirms the current status only if it causes no transition and leaves no streak open.
-        let active = &mut cx.active[slot.index()];
-        let confirms_status = new_state.is_none() && active.counters.is_at_rest();
-        active.confirms_status = confirms_status;
-
-        // This node may have yielded the target, and now see it fail as a standby. Taking it back
-        // at once would interrupt the current owner, which may be about to reach that verdict. So
-        // the first verdict is only recorded, and the target is taken back at the second.
+        // A standby must not take the target back at its first verdict. That would interrupt the
+        // owner, which may be about to reach the same verdict. So the first one is only recorded.
         let is_standby_verdict = new_state.is_some() && !cx.owns(slot);
-        let is_repeated_verdict = is_standby_verdict && self.yields.record_standby_verdict(slot);
+        let mut is_second_standby_verdict = false;
+        if is_standby_verdict {
+            is_second_standby_verdict = self.yields.record_standby_verdict(slot);
+        }
 
-        // A failed check ends a gap only if the target already has an outage. Ending the gap earlier would
-        // resolve the gap's alert before the outage's alert is raised.
         let goes_up = new_state == Some(State::Up);
-        let ends_gap = confirms_status || goes_up || cx.row(slot).is_outage();
-        if ends_gap {
+        let confirms_status = cx.active[slot.index()].confirms_status;
+        if confirms_status || goes_up || cx.row(slot).is_outage() {
             self.end_gap(cx, slot);
-        } else if result == CheckResult::Passed || is_repeated_verdict {
+        } else if result == CheckResult::Passed || is_second_standby_verdict {
             self.end_yield_if_able(cx, slot);
         }
     }
@@ -236,13 +254,14 @@ impl Verdicts {
         self.declare(cx, slot, State::Unknown, Reason::None, detail);
     }
 
-    /// Handles the check of a `domain` target to which the domain's registry has given no answer,
-    /// by including the check in this node's watermark anyway.
+    /// Handles the check of a `domain` target to which the domain's registry has given no answer:
+    /// replaces an outdated `up` with `unknown`, and includes the check in this node's watermark.
+    /// Does neither if the `up` is outdated but this node is disconnected.
     ///
     /// The fault is the registry's. If the watermark stopped, the peers would consider this node's
     /// other targets stale, and report the node as down. But a watermark claims that the stored
-    /// status is fresh, so an `up` that nothing confirms is first replaced with `unknown`.
-    fn advance_watermark_without_registry(
+    /// status is fresh, so it must not cover an `up` that nothing confirms.
+    fn handle_silent_registry(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
@@ -257,6 +276,7 @@ impl Verdicts {
 
         if has_outdated_up {
             // A disconnected node must not overwrite the status of a target that others can check.
+            // The outdated `up` then stays, so the watermark must not advance either.
             let has_peers = cx.members().others() > 0;
             if has_peers && !is_in_contact(cx) {
                 return;
@@ -297,7 +317,7 @@ impl Verdicts {
             // A former owner finishes its verdicts while it hands the target over.
             Role::Owner | Role::HandingOver => match new_state {
                 Some(state) => self.change_state(cx, slot, before, state, why),
-                None => self.keep_state(cx, slot, before, why),
+                None => self.update_votes_and_streak(cx, slot, before, why),
             },
         }
 
@@ -331,11 +351,16 @@ impl Verdicts {
 
     /// Acts, as the owner, on a result that calls for no new state: opens or closes a vote round if needed,
     /// and has the changed streak saved. `before` holds the counters before the result.
-    fn keep_state(&mut self, cx: &mut Context<'_>, slot: Slot, before: Counters, why: Why) {
-        // If one node of a two-node cluster declared the target down alone and both nodes are alive again,
-        // put that `down` to a vote.
-        let has_failed = why.reason != Reason::None;
-        if has_failed && self.can_be_confirmed_now(cx, slot) {
+    fn update_votes_and_streak(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        before: Counters,
+        why: Why,
+    ) {
+        // A *lone* `down` is one that a node of a two-node cluster has declared without the other.
+        // If the target still fails when both nodes are alive again, put that `down` to a vote.
+        if why.is_failure() && self.can_review_lone_down(cx, slot) {
             self.store_counters_if_changed(cx, slot, before);
             return self.request_votes(cx, slot, why);
         }
@@ -370,14 +395,19 @@ impl Verdicts {
             return;
         }
 
-        // The settled watermark advances in rounds of checks, which are unrelated to vote rounds. A
-        // round ends when every target with this interval has been reported as `rested`. The stamp
-        // remembers the round in which this target was last reported, so that it counts only once.
+        // The settled watermark advances once every target with this interval has had a settled
+        // check. One such sweep over the targets is a *check round*, unrelated to vote rounds.
+        // Report this target as settled (`rested`), and remember in which round it was counted, so
+        // that it counts only once in each.
         let active = &mut cx.active[slot.index()];
         let began = active.last_start;
+        let last_counted_round = active.stamp;
         let check_rounds = &mut cx.freshness.rounds;
-        active.stamp = check_rounds.rested(cx.now, slot, active.interval, began, active.stamp);
+        active.stamp =
+            check_rounds.rested(cx.now, slot, active.interval, began, last_counted_round);
 
+        // The progress watermark reads this time too. It stops for an `up` target that has gone too
+        // long without a pass or a settled check, because the verdict must be stuck.
         active.passed_or_settled.raise(Dated::of(began));
     }
 

@@ -159,15 +159,19 @@ impl Verdicts {
             status: status.clone(),
             by: Arc::clone(&cx.members().name),
             votes: votes.map(Arc::new),
+            // The status is this node's own, and not a winner among concurrent ones.
             is_chosen: false,
         };
 
         // A target's first status has no predecessor, and so ends no outage.
         let follows_outage = || status.transition > 1 && self.newest_status(cx, slot).is_outage();
         let is_about_outage = status.is_outage() || follows_outage();
+
+        // The write also replaces any concurrent status, which may have begun an outage. If this
+        // status is about an outage too, the journal gets it below, and merges what different
+        // writers report about one outage. Otherwise the journal would hear nothing, and show the
+        // concurrent outage as open for ever.
         if !is_about_outage {
-            // The write also replaces any concurrent status. If one of those has begun an outage,
-            // the journal would show that outage as open for ever.
             self.end_replaced_outages(cx, slot, &status);
         }
 

@@ -56,11 +56,24 @@ fn definition_checksum(definition: &Definition) -> u64 {
 }
 
 /// Estimates the time of a streak's first failure from the `fall` rule, because that time is not stored.
-fn streak_start(now: Time, definition: &Definition) -> Time {
+fn estimated_streak_start(now: Time, definition: &Definition) -> Time {
     let intervals = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
     let lasted = crate::timing::micros(definition.interval * intervals);
     // Only packets that arrive strictly after this time count, hence the extra microsecond.
     Time(now.0.saturating_sub(lasted + 1))
+}
+
+/// The request to send to the voters of a round.
+fn request_for(cx: &Context<'_>, vote_round: &VoteRound) -> VoteRequest {
+    // A voter abstains if its own definition of the target has another checksum. So use the
+    // definition that all nodes have in common, even if this node has set it aside, for example for
+    // lack of a secret.
+    let definition = cx.targets.common_definition(vote_round.slot);
+    VoteRequest {
+        vote_round: vote_round.id,
+        target: Arc::clone(&definition.name),
+        sum: definition_checksum(&definition),
+    }
 }
 
 /// The peers that are asked to vote in a round.
@@ -137,7 +150,7 @@ impl Verdicts {
     }
 
     /// Whether a `down` that one node declared alone can now be put to a vote, because a peer is alive again.
-    pub(super) fn can_be_confirmed_now(&self, cx: &Context<'_>, slot: Slot) -> bool {
+    pub(super) fn can_review_lone_down(&self, cx: &Context<'_>, slot: Slot) -> bool {
         self.is_down_on_one_vote(cx, slot) && cx.cluster.living_in(cx.zones_of(slot)) > 1
     }
 
@@ -152,12 +165,15 @@ impl Verdicts {
             return;
         }
 
-        // If the target is restricted to zones, only their nodes vote.
+        // If the target is restricted to zones, only their nodes vote. Voters that have been silent
+        // since the `previous` round began are chosen last.
         let definition = cx.row(slot).definition();
         let zones = cx.zones_of(slot).cloned();
-        let electorate = zones
-            .as_ref()
-            .filter(|_| !Defect::OtherZonesVote.is_in(cx.defect));
+        let electorate = if Defect::OtherZonesVote.is_in(cx.defect) {
+            None
+        } else {
+            zones.as_ref()
+        };
         let panel = Panel::choose(cx.cluster, &definition, electorate, previous);
 
         // A job may send its heartbeat to any node, so a voter that has not answered yet may be the
@@ -174,13 +190,14 @@ impl Verdicts {
             id: 0,
             slot,
             zones,
-            failing_since: streak_start(cx.now, &definition),
+            failing_since: estimated_streak_start(cx.now, &definition),
             opened: cx.now,
             until: cx.now + wait,
             reason: why.reason,
             detail: why.detail,
             voters: panel.voters.iter().map(|id| (*id, None)).collect(),
             voters_wanted: panel.voters_wanted,
+            // Each vote will report how many members its voter knows.
             reported_members: NO_REPORTED_MEMBERS,
             is_minority: panel.is_minority,
             stage: Stage::Requested,
@@ -189,28 +206,18 @@ impl Verdicts {
         // Opening fails if too many rounds are open. The target's next failure then tries again.
         let is_opened = self.vote_rounds.open(vote_round).is_some();
         if is_opened {
-            self.send_requests(cx, slot, &definition, &panel.voters);
+            self.send_requests(cx, slot, &panel.voters);
         }
     }
 
-    /// Sends and logs the requests of the round that has just been opened for a target.
-    fn send_requests(
-        &mut self,
-        cx: &mut Context<'_>,
-        slot: Slot,
-        definition: &Definition,
-        voters: &[NodeId],
-    ) {
+    /// Sends the requests of the round that has just been opened for a target, and logs the round
+    /// with `all_voters`, including any that need no request.
+    fn send_requests(&mut self, cx: &mut Context<'_>, slot: Slot, all_voters: &[NodeId]) {
         let vote_round = self
             .vote_rounds
             .get(slot)
             .expect("the caller has opened it");
-        // A voter abstains if its own definition of the target has another checksum.
-        let request = VoteRequest {
-            vote_round: vote_round.id,
-            target: Arc::clone(&definition.name),
-            sum: definition_checksum(&cx.targets.common_definition(slot)),
-        };
+        let request = request_for(cx, vote_round);
 
         // A reopened round keeps its recent votes, so only the missing ones are requested.
         for voter in vote_round.silent_voters() {
@@ -221,7 +228,10 @@ impl Verdicts {
         let log_event = LogEvent::VotesRequested {
             target: request.target,
             vote_round: request.vote_round,
-            of: voters.iter().map(|id| cx.members().name_of(*id)).collect(),
+            of: all_voters
+                .iter()
+                .map(|id| cx.members().name_of(*id))
+                .collect(),
         };
         self.effects.push_back(Effect::Event(log_event));
     }
@@ -239,6 +249,8 @@ impl Verdicts {
     /// `PING_EVERY`. A quorum needs a packet from a majority of the members since the target's
     /// first failure, and the reply to a ping is such a packet.
     pub(crate) fn ping_silent_members(&mut self, cluster: &mut Cluster, now: Time) {
+        // This is the latest of the running rounds' first failures, so a packet after it serves
+        // all.
         let Some(since) = self.vote_rounds.quorum_needed_since() else {
             return;
         };
@@ -247,7 +259,8 @@ impl Verdicts {
         }
         self.ping_at = now + PING_EVERY;
 
-        // Consider the whole cluster, and each set of zones in which a round awaits its quorum.
+        // An electorate awaits its quorum only once a round in it has enough votes. The whole
+        // cluster is always included, so that its quorum is ready by the time the votes arrive.
         let whole_cluster = None;
         let mut silent = BTreeSet::new();
         for zones in self
@@ -256,6 +269,8 @@ impl Verdicts {
             .chain([whole_cluster])
         {
             let quorum = cluster.members().quorum_in(zones);
+            // The member counts that voters report belong to single rounds. The pings serve all
+            // rounds, so they go by this node's own count.
             if !quorum.is_met(since, NO_REPORTED_MEMBERS) {
                 silent.extend(quorum.silent(since));
             }
@@ -316,13 +331,7 @@ impl Verdicts {
 
     /// Sends the request of a round again to the voters that have not voted.
     fn repeat_request(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound) {
-        let definition = cx.targets.common_definition(vote_round.slot);
-        let request = VoteRequest {
-            vote_round: vote_round.id,
-            target: Arc::clone(&definition.name),
-            sum: definition_checksum(&definition),
-        };
-
+        let request = request_for(cx, vote_round);
         for voter in vote_round.silent_voters() {
             cx.cluster
                 .send_section(voter, &Section::VoteRequest(request.clone()));
@@ -372,10 +381,13 @@ impl Verdicts {
         let slot = vote_round.slot;
 
         // Another owner may have confirmed the outage during this round. Do not replace its `down`.
+        // No other is needed, so also forget the lost rounds and any failure that awaits a test.
         if decision == Decision::Unconfirmed && self.has_confirmed_down(cx, slot) {
             return self.drop_vote_round(slot);
         }
 
+        // The decision may change if the round reviews a `down` that one node has declared alone,
+        // or if a minority of passes refutes the failure.
         let decision = self.adjust_decision(cx, vote_round, decision);
 
         // A timeout may be the fault of this node's own network, which the votes can reveal.
@@ -388,7 +400,8 @@ impl Verdicts {
                 // Since this round was opened, peers have reached another target that timed out
                 // here. So this node's network is probably broken, and the votes are missing only
                 // because its many requests have overloaded the voters. `unknown` would be a false
-                // alert, so let the next node check the target instead.
+                // alert, so let the next node check the target instead. Nothing is decided, so only
+                // the round is closed, and the count of lost rounds stays.
                 self.vote_rounds.close(slot);
                 return self.yield_target(cx, slot, YieldReason::Outvoted);
             }
@@ -461,11 +474,13 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Returns the decision to act on. It differs from the round's own `decision` in two cases:
+    /// Returns the decision to act on. Apart from a [`Defect`], it differs from the round's own
+    /// `decision` in two cases:
     ///
     /// - The round reviews a `down` that one node of a two-node cluster has declared alone.
-    /// - The round is unconfirmed, but its few passes suffice to refute the failure. It then counts
-    ///   as outvoted, and is closed here instead of waiting for late votes.
+    /// - The round is unconfirmed, but has passes that refute the failure without a majority. For a
+    ///   timeout, they must outnumber the voters' failures. For a missed heartbeat, one suffices.
+    ///   The round then counts as outvoted, and is closed here instead of waiting for late votes.
     fn adjust_decision(
         &mut self,
         cx: &mut Context<'_>,
@@ -479,12 +494,13 @@ impl Verdicts {
 
         if self.is_down_on_one_vote(cx, slot) {
             return match decision {
-                // The peer has not seen a pass, so the `down` stands.
-                Decision::Unconfirmed if !vote_round.has_any_pass() => Decision::Alone,
                 // The peer has seen a pass. `Outvoted` would keep the current state, which is the
                 // disputed `down`. `Unconfirmed` replaces it with `unknown`.
                 Decision::Outvoted => Decision::Unconfirmed,
-                other => other,
+                Decision::Unconfirmed if vote_round.has_any_pass() => Decision::Unconfirmed,
+                // The peer has not seen a pass, so the `down` stands.
+                Decision::Unconfirmed => Decision::Alone,
+                Decision::Down | Decision::Alone => decision,
             };
         }
 
@@ -502,11 +518,13 @@ impl Verdicts {
         self.vote_rounds.close(slot);
         self.outvoted.remove(&slot);
 
-        // The row shows only what is on disk, whereas `newest` includes a write that is under way.
-        // If that write ends the `down`, this round begins a new outage.
+        // The round may have reviewed a `down` that one node declared alone. `is_down_on_one_vote`
+        // sees only the status on disk, whereas `newest` includes a write that is under way. If
+        // that write ends the `down`, this round begins a new outage instead.
         let newest = self.newest_status(cx, slot);
-        let is_already_down = newest.state == State::Down && self.is_down_on_one_vote(cx, slot);
-        if is_already_down {
+        let upholds_lone_down = self.is_down_on_one_vote(cx, slot) && newest.state == State::Down;
+        if upholds_lone_down {
+            // `newest` carries no votes, so compare with those on disk.
             let has_new_votes = cx.row(slot).votes().as_deref() != Some(&votes);
             if has_new_votes {
                 self.write_entry(cx, slot, newest, Some(votes));
@@ -536,11 +554,12 @@ impl Verdicts {
         let mut silent: Vec<Arc<str>> = silent_ids.map(|id| cx.members().name_of(id)).collect();
         silent.sort_unstable();
 
+        // A join address counts as a member even if no node has ever responded there.
+        let unanswered_join_addresses = quorum.unmet();
         let log_event = LogEvent::QuorumMissing {
             members: quorum.members().max(vote_round.reported_members),
             silent,
-            // The number of join addresses that count as members although they have never responded.
-            unmet: quorum.unmet(),
+            unmet: unanswered_join_addresses,
         };
         self.quorum_logged_at = Some(cx.now);
         self.effects.push_back(Effect::RareEvent(log_event));

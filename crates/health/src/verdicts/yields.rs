@@ -245,7 +245,8 @@ fn next_registry_retry(now: Time, slot: Slot) -> Time {
 }
 
 /// Encodes the cause of a yield for the store. Older releases write an empty value and never read it.
-/// `cause.delay` is the time since results stopped, so it is omitted if this node has never had a result.
+/// `cause.without_result_for` is omitted unless this node `had_results`, and so knows when they
+/// stopped.
 fn encode_cause(cause: &Cause, had_results: bool) -> Vec<u8> {
     let mut w = Writer::new();
     w.bytes(cause.reason.description().as_bytes());
@@ -425,9 +426,11 @@ impl Verdicts {
 
         let active = &mut cx.active[slot.index()];
         active.confirms_status = false;
-        if inconclusive == InconclusiveReason::NothingAnswers && active.has_failures() {
+        let is_network_lost = inconclusive == InconclusiveReason::NothingAnswers;
+        if is_network_lost && active.has_failures() {
             // The loss of the network may have caused the earlier failures too, so they must not
-            // make the target `down`. The standbys keep their copy of the streak, and the next
+            // make the target `down`. `CountersReset` is not sent to the standbys, unless the
+            // streak has been saved to disk. So they usually keep their copy of it, and the next
             // owner's check shows whether the failures were real.
             active.counters = Counters::new(active.counters.state);
             self.effects.push_back(Effect::CountersReset(slot));
@@ -435,6 +438,7 @@ impl Verdicts {
         }
 
         // If a domain's registry has not answered, ask again sooner than a long interval would.
+        // Those retries are timed in whole seconds, so a fraction does not make an interval long.
         let has_long_interval = active.interval.as_secs() > REGISTRY_RETRY.as_secs();
         if inconclusive.is_about_registry() && has_long_interval {
             self.yields
@@ -477,10 +481,11 @@ impl Verdicts {
 
     /// Remembers why a target has no result, and returns the time of its first inconclusive check
     /// in a row. If this check is the first, also has the target's gap examined and may schedule an
-    /// early retry.
+    /// early retry. In any case, forgets a verdict that this node has reached as a standby.
     fn record_inconclusive(&mut self, cx: &Context<'_>, slot: Slot, mut cause: Cause) -> Time {
         let since = if let Some((since, previous)) = self.yields.inconclusive.get(&slot) {
-            // The delay is the time without a result before `since`, so later checks do not change it.
+            // `without_result_for` covers only the time before the first inconclusive check, so
+            // later checks do not change it.
             cause.without_result_for = previous.without_result_for;
             *since
         } else {
@@ -623,17 +628,23 @@ impl Verdicts {
             return;
         }
 
-        let key = unable_key(&cx.members().name, &name);
+        // The store calls a yield "unable".
+        let yield_key = unable_key(&cx.members().name, &name);
         let until = cx.now + PASSED_OVER_FOR;
         self.yields.own.insert(name, Yield { until, why });
 
-        // The value is empty if no inconclusive check has caused the yield, as when this node was outvoted.
-        let had_results = cx.active[slot.index()].passed_or_settled.get().is_some();
         let value = match self.yields.cause(slot) {
-            Some(cause) => encode_cause(cause, had_results),
+            Some(cause) => {
+                // The peers date the gap by how long this node has been without a result. It knows
+                // that only if a check here has ever passed or left no verdict pending. Failures
+                // that have led to no verdict count as time without a result.
+                let had_results = cx.active[slot.index()].passed_or_settled.get().is_some();
+                encode_cause(cause, had_results)
+            }
+            // No inconclusive check has caused the yield, as when this node was outvoted.
             None => Vec::new(),
         };
-        cx.cluster.write(cx.now, key, Some(value));
+        cx.cluster.write(cx.now, yield_key, Some(value));
     }
 
     /// Takes a yielded target back, for example because its definition has changed.

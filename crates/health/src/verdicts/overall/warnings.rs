@@ -84,11 +84,16 @@ impl Verdicts {
             is_up && is_failing_somewhere && !self.may_be_full_outage(cx, slot, settings, zones);
         let partial_for = update_timer(&mut self.overalls.partial_since, slot, cx.now, is_partial);
 
-        // A stored warning stays during a full outage, since ending it then would look like a
-        // recovery.
+        let still_applies = |warning| {
+            if is_up {
+                self.may_partial_outage_continue(cx, slot, warning, zones)
+            } else {
+                // The warning stays while the whole target is `down` or `unknown`, since ending it
+                // then would look like a recovery.
+                true
+            }
+        };
         let stored = stored_warnings(warnings, cx.row(slot));
-        let still_applies =
-            |warning| !is_up || self.may_partial_outage_continue(cx, slot, warning, zones);
         let warning = match warning_of_kind(stored, Kind::Condition(Condition::Partial)) {
             Some(warning) if still_applies(warning) => Some(warning.clone()),
             _ if is_partial && self.is_lasting_partial(cx, slot, settings, partial_for) => {
@@ -97,10 +102,12 @@ impl Verdicts {
             _ => None,
         };
 
-        // Time alone can begin or end the warning, so evaluate the target again in a second.
-        let is_about_to_begin = is_partial && warning.is_none();
-        let is_about_to_end = warning.is_some() && !is_failing_somewhere;
-        if is_about_to_begin || is_about_to_end {
+        // Time alone can begin or end the warning, so evaluate the target again in a second. It
+        // begins once the partial outage has lasted. If no zone is seen to fail, it may be kept
+        // only by a wait that expires: for a zone's data, or for a failure to reach this node.
+        let may_begin_with_time = is_partial && warning.is_none();
+        let may_end_with_time = warning.is_some() && !is_failing_somewhere;
+        if may_begin_with_time || may_end_with_time {
             self.overalls.due_next_second.insert(slot);
         }
         warning
@@ -123,8 +130,9 @@ impl Verdicts {
             && !self.awaits_only_watermarks(cx, slot, settings, zones)
     }
 
-    /// Whether the partial outage that `warning` reports may continue: some zone is not known to be
-    /// up, or the failure behind the warning has yet to reach this node.
+    /// Whether the partial outage that `warning` reports may continue: some zone last saw the
+    /// target down or may be about to, or the failure behind the warning has yet to reach this
+    /// node.
     fn may_partial_outage_continue(
         &self,
         cx: &Context<'_>,
@@ -135,7 +143,9 @@ impl Verdicts {
         let may_fail = |zone: &ZoneState<'_>| match zone.state {
             State::Up => false,
             State::Down => true,
-            // The zone may have an unconfirmed outage, or its verdict may still come.
+            // The zone may have an unconfirmed outage, or its verdict may still come. A zone is
+            // still `Paused` if the target has just been resumed. But a lost zone may never reach a
+            // verdict, and must not keep the warning open for ever.
             State::Unknown | State::Paused => zone.data != Data::Missing,
         };
         zones.iter().any(may_fail)
@@ -161,9 +171,10 @@ impl Verdicts {
             .cloned()
     }
 
-    /// Whether the overall state is undecided only because this node has just started, and has no
-    /// watermark yet from a zone that is up. The first one can take two intervals to arrive, and
-    /// until then the zone's data is not fresh although nothing is wrong with the zone.
+    /// Whether the overall state seems undecided only because this node has just started: it has no
+    /// watermark yet from a zone that is up, and no zone has a gap. The first watermark can take
+    /// two intervals to arrive, and until then the zone's data is not fresh although nothing is
+    /// wrong with the zone.
     fn awaits_only_watermarks(
         &self,
         cx: &Context<'_>,
@@ -171,12 +182,15 @@ impl Verdicts {
         settings: Settings,
         zones: &[ZoneState<'_>],
     ) -> bool {
+        // `verdict_time` is how long a zone's data is awaited, which exceeds two intervals.
         let has_just_started =
             cx.continuity.running_for(cx.now) < settings.verdict_time(cx.row(slot));
+        // One such zone suffices. Zones that are lost or fresh keep no decision waiting.
         let awaits_healthy_zone = zones
             .iter()
             .any(|zone| zone.state == State::Up && zone.data == Data::Awaited);
         let is_undecided = || decided_state(settings.down_if, zones).is_none();
+        // A zone with a gap lacks results, and not only a watermark.
         let can_all_zones_check = || {
             let mut checks = self.overalls.zone_checks(slot).iter();
             checks.all(|check| self.gap_cause(cx, *check).is_none())
@@ -216,12 +230,16 @@ impl Verdicts {
         // changes, whereas `stored_age` restarts when a further zone goes down.
         let stored_age = self.zone_outage_age(cx, slot).unwrap_or_default();
         let partial_for = observed_for.max(stored_age);
-        let have_others_had_time_to_fail = partial_for >= interval + timeout + SPREAD;
+        let have_others_had_time_to_fail = partial_for >= failure_time(interval, timeout);
 
         // At the end of a full outage, the target turns `up` before the last zones have recovered,
         // so they need time too. A target's first status follows no outage.
         let status = self.newest_status(cx, slot);
         let is_first_status = status.transition <= 1;
+        // The writer's clock may run ahead. `abs_diff` makes a far future time count as old, so
+        // that it does not hold the warning back. A partial outage is observed only while the
+        // target is up, so the target has been up for at least `observed_for`, whatever that clock
+        // says.
         let status_age = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
         let up_for = status_age.max(observed_for);
         let have_all_had_time_to_recover =
@@ -251,6 +269,11 @@ pub(super) fn partial_reported_at(warnings: &Warnings, row: &Row) -> Option<Wall
         Warning::Partial(since) => Some(*since),
         _ => None,
     })
+}
+
+/// How long a zone needs for its next check to fail, and for a write to reach all nodes (`SPREAD`).
+fn failure_time(interval: Duration, timeout: Duration) -> Duration {
+    interval + timeout + SPREAD
 }
 
 /// How long a zone needs to report a target as up again.

@@ -289,9 +289,11 @@ impl VoteRounds {
         candidates.extend(expired.map(|(_, id)| *id));
 
         // A quorum needs packets sent after a round's first failure, and the rounds are sorted by
-        // that time. Once one round lacks a quorum, all later rounds do too, so stop there. The
-        // member counts that voters have reported would break that order, so only
-        // `VoteRound::decision` applies them.
+        // that time. Once one round lacks a quorum, all later rounds do too, so stop there.
+        //
+        // A round's voters may have reported more members than this node knows. That is ignored
+        // here, because it would break the order. It can only make a quorum harder to reach, so no
+        // round is missed, and `VoteRound::decision` applies it to each candidate.
         for (zones, rounds) in &self.awaiting_quorum {
             let quorate = rounds
                 .iter()
