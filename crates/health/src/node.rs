@@ -220,7 +220,7 @@ impl Node {
             }
             Input::Probed(mut probed) => {
                 // For a job, the latency is the run time that `heartbeats` has recorded. The
-                // durations in an outcome saturate at 71 minutes, and a job may run for longer.
+                // probe's own `latency` saturates at 71 minutes, and a job may run for longer.
                 probed.latency = self.heartbeats.run_time(cx, probed.slot).or(probed.latency);
                 self.probe_finished(probed);
             }
@@ -234,6 +234,8 @@ impl Node {
             }
             Input::Received(from, way, bytes) => {
                 cx.cluster.received(now, cx.freshness, (from, way), &bytes);
+                // The packet's own effects wait in the cluster until the turn. Any that `verdicts`
+                // and `incidents` still have from earlier calls go before them.
                 self.apply_effects();
             }
             Input::Join(addresses) => cx.cluster.join(now, addresses),
@@ -298,6 +300,8 @@ impl Node {
                 self.apply_scheduler_effects();
             }
             Input::Stop => {
+                // During a full resync from a peer (a *reset*), the store holds its writes back.
+                // Finish it now, so that they reach the disk before the process exits.
                 cx.cluster.store.finish_reset();
                 self.journal.stop(cx);
                 self.scheduler.stop(now);
@@ -331,7 +335,7 @@ impl Node {
         // it is *owed*, and may start now.
         let cx = &mut self.shared.context();
         if cx.active[slot.index()].is_check_owed
-            && let Some(start) = self.scheduler.owed_check(cx, &self.verdicts, slot)
+            && let Some(start) = self.scheduler.start_owed_check(cx, &self.verdicts, slot)
         {
             self.run_check(start);
         }
@@ -453,11 +457,14 @@ impl Node {
             return self.reply(request, Reply::Now(Answer::Alive));
         }
 
-        // Collect the node IDs that the name has had: first those that this node knows, and then
-        // those that only its peers remember. A member that has been dead for long may have no ID
-        // left, but only an open incident about its absence.
-        let mut ids = BTreeSet::from_iter(self.shared.cluster.forget(self.shared.now, name));
-        ids.extend(self.with_incidents(|incidents, cx| incidents.forget_unseen(cx, name)));
+        // Forget the member, and collect the node IDs that its name has had: those that this node
+        // knows, and those that only its peers remember.
+        let ids_known_here = self.shared.cluster.forget(self.shared.now, name);
+        let ids_from_peers = self.with_incidents(|incidents, cx| incidents.forget_unseen(cx, name));
+        let ids = BTreeSet::from_iter(ids_known_here.into_iter().chain(ids_from_peers));
+
+        // A member that has been dead for long may have no ID left, but only an open incident about
+        // its absence.
         let had_incident = self.with_incidents(|incidents, cx| incidents.end_absence(cx, name));
         let was_found = had_incident || !ids.is_empty();
 
@@ -468,8 +475,11 @@ impl Node {
         }
         self.delete_yields_and_gaps_of(name);
 
-        // End the warnings about the member's own faults, such as a full disk.
-        if !self.shared.members().knows(name) {
+        // End the warnings about the member's own faults, such as a full disk. After the steps
+        // above, no member should have the name. The test is only a safeguard: the warnings are
+        // stored by name, and would belong to any member that still has it.
+        let is_name_in_use = self.shared.members().knows(name);
+        if !is_name_in_use {
             self.with_incidents(|incidents, cx| incidents.delete_faults_of(cx, name));
         }
 
@@ -501,19 +511,24 @@ impl Node {
     }
 
     /// Publishes the changes that have reached the disk as a new view, followed by what has waited
-    /// for them: events, reports of loaded config files, and API responses.
+    /// for them: events, reports of loaded config files, and API responses. A timer limits how
+    /// often this happens, unless an API response is waiting.
     fn publish_view_if_due(&mut self) {
+        let now = self.shared.now;
         let staging = &mut self.shared.staging;
-        let rows = self.shared.targets.rows();
-        let is_due = self.snapshot.start_view(self.shared.now, staging, rows);
-        if !is_due {
+        if !self.snapshot.is_view_due(now, staging) {
             return;
         }
+        let rows = self.shared.targets.rows();
+        self.snapshot.restart_view_timer(now, rows);
 
-        // The view goes first, so that whoever gets an event or a response finds the change in the view.
-        let shown = staging.show(rows);
-        self.outputs.extend(shown.view.map(Output::View));
-        for event in shown.events {
+        // Take everything that is ready for readers. There is no new view if none of it changes the
+        // view, as with a mere API response.
+        let publishable = staging.show(rows);
+
+        // The view goes first, so that whoever gets an event or a response finds the change in it.
+        self.outputs.extend(publishable.view.map(Output::View));
+        for event in publishable.events {
             let output = if is_zone_check(&event.target) {
                 Output::ZoneEvent(event)
             } else {
@@ -521,10 +536,10 @@ impl Node {
             };
             self.outputs.push_back(output);
         }
-        for diff in shown.loaded {
+        for diff in publishable.loaded {
             self.outputs.push_back(Output::Loaded(Box::new(diff)));
         }
-        for (request, answer) in shown.answers {
+        for (request, answer) in publishable.answers {
             self.outputs.push_back(Output::Answer(request, answer));
         }
     }

@@ -40,9 +40,7 @@ impl Node {
 
         self.restore_cluster(&mut saved);
 
-        // Statuses on such a disk show that the node has run standalone before. If it founds a
-        // cluster, that counts as the cluster's age, so that its config is not treated as
-        // brand-new.
+        // On a first boot, any statuses on the disk show that the node has run standalone before.
         let standalone_since = if is_first_boot {
             saved.oldest_status(&self.shared.cluster)
         } else {
@@ -59,9 +57,15 @@ impl Node {
         }
         self.with_events(|events, cx| events.replay(cx, stored_events));
 
-        // Define the targets: first those of the API, and then those of the cluster's config revision.
+        // Pass the store's entries to the components. This defines the targets of the API.
         self.restore_store(saved.definitions);
+
+        // Restore what is known about this node's config file: the checksums that it last
+        // published, and since when it has run standalone. If the node founds a cluster, that time
+        // counts as the cluster's creation, so that the config is not treated as brand-new.
         self.with_config_sync(|sync, cx| sync.restore_checksums(cx, standalone_since));
+
+        // Define the targets of the cluster's config revision.
         self.apply_revision();
 
         self.restore_alerts(saved.alerts);
@@ -97,11 +101,15 @@ impl Node {
         }
 
         // Before its first transition, a target has no status that is worth migrating.
-        if status.transition == 0 {
-            return;
+        if status.transition > 0 {
+            self.migrate_status(name, status);
         }
+    }
+
+    /// Writes the `status` from an older release's record to the store, unless that has one.
+    fn migrate_status(&mut self, name: Arc<str>, status: Status) {
         let cluster = &mut self.shared.cluster;
-        let (in_store, _siblings) = cluster.held_status(&name);
+        let (in_store, _concurrent_writes) = cluster.held_status(&name);
         if in_store.is_some() {
             return;
         }
@@ -110,10 +118,13 @@ impl Node {
             status: status.clone(),
             by: Arc::clone(&cluster.members().name),
             votes: None,
+            // This node has observed the status itself, and not chosen it among concurrent writes.
             is_chosen: false,
         };
         cluster.write(self.shared.now, status_key(&name), Some(entry.encode()));
-        // The store shows the write only once it is on disk, so keep a copy for when the target is defined.
+
+        // The store shows the write only once it is on disk, but the target may be defined before
+        // that. So leave a copy with `orphans`, which tracks the statuses of undefined targets.
         self.orphans.keep_migrated(name, status);
     }
 

@@ -175,13 +175,14 @@ impl Node {
             match effect {
                 Effect::Changed(slot) => self.incidents.touch(slot),
                 Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
-                // The owner tells the other nodes the state of a hold through the field `resumed`
-                // of the status. But the target may have been deleted or handed over since its
-                // check failed.
-                Effect::SetResumed(slot, _) if !self.owns(slot) => {}
-                Effect::SetResumed(slot, at) => {
-                    self.with_verdicts(|verdicts, cx| verdicts.set_resumed(cx, slot, at))
+                // The owner has acted on the end of a window, for example by seeing a check fail
+                // after it. It tells the other nodes by writing that end to the field `resumed` of
+                // the status. `None` clears the field.
+                Effect::SetResumed(slot, window_end) if self.owns(slot) => {
+                    self.with_verdicts(|verdicts, cx| verdicts.set_resumed(cx, slot, window_end))
                 }
+                // The target has been deleted or handed over since the effect was queued.
+                Effect::SetResumed(..) => {}
                 // A maintenance window of a job has ended. The job is `unknown` until its next run.
                 Effect::Excuse(slot, end) => {
                     self.with_heartbeats(|heartbeats, cx| heartbeats.excuse_failure(cx, slot));
@@ -198,6 +199,9 @@ impl Node {
         // Whatever `config_sync` has just done, the cluster must know whether a revision (a version
         // of the cluster-wide config) is still being applied.
         self.shared.cluster.revision = self.config_sync.files().state();
+
+        // Any effects that `verdicts` and `incidents` have queued earlier go first, because they
+        // refer to slots, which the loop below may free or give to other targets.
         self.apply_effects();
 
         // Take all effects at once, because defining a target calls `config_sync` again.

@@ -57,11 +57,12 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
             Some(Kind::NoticeUpdate(id.into(), u64::from_be_bytes(*update)))
         }
         b'd' => {
-            let (sum, index) = rest.split_first_chunk()?;
+            let (section_hash, index) = rest.split_first_chunk()?;
             let index = u16::from_be_bytes(index.try_into().ok()?);
-            Some(Kind::Chunk(u64::from_be_bytes(*sum), index))
+            Some(Kind::Chunk(u64::from_be_bytes(*section_hash), index))
         }
-        // The manifest of the file's targets is stored under another name than that of their section.
+        // For compatibility with the first release, the manifest of the part `targets` is stored
+        // under the name `file` (`TARGETS_KEY`).
         b'm' if rest == TARGETS_KEY.as_bytes() => Some(Kind::Manifest(TARGETS.into())),
         b'm' => Some(Kind::Manifest(name()?)),
         b'n' => Some(Kind::Alerts(alerts::Key::of(key)?)),

@@ -24,6 +24,11 @@ use crate::timing::{LEFTOVERS_KEPT, LEFTOVERS_TURN};
 /// How long the entries under an unknown node ID are kept. Peers remember a member that has left for a day,
 /// and deleting its entries would make them forget it.
 const ID_KEPT: Duration = Duration::from_hours(25);
+/// How much longer a node waits with a deletion than the member whose name sorts just before its
+/// own.
+const DELAY_PER_RANK: Duration = LEFTOVERS_TURN;
+/// All nodes from this rank on wait equally long, which limits the delay in a large cluster.
+const RANK_MAX: u32 = 15;
 /// How often the members are compared with the entries.
 const REVIEW_EVERY: Duration = Duration::from_secs(10);
 
@@ -41,8 +46,18 @@ pub(crate) struct Leftovers {
 enum Expiry {
     /// Once the node has been gone for this long.
     After(Duration),
-    /// Not in this sweep. The time for which the node has been gone still counts.
+    /// Not in this sweep. The time for which the node has been gone keeps running.
     Suspended,
+}
+
+impl Expiry {
+    /// How long the entries are kept; `None` if this sweep deletes nothing.
+    const fn kept_for(self) -> Option<Duration> {
+        match self {
+            Self::After(duration) => Some(duration),
+            Self::Suspended => None,
+        }
+    }
 }
 
 impl Leftovers {
@@ -88,12 +103,12 @@ impl Node {
 
         // The later a node's name sorts among the members (its rank), the longer it waits. So
         // usually the first node deletes the entries, and the others find nothing left to do.
-        let delay = LEFTOVERS_TURN * cluster.rank().min(15);
+        let delay = DELAY_PER_RANK * cluster.rank().min(RANK_MAX);
 
         // Delete nothing while this node's knowledge may be incomplete. A node or sink that seems
         // gone may exist on the other side of a partition, or in a config that is still arriving.
-        // The time still counts, because frequent joins would otherwise prevent the deletion for
-        // ever.
+        // The time for which it has been gone keeps running meanwhile, or frequent joins would
+        // prevent the deletion for ever.
         let may_delete = cluster.is_informed() && self.shared.continuity.is_current(now);
         let expiry_after = |kept_for: Duration| {
             if may_delete {
@@ -103,7 +118,7 @@ impl Node {
             }
         };
 
-        let sinks_kept_for = may_delete.then_some(LEFTOVERS_KEPT + delay);
+        let sinks_kept_for = expiry_after(LEFTOVERS_KEPT).kept_for();
         self.incidents
             .sweep_sinks(&mut self.shared.context(), sinks_kept_for);
         if now >= self.leftovers.review_at && !self.shared.is_alone {
@@ -113,7 +128,7 @@ impl Node {
         }
     }
 
-    /// Deletes what is stored under the names that have not been a member's for long enough.
+    /// Deletes what is stored under each name that no member has had for the time in `expiry`.
     fn sweep_names(&mut self, expiry: Expiry) {
         // A node that has owned a target, or stood by for one, also has an index in `assignments`,
         // in memory. Track those names too, so that their indexes are released.
@@ -131,13 +146,14 @@ impl Node {
         }
     }
 
-    /// Deletes what is stored under the node IDs that have not been a member's for long enough.
+    /// Deletes what is stored under each node ID that no member has had for the time in `expiry`.
     fn sweep_ids(&mut self, expiry: Expiry) {
         let now = self.shared.now;
         let cluster = &mut self.shared.cluster;
         // An ID that this node does not know may belong to a dead node that its peers still
         // remember. Deleting its entries would end the incident about its absence. So delete
-        // nothing while any node has an incident.
+        // nothing while any node has an incident. `take_expired` must still run then, because it
+        // also records since when each ID has been gone.
         let expiry = if self.incidents.has_node_incidents() {
             Expiry::Suspended
         } else {

@@ -40,17 +40,17 @@ pub(crate) struct Orphans {
     migrated: BTreeMap<Arc<str>, Status>,
     /// The number of targets that have a status, but are missing because the config file has no targets at
     /// all. Their statuses are kept. The number is always 0 on a node that has ever had peers.
-    missing: usize,
+    missing_targets: usize,
 }
 
 impl Orphans {
     pub(crate) const fn missing(&self) -> usize {
-        self.missing
+        self.missing_targets
     }
 
     /// Whether this node has yet to load a config file with targets, which may define any name.
     const fn awaits_file(&self, cx: &Context<'_>) -> bool {
-        cx.is_booting || self.missing > 0
+        cx.is_booting || self.missing_targets > 0
     }
 
     pub(crate) fn keep_migrated(&mut self, name: Arc<str>, status: Status) {
@@ -101,8 +101,10 @@ impl Orphans {
 
     /// Handles a config file on a node that never had peers. `has_targets` is whether the file has
     /// a `targets` key. The first file that has one deletes the statuses of undefined targets at
-    /// once, because no peer can send a definition later. Later files do nothing here. Returns the
-    /// deleted statuses.
+    /// once, because no peer can send a definition later. Returns the deleted statuses.
+    ///
+    /// The caller then ends the boot. After that, this acts only while `missing_targets` is above
+    /// 0.
     pub(crate) fn file_applied(
         &mut self,
         cx: &mut Context<'_>,
@@ -115,13 +117,17 @@ impl Orphans {
         let names = self.undefined_names(cx);
         if !has_targets {
             // A file without targets may have been truncated by accident, so keep all statuses.
-            self.missing = names.len();
+            // Counting them makes this node wait for another file.
+            self.missing_targets = names.len();
             return Vec::new();
         }
 
-        self.missing = 0;
+        // This ends the wait for a file, so later files delete nothing here.
+        self.missing_targets = 0;
         let mut deleted = Vec::new();
         for name in names {
+            // A status that this boot has migrated from an older release may not be on disk yet,
+            // and the store does not show it until then.
             let status = stored_status(cx, &name).or_else(|| self.migrated.remove(&name));
             cx.cluster.write(cx.now, status_key(&name), None);
             deleted.extend(status.map(|status| (name, status)));
@@ -129,9 +135,11 @@ impl Orphans {
         deleted
     }
 
-    /// Deletes statuses that have had no definition for [`ORPHAN_TTL`]. Only one node does this. Returns
-    /// them, each with the time at which its definition was first missing.
+    /// Deletes statuses that have had no definition for [`ORPHAN_TTL`]. Returns them, each with the
+    /// time at which its definition was first missing. Every node keeps track of such statuses,
+    /// because any may become the one node that deletes them.
     pub(crate) fn sweep_statuses(&mut self, cx: &mut Context<'_>) -> Vec<(Arc<str>, Status, Time)> {
+        // Add to `statuses` those that the owner of a removed target should have deleted by now.
         self.track_statuses_left_by_owners(cx);
         if self.statuses.is_empty() || !cx.cluster.may_sweep() {
             return Vec::new();

@@ -29,6 +29,7 @@ const LATE: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub struct Recorder {
     notes: Vec<Note>,
+    /// Whether the notes must be passed to the history at once, instead of waiting for more.
     is_urgent: bool,
     /// The members in the last view, to detect membership changes, which also move targets.
     members: Arc<[MemberView]>,
@@ -45,6 +46,33 @@ struct Ownership {
     is_owner: bool,
     /// How long the previous owner's state stays valid after a takeover.
     trusted_for: Duration,
+}
+
+/// Whether a target is held after a maintenance window, and what its checks have shown since. While
+/// it is held, the view still shows its old outage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Hold {
+    /// The target is not held, or a new failure has confirmed its outage.
+    None,
+    /// The checks show the target as up, so the time until the next check counts as up.
+    Recovered,
+    /// The time stays excused until a failure confirms the outage.
+    Unconfirmed,
+}
+
+impl Hold {
+    /// The hold of the target in `slot`, whose latest check has just had this `result`.
+    fn after(result: CheckResult, node: &Node, slot: Slot) -> Self {
+        // A failure can end the hold, even if the node has not acted on it yet.
+        let has_failed = matches!(result, CheckResult::Failed(_));
+        if !node.is_held_after_maintenance(slot, has_failed) {
+            Self::None
+        } else if node.is_up_by_own_checks(slot) {
+            Self::Recovered
+        } else {
+            Self::Unconfirmed
+        }
+    }
 }
 
 /// The state that is counted for uptime. An unconfirmed outage counts as down, because users experience it.
@@ -83,7 +111,7 @@ impl Recorder {
     pub fn define(&mut self, slot: Slot, definition: &Definition, is_clustered: bool) {
         // Responses up to this time are satisfactory for the Apdex score. A target that is checked
         // separately from each zone (`is_overall`) has no response times of its own.
-        let latency_threshold = if definition.is_overall() {
+        let apdex_threshold = if definition.is_overall() {
             Duration::ZERO
         } else {
             let alerting = definition.alerting.as_deref();
@@ -98,7 +126,8 @@ impl Recorder {
             // A result counts for uptime until the target would be reported as stale, which allows
             // for one missed check.
             good_for: definition.interval + until_next_result,
-            content: latency_threshold,
+            // The longest response time that users are content with.
+            content: apdex_threshold,
         };
         self.notes.push(Note::Terms(slot, terms));
 
@@ -106,6 +135,9 @@ impl Recorder {
         if is_clustered {
             self.noted_ownership.entry(slot).or_default().trusted_for = until_next_result;
         }
+
+        // Have `follow_owner` look at the target. A standalone node needs that too, to note that
+        // the target's checks resume.
         self.maybe_moved.insert(slot);
     }
 
@@ -155,20 +187,14 @@ impl Recorder {
             return;
         };
 
-        // If the target is held after a maintenance window, the view still shows its old outage. If
-        // the checks now show the target as up, count the time until the next check as up.
-        // Otherwise that time stays excused until a failure confirms the outage.
-        let has_failed = matches!(result, CheckResult::Failed(_));
-        let is_held = node.is_held_after_maintenance(slot, has_failed);
-        let has_recovered = is_held && node.is_up_by_own_checks(slot);
-        let state = if has_recovered {
+        let hold = Hold::after(result, node, slot);
+        let state = if hold == Hold::Recovered {
             State::Up
         } else {
             state_for_uptime(row.state(), row.is_outage())
         };
-
-        let awaits_confirmation = is_held && !has_recovered;
-        let is_excused = awaits_confirmation || is_maintained(row) || row.awaits_first_heartbeat();
+        let is_excused =
+            hold == Hold::Unconfirmed || is_maintained(row) || row.awaits_first_heartbeat();
         let is_conclusive = matches!(result, CheckResult::Passed | CheckResult::Failed(_));
         let seen = Seen {
             at,
@@ -189,6 +215,8 @@ impl Recorder {
             && !Arc::ptr_eq(&cluster_view.members, &self.members)
         {
             self.members = Arc::clone(&cluster_view.members);
+            // The history must learn of any takeovers at once. It is not known yet if there are
+            // any.
             self.is_urgent = true;
             for (slot, noted) in &self.noted_ownership {
                 if node.owns(*slot) != noted.is_owner {
@@ -203,8 +231,8 @@ impl Recorder {
     }
 
     /// Tells the history that this node has gained or lost a target, unless the notes already show
-    /// that. On a standalone node, this notes that the checks of a target resume, as after a
-    /// restart.
+    /// that. If this node is the owner, also notes that it resumes the target's checks: after a
+    /// takeover in a cluster, or after a restart on a standalone node.
     fn follow_owner(
         &mut self,
         node: &Node,
@@ -216,33 +244,37 @@ impl Recorder {
             return;
         };
         let is_owner = node.owns(slot);
-        let has_failed = false;
-        let is_excused = || node.is_held_after_maintenance(slot, has_failed) || is_maintained(row);
+        // No check result is at hand here that could end a hold.
+        let has_new_failure = false;
+        let is_excused =
+            || node.is_held_after_maintenance(slot, has_new_failure) || is_maintained(row);
 
-        // Only a node in a cluster has an entry here. A new owner has no result of its own yet, so
-        // it counts the state that the previous owner has left (`Trusted`). If the time is excused,
-        // there is nothing to count, just as for a target that has `Left` this node.
+        // Only a node in a cluster has an entry here.
         if let Some(noted) = self.noted_ownership.get_mut(&slot) {
             if noted.is_owner == is_owner {
                 return;
             }
             noted.is_owner = is_owner;
             let note = if is_owner && !is_excused() {
+                // A new owner has no result yet, so it counts the state that the previous one left.
                 let state = state_for_uptime(row.state(), row.is_outage());
                 Note::Trusted(slot, at, state, noted.trusted_for)
             } else {
+                // `Left` stops the counting. That also suits a new owner while the time is excused.
                 Note::Left(slot)
             };
             self.notes.push(note);
         }
 
+        // The owner here is either a standalone node, or has just taken the target over.
         if is_owner && was_being_checked(row) {
             self.note_resumed_checks(node, row, at, is_excused);
         }
     }
 
-    /// Tells the history that this node continues the checks of a target from the time `at`, so
-    /// that it can account for the time since the previous check.
+    /// Tells the history that this node has taken up the checks of a target at the time `at`, so
+    /// that it can account for the time since the previous check. `is_excused` returns whether the
+    /// target is in a maintenance window, or held after one.
     fn note_resumed_checks(
         &mut self,
         node: &Node,
@@ -253,13 +285,16 @@ impl Recorder {
         let slot = row.slot;
         self.notes.push(Note::Resumed {
             slot,
+            // This is an interval before `at` if a node has yielded the target, because the last
+            // check is then assumed to have had no result.
             at: resumed_at(node, row, at),
             since: row.since(),
+            // No result is expected either from a job that has yet to send its first heartbeat.
             is_excused: is_excused() || row.awaits_first_heartbeat(),
         });
 
         // If one node after another yields the target, no node owns it for long enough to notice
-        // that it is not being checked. Record that now instead.
+        // that it is not being checked. Record that now instead, unless maintenance excuses it.
         if node.is_passed_around(row) && !is_excused() {
             self.notes.push(Note::Unchecked(slot));
         }

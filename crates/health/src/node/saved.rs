@@ -56,17 +56,21 @@ impl Saved {
             Key::Alert(key) => self.alerts.push((key, value)),
             // Only the agent uses this record.
             Key::Reset => {}
-            // The counter that numbers the events.
+            // The counter that numbers the events: the ID of this node's event log (its *origin*)
+            // and the last number. A flag says whether the ring buffer on disk has all recent
+            // events.
             Key::Origin => {
-                let (version, is_ring_whole) = encoding::decode_version(&value).ok()?;
-                self.log.counter = Some(version);
+                let (counter, is_ring_whole) = encoding::decode_version(&value).ok()?;
+                self.log.counter = Some(counter);
                 self.log.is_ring_whole = is_ring_whole;
             }
             Key::Event(_) => self.log.events.push(encoding::decode_event(&value).ok()?),
             Key::Status(name) => {
+                // The record begins with a status and the streak's counters. The streak's other
+                // fields follow, if the release that wrote the record had them.
                 let (status, counters) = encoding::decode_status(&value).ok()?;
-                let saved = (status, SavedStreak::decode(&value, counters));
-                self.statuses.insert(name, saved);
+                let streak = SavedStreak::decode(&value, counters);
+                self.statuses.insert(name, (status, streak));
             }
             Key::Definition(name) => {
                 let definition = definition::decode(&value).ok();

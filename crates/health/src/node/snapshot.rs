@@ -42,13 +42,28 @@ pub(crate) struct Snapshot {
     /// The newest watermark for each (index of the owner's name, interval, basis), with the ID of
     /// the node that sent it.
     watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
-    /// The value of `Store::growths` at the last `rebuild_if_due`. That counter rises as the store
-    /// sees new writes.
+    /// The value of `Store::growths` at the last `rebuild_if_due`. That counter rises whenever the
+    /// set of the store's writes on disk grows.
     growths: u64,
     /// The cached result of `visible_writes`.
-    cached_seen: Arc<store::Vector>,
-    /// The value of `Store::growths` at the time that `cached_seen` was built.
-    cached_seen_growths: u64,
+    cached_writes: Arc<store::Vector>,
+    /// The value of `Store::growths` at the time that `cached_writes` was built.
+    growths_when_cached: u64,
+}
+
+/// The wrong result of `visible_writes`, if a test has injected a bug into it.
+fn vector_of_injected_bug(store: &store::Store, defect: Option<Defect>) -> Option<store::Vector> {
+    match defect? {
+        Defect::SeenBeforeShown => Some(store.vector()),
+        Defect::TokenSkipsGaps => {
+            let mut vector = store.claimed();
+            for (_, seen) in &mut vector.seen {
+                *seen = store::Seen::up_to(seen.last());
+            }
+            Some(vector)
+        }
+        _ => None,
+    }
 }
 
 impl Snapshot {
@@ -62,8 +77,8 @@ impl Snapshot {
             members: Arc::default(),
             watermarks: BTreeMap::new(),
             growths: 0,
-            cached_seen: Arc::default(),
-            cached_seen_growths: u64::MAX,
+            cached_writes: Arc::default(),
+            growths_when_cached: u64::MAX,
         }
     }
 
@@ -72,15 +87,16 @@ impl Snapshot {
         staging.is_ready().then_some(self.view_at)
     }
 
-    /// Returns whether to publish a view now, and if so, sets the timer for the next one. The timer
-    /// is ignored while an API response is waiting.
-    pub(crate) fn start_view(&mut self, now: Time, staging: &Staging, rows: &Rows) -> bool {
-        let is_due = staging.is_ready() && (now >= self.view_at || staging.is_awaited());
-        if is_due {
-            let rows = u32::try_from(rows.capacity()).unwrap_or(u32::MAX);
-            self.view_at = now + self.view_every.max(VIEW_PER_ROW * rows);
-        }
-        is_due
+    /// Whether to publish a view now: changes are ready, and the timer has expired. The timer is
+    /// ignored while an API response is waiting.
+    pub(crate) fn is_view_due(&self, now: Time, staging: &Staging) -> bool {
+        staging.is_ready() && (now >= self.view_at || staging.is_awaited())
+    }
+
+    /// Sets the earliest time of the next view. Call this when a view is published.
+    pub(crate) fn restart_view_timer(&mut self, now: Time, rows: &Rows) {
+        let rows = u32::try_from(rows.capacity()).unwrap_or(u32::MAX);
+        self.view_at = now + self.view_every.max(VIEW_PER_ROW * rows);
     }
 
     /// When the [`ClusterView`] must be rebuilt next.
@@ -89,31 +105,22 @@ impl Snapshot {
     }
 
     /// The store's writes that the next view includes, as a version vector. Those are the writes
-    /// that are on disk (`Store::claimed`). The vector is cached until the store sees a new write.
+    /// that are on disk (`Store::claimed`).
     fn visible_writes(
         &mut self,
         store: &store::Store,
         defect: Option<Defect>,
     ) -> Arc<store::Vector> {
-        let is_cache_current = self.cached_seen_growths == store.growths();
-        let vector = match defect {
-            // These are bugs that tests can plant.
-            Some(Defect::SeenBeforeShown) => store.vector(),
-            Some(Defect::TokenSkipsGaps) => {
-                let mut vector = store.claimed();
-                for (_, seen) in &mut vector.seen {
-                    *seen = store::Seen::up_to(seen.last());
-                }
-                vector
-            }
+        if let Some(wrong_vector) = vector_of_injected_bug(store, defect) {
+            return Arc::new(wrong_vector);
+        }
 
-            _ if is_cache_current => return Arc::clone(&self.cached_seen),
-            _ => store.claimed(),
-        };
-
-        self.cached_seen_growths = store.growths();
-        self.cached_seen = Arc::new(vector);
-        Arc::clone(&self.cached_seen)
+        // `growths` counts the changes of `claimed`, so the cache is valid while it stays the same.
+        if self.growths_when_cached != store.growths() {
+            self.growths_when_cached = store.growths();
+            self.cached_writes = Arc::new(store.claimed());
+        }
+        Arc::clone(&self.cached_writes)
     }
 
     /// Brings the cached members and watermarks up to date for the next [`ClusterView`].

@@ -72,6 +72,7 @@ impl Node {
         let (slot, before, after) = self.shared.targets.define(name, source, definition);
         match (&before, &after) {
             (None, None) => return,
+            // Only the title that users see has changed, so the checks need not be disturbed.
             (Some(before), Some(after)) if after.is_retitled(before) => {
                 return self.retitle(slot, after);
             }
@@ -81,18 +82,20 @@ impl Node {
         let new = after.as_ref().map(|winner| &*winner.definition);
 
         // Decide who cleans up while the old ownership is still known. The owner deletes a removed
-        // target's store entries. For a job, the first standby does so too, in case the owner has
-        // just died. Otherwise a new job of the same name would inherit the old one's heartbeats.
+        // target's status and its other store entries. For a job, the first standby deletes both
+        // too, in case the owner has just died. Otherwise a new job of the same name would inherit
+        // the old one's heartbeats.
         let is_standby_of_job = self.heartbeats.is_push(slot) && self.is_first_standby(slot);
         let deletes_orphans = is_standby_of_job || self.owns(slot);
+
+        // Note for the last step whether either definition selects zones to check from (`from`).
+        let has_zones = |definition: &Definition| definition.from.is_some();
+        let involves_zones = old.is_some_and(has_zones) || new.is_some_and(has_zones);
 
         self.heartbeats.define(slot, new);
         self.incidents.definition_changed(slot, new);
 
-        // A definition's `from` selects the zones that check the target. A change of zones must be
-        // applied before the row changes.
-        let has_locations = |definition: &Definition| definition.from.is_some();
-        let involves_zones = old.is_some_and(has_locations) || new.is_some_and(has_locations);
+        // Any mask must be lifted, and any change of zones applied, before the row changes.
         self.unmask_and_relocate(slot, name, old, new);
 
         match (before, after) {
@@ -127,27 +130,28 @@ impl Node {
         old: Option<&Definition>,
         new: Option<&Definition>,
     ) {
+        self.unmask(slot);
+
         let old_from = old.and_then(|definition| definition.from.as_ref());
         let new_from = new.and_then(|definition| definition.from.as_ref());
-        let have_zones_changed = old_from != new_from;
+        if old_from == new_from {
+            return;
+        }
 
         let is_redefined = old.is_some() && new.is_some();
-        if have_zones_changed && is_redefined {
+        if is_redefined {
             // From now on, only the new zones decide when an open outage ends.
             self.incidents.relocate(slot, name);
         }
-        self.unmask(slot);
 
         // Update the index of zones, and let only the nodes of the new zones own the target.
-        if have_zones_changed {
-            let members = self.shared.cluster.members();
-            let zones = self
-                .shared
-                .targets
-                .relocate(members, slot, old_from, new_from);
-            if new.is_some() {
-                self.restrict(slot, zones);
-            }
+        let members = self.shared.cluster.members();
+        let zones = self
+            .shared
+            .targets
+            .relocate(members, slot, old_from, new_from);
+        if new.is_some() {
+            self.restrict(slot, zones);
         }
     }
 
@@ -220,26 +224,28 @@ impl Node {
     }
 
     /// Updates a row whose new definition has the same content as the old one, as when a target
-    /// moves from the API to the config file. Only its [`provenance`] can differ, and the
-    /// allocation in which the store keeps the definition.
+    /// moves from the API to the config file. Two things can still differ: the *provenance* (the
+    /// source, and whether it overrides a definition of the API), and the allocation in which the
+    /// store keeps the definition.
     fn refresh_equal_definition(&mut self, slot: Slot, before: &Winner, after: Winner) {
-        // With the same provenance, the only reason to update the row is to share the store's
-        // allocation. There is none if the store does not hold the definition.
-        let has_same_provenance = *before == after;
+        let new_provenance = provenance(&after);
+        let has_same_provenance = provenance(before) == new_provenance;
+
+        // If the store does not hold the definition, it has no allocation for the row to share.
+        let store = &mut self.shared.cluster.store;
         let key = definition_key(after.source, &after.definition.name);
-        if has_same_provenance && self.shared.cluster.store.get(&key).is_none() {
+        if has_same_provenance && store.get(&key).is_none() {
             return;
         }
 
-        // The store may have rewritten the definition into a new allocation. A row that still
-        // points to the old one would keep both in memory.
-        let bytes = targets::encode(&mut self.shared.cluster.store, &after);
+        // `encode` returns the store's own allocation if it can. That may be a new one, and a row
+        // that still points to the old one would keep both in memory.
+        let bytes = targets::encode(store, &after);
         let is_already_shared = self.row(slot).shares_definition(&bytes);
         if has_same_provenance && is_already_shared {
             return;
         }
 
-        let new_provenance = provenance(&after);
         if self.row(slot).source != after.source && self.is_prepared(slot) {
             // The source decides whether a probe may read secrets, so the agent prepares the probe
             // again.
@@ -269,19 +275,23 @@ impl Node {
         let role = self.shared.active[slot.index()].role;
         self.detach_from_old_definition(slot, role);
 
-        // Build the new row, and schedule the target by it.
+        // Build the new row, which is marked as paused if an operator's pause selects the target.
+        // Store it only after the scheduler has compared it with the old one.
         let bytes = targets::encode(&mut self.shared.cluster.store, &after);
         let redefined_row = self.row(slot).with_definition(bytes, provenance(&after));
         let row = self.pauses.apply(redefined_row);
         let new = after.definition;
-        let change = self.check_change(&before.definition, &new);
+        let change = self.classify_change(&before.definition, &new);
         let cx = &mut self.shared.context();
         self.scheduler
             .redefine(cx, &self.verdicts, &row, &new, change);
 
+        // A paused target is not checked, so forget its inconclusive checks. Its status changes
+        // only in the last step.
         if row.is_paused() {
             self.verdicts.stop_checking(slot);
         }
+        // Replace the probe that the agent has prepared from the old definition.
         if self.is_prepared(slot) {
             self.outputs
                 .push_back(Output::Define(slot, Arc::clone(&new), after.source));
@@ -297,6 +307,8 @@ impl Node {
             // If this node has yielded the target, the change may have fixed the cause.
             self.with_verdicts(|verdicts, cx| verdicts.take_back_target(cx, &new.name));
         }
+
+        // If the change has paused or resumed the target, write the status that says so.
         self.pause_or_resume(slot);
     }
 
@@ -318,7 +330,7 @@ impl Node {
     }
 
     /// Whether the results of checks under the `old` definition still apply under the `new` one.
-    fn check_change(&self, old: &Definition, new: &Definition) -> CheckChange {
+    fn classify_change(&self, old: &Definition, new: &Definition) -> CheckChange {
         let has_same_probe = self.config.probes.are_equal(&old.probe, &new.probe);
         if has_same_probe && old.rule == new.rule && old.from == new.from {
             CheckChange::Same
@@ -328,8 +340,9 @@ impl Node {
     }
 
     /// Removes a target from all components, ends any outage of it, and frees its slot. Its stored
-    /// status is deleted by its owner, by a former owner that is still handing it over, and by the
-    /// first standby of a job (`is_standby_of_job`).
+    /// status is deleted by its owner, and by a former owner that is still handing it over. The
+    /// first standby of a job (`is_standby_of_job`) deletes it too, in case the owner has just
+    /// died: a new job of the same name must not inherit it.
     fn remove_target(&mut self, slot: Slot, is_standby_of_job: bool) {
         let is_prepared = self.is_prepared(slot);
         let role = self.shared.active[slot.index()].role;
@@ -345,12 +358,15 @@ impl Node {
             self.events.mark_emitted(Arc::clone(&name), &status);
         }
 
+        // The slot will be reused, so the components must forget what they hold under it.
         self.with_scheduler(|scheduler, cx| scheduler.remove(cx, &row));
         let wall = self.shared.context().wall();
         self.incidents.remove(slot, &name, wall);
         self.journal.forget(slot);
+        // The checks of a Docker container remember what they have seen of it.
         self.verdicts.forget_container(slot);
-        // Delete this node's yield of the target, if it has one.
+
+        // If this node has yielded the target, withdraw the yield, which deletes its store entry.
         self.with_verdicts(|verdicts, cx| verdicts.take_back_target(cx, &name));
 
         let deletes_status = is_standby_of_job || matches!(role, Role::Owner | Role::HandingOver);
@@ -365,7 +381,8 @@ impl Node {
         if is_prepared {
             self.outputs.push_back(Output::Undefine(slot));
         }
-        // Clear the votes even if this node is not the owner: a former owner collects votes in a handover.
+        // Clear the votes and the remaining state in `verdicts`. Do so even if this node is not the
+        // owner, because a former owner collects votes in a handover.
         self.with_verdicts(|verdicts, cx| verdicts.remove(cx, slot));
         self.shared
             .cluster
@@ -400,8 +417,12 @@ impl Node {
             return;
         }
 
-        // A stored definition that is not in effect on this node may still need the entries.
-        if cx.known(name).is_none() && orphans::has_stored_definition(cx, name) {
+        // `unneeded` goes by the definitions in effect on this node. The store may hold one that
+        // has not been applied yet, or that only a newer release can read. Its target needs the
+        // entries.
+        let is_defined_only_in_store =
+            cx.known(name).is_none() && orphans::has_stored_definition(cx, name);
+        if is_defined_only_in_store {
             return;
         }
         for key in keys {
@@ -462,8 +483,8 @@ impl Node {
         let state = entry.status.state;
 
         let has_new_status = previous.status != entry.status;
-        let has_changed = has_new_status || previous.votes != entry.votes;
-        if has_changed {
+        let has_new_status_or_votes = has_new_status || previous.votes != entry.votes;
+        if has_new_status_or_votes {
             self.with_events(|events, _| {
                 events.emit_transitions(name, entry, |transition| {
                     transition.number > previous_transition
@@ -472,12 +493,14 @@ impl Node {
         }
         // Update the row also if the store has rewritten an equal status into a new allocation. Switching the
         // row to the new allocation frees the old one.
-        if has_changed || !row.shares_entry(&bytes) {
+        if has_new_status_or_votes || !row.shares_entry(&bytes) {
             self.put_row(row.with_entry((bytes, offset), state));
         }
 
+        // The checksum depends on which node has written the status, so both branches update it. A
+        // new status may also be unknown to the owner, whose watermarks must not vouch for it then.
         if has_new_status {
-            self.exclude_if_unknown_to_owner(slot, entry, version);
+            self.update_checksum_and_coverage(slot, entry, version);
         } else {
             self.update_checksum(slot);
         }
@@ -508,7 +531,7 @@ impl Node {
     /// Updates a target's part of the checksum for its new status. If the owner may not know that
     /// status, its earlier checks do not prove that the status is fresh. Its watermarks then stop
     /// covering the target until it has checked the target again.
-    fn exclude_if_unknown_to_owner(&mut self, slot: Slot, entry: &StatusEntry, version: Version) {
+    fn update_checksum_and_coverage(&mut self, slot: Slot, entry: &StatusEntry, version: Version) {
         let is_excluded = self.with_scheduler(|scheduler, cx| {
             scheduler.exclude_from_watermarks(cx, slot, entry, version.origin)
         });
@@ -528,6 +551,7 @@ impl Node {
             return;
         }
 
+        // Each node has its own log of events, so each ends the outage there.
         self.with_events(|events, cx| events.close_outage(cx, name, &old_row.status()));
         let status = Status::new(self.shared.context().wall());
         let no_votes = None;
@@ -536,10 +560,14 @@ impl Node {
         self.update_checksum(slot);
 
         if self.owns(slot) {
+            // All nodes share the journal, so only the owner ends the outage in it.
             let cx = &mut self.shared.context();
             self.journal
                 .target_deleted(cx, name, &old_row.status(), cx.now);
+
+            // Any votes being collected are about the deleted status.
             self.with_verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
+            // If the target is paused, its status must say so again.
             self.pause_or_resume(slot);
         }
     }
@@ -580,8 +608,10 @@ impl Node {
 
     /// Makes a target's status agree with whether it is paused: writes the state `paused` for a
     /// target that has been paused, or `unknown` for one that has been resumed. Writes no state if
-    /// the status already agrees, or if this node may not write it. The owner also deletes a paused
-    /// target's warnings.
+    /// the status already agrees, or if this node may not write it.
+    ///
+    /// The owner calls this again once the status is stored. If that is `paused`, it then deletes
+    /// the target's warnings.
     pub(super) fn pause_or_resume(&mut self, slot: Slot) {
         let row = self.row(slot);
         // Do nothing during the boot, or while the row lacks the latest pause change. In the second case,
@@ -594,9 +624,10 @@ impl Node {
         let status_is_paused = row.state() == State::Paused;
 
         // If a paused target kept its warnings, resuming it would notify them again before any
-        // check.
-        if status_is_paused && self.incidents.warnings().contains_key(row.name()) && self.owns(slot)
-        {
+        // check. This goes by the stored status, so it does not happen in the call that writes
+        // `paused`, but in a later one.
+        let has_warnings = || self.incidents.warnings().contains_key(row.name());
+        if status_is_paused && has_warnings() && self.owns(slot) {
             self.with_incidents(|incidents, cx| incidents.store_warnings(cx, slot, &[]));
         }
 

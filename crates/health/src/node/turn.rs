@@ -75,17 +75,22 @@ impl Node {
         self.apply_pauses();
         self.update_zones();
 
-        // The steps above may have requested a test of the uplink, so advance the tests again. Then
-        // record when the network last began to work again.
+        // `advance_verdicts` has advanced the tests of the uplink, but the steps since then may
+        // have requested another, so advance them again. Then record when the network last came
+        // back.
         self.with_verdicts(Verdicts::turn_uplink);
         let reconnected_at = self.verdicts.uplink().restored();
         self.shared.continuity.set_reconnected(reconnected_at);
 
         self.advance_alerts(is_tick, is_housekeeping_due);
 
-        // The steps above write to the store, which produces further effects.
+        // The steps above write to the store, which produces further effects. Among them may be
+        // flushes with nothing to write, which the disk will never confirm.
         self.apply_cluster_effects();
         self.complete_empty_flushes();
+
+        // A config file is reported as loaded once it is in effect and its writes are durable,
+        // which any of the effects above may have brought about.
         if self.config_sync.is_busy() {
             self.with_config_sync(ConfigSync::report_loads);
         }
@@ -105,6 +110,7 @@ impl Node {
         if has_slept && !self.shared.is_booting {
             // Jobs could not deliver their heartbeats during the sleep. Extend their deadlines as
             // if the API had refused their requests, or healthy jobs would be reported as late.
+            // This writes to the store, so it comes before the cluster's effects are applied.
             self.with_heartbeats(Heartbeats::requests_refused);
         }
 
@@ -122,6 +128,9 @@ impl Node {
         {
             self.check_all_owned();
         }
+
+        // Now that the members and roles are up to date, tell the other components about any
+        // interruption. After a sleep, `verdicts` tests the network, which may not be back yet.
         if let Some(interruption) = interruption {
             self.with_incidents(|incidents, cx| incidents.interrupted(cx, interruption));
         }
@@ -129,8 +138,8 @@ impl Node {
             self.verdicts.woke(now);
         }
 
-        // The same goes for the heartbeats that were due while this node was restarting. This call
-        // does nothing once their deadlines have been extended.
+        // Extend the deadlines of the heartbeats that were due while this node was restarting. This
+        // call does nothing once that has been done.
         self.with_heartbeats(Heartbeats::allow_for_restart);
     }
 
@@ -176,12 +185,13 @@ impl Node {
 
     /// Updates the holds and the incidents, and executes what the alerts request.
     fn advance_alerts(&mut self, is_tick: bool, is_housekeeping_due: bool) {
-        // If `incidents` has a backlog, it works through one slice per call. On a node that is
-        // short of CPU time, the next slice is always due, so every check result and packet would
-        // have to wait for one. Therefore only a tick or the housekeeping runs such a slice. A
-        // shutdown is the exception, because no tick follows.
+        // Normally the updates below are cheap, and follow every input. But if `incidents` has a
+        // backlog, each update works through a slice of it. On a node that is short of CPU time,
+        // every check result and packet would have to wait for that. So both updates are then left
+        // to a tick or the housekeeping, except in a shutdown, where no tick follows.
         let may_run_slice = is_tick || is_housekeeping_due || self.scheduler.is_stopping();
-        if may_run_slice || !self.incidents.is_slice_due(self.shared.now) {
+        let must_defer = !may_run_slice && self.incidents.is_slice_due(self.shared.now);
+        if !must_defer {
             self.update_holds(is_housekeeping_due);
             self.update_incidents();
         }
@@ -311,17 +321,21 @@ impl Node {
         // End the vote rounds whose only possible voter is gone, as in a two-node cluster.
         self.with_verdicts(Verdicts::decide_alone);
 
-        // Tell the peers about this node: its origins, its sinks and its watermarks. The origins go
-        // before the watermarks, so that a peer that receives a watermark waits for the list of
-        // origins before it trusts the watermark.
+        // Write this node's list of origins to the store. A peer accepts a watermark only once it
+        // has the writes that the owner made before it. So it will have this list, which it needs
+        // to find the owner's writes from before a restart.
         self.origins
             .publish(&mut self.shared.cluster, now, self.config.release);
+
+        // Tell the peers which notification sinks this node can send to, and whether it is
+        // *isolated*: no target responds to it, although the peers reach them.
         self.incidents
             .publish_sinks_and_isolation(&mut self.shared.context(), self.verdicts.uplink());
         self.apply_effects();
         self.with_scheduler(Scheduler::publish_watermarks);
 
-        // Log the summary of the past second, and then any owners whose watermarks are late.
+        // Log how many targets have moved and how many log lines were suppressed in the past
+        // second, and then any owners whose watermarks are late.
         let has_alert = |node: &str| self.incidents.is_node_out(node);
         let watermark_events = self
             .verdicts
@@ -335,10 +349,13 @@ impl Node {
         self.with_verdicts(Verdicts::expire_yields);
         self.with_verdicts(Verdicts::yield_for_older);
 
-        // Clean up after the nodes and identities that are gone, and save the members if they have changed.
+        // Clean up after the nodes that are gone, and after the IDs that nodes no longer use.
         self.origins
             .finish_retirements(&mut self.shared.cluster, now);
         origins::delete_former_identities(&mut self.shared.cluster, now);
+
+        // Keep the cluster's ID and size current in the stored config, and save the members if they
+        // have changed.
         self.with_config_sync(ConfigSync::update_cluster_identity);
         self.save_members();
     }
@@ -434,6 +451,9 @@ impl Node {
     /// the target, and otherwise keeps it in case this node takes the target over.
     fn streak_received(&mut self, streak: Streak) {
         let cx = &mut self.shared.context();
+
+        // `verdicts` notes for how long the target has been failing. If it later has a gap, that
+        // time counts as part of the gap, so that the alert is sent sooner.
         self.verdicts.streak_received(cx, &streak);
 
         // If the target has begun to fail, the cause may be a target that it depends on. Check
@@ -589,6 +609,11 @@ impl Node {
         self.snapshot.invalidate_members();
         let slot = change.slot;
         let was_yielded_by_all = self.shared.staging.owned(slot).is_yielded_by_all;
+        // `ownership` *falls back* to nodes that have yielded a target only if all nodes have.
+        let is_yielded_by_all = change.is_fallback;
+
+        // This only records the new owner and standbys. This node keeps its role until the last
+        // step.
         self.with_scheduler(|scheduler, cx| scheduler.assign(cx, change));
         if !self.shared.targets.is_live(slot) {
             return;
@@ -596,7 +621,6 @@ impl Node {
 
         // If this node or all nodes cannot probe the target, then whether it has a gap depends on
         // who owns it. `touch` has its incident evaluated again.
-        let is_yielded_by_all = change.is_fallback;
         let is_inconclusive_here = || self.verdicts.yields().cause(slot).is_some();
         if was_yielded_by_all || is_yielded_by_all || is_inconclusive_here() {
             self.incidents.touch(slot);
@@ -605,12 +629,13 @@ impl Node {
         // live node. That may just have begun or ended.
         self.update_mask(slot);
 
-        // If this node was the owner, send its streak to the new owner and standbys, so that they
-        // continue to count the results. Only an owner sends it, so do this before the role
-        // changes.
         let cx = &mut self.shared.context();
         self.log_limiter.owners_changed(cx, &self.verdicts, change);
+
+        // If this node still has the role of owner, send its streak to the new owner and standbys,
+        // so that they continue to count the results.
         schedule::pass_on_streak(cx, slot);
+
         // `lapse_after` returns `None` if the change cannot affect this node's role.
         if let Some(lapse) = self.scheduler.lapse_after(cx, &self.verdicts, change) {
             self.update_role(slot, Some(lapse));
