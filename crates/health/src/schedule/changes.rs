@@ -44,11 +44,70 @@ pub(crate) struct StoredStatus {
     pub(crate) is_first: bool,
 }
 
+/// Who has written a target's status, which decides whether the target's owner knows that status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Writer {
+    /// The owner's present process, which therefore knows the status.
+    Owner,
+    /// The owner before a restart, in which it may have lost the status.
+    OwnerBeforeRestart,
+    /// Another node. A status that was merely chosen among concurrent writes counts as such too.
+    OtherNode,
+}
+
+impl Writer {
+    /// The writer of `entry`, which the process `origin` has stored.
+    fn of(cx: &mut Context<'_>, entry: &StatusEntry, origin: Origin, owner_index: u16) -> Self {
+        let is_by_owner = name_index(cx, &entry.by) == owner_index && !entry.is_chosen;
+        if !is_by_owner {
+            return Self::OtherNode;
+        }
+
+        let is_present_process = cx.freshness.writes_as(cx.cluster, &entry.by, origin);
+        if is_present_process {
+            Self::Owner
+        } else {
+            Self::OwnerBeforeRestart
+        }
+    }
+}
+
 /// Resets the counters, and changes the ticket (check ID) so that a running probe's result is dropped.
 fn reset_checking(active: &mut ActiveCheck, state: State) {
     active.counters = Counters::new(state);
     renew_ticket(active);
     active.in_flight = false;
+}
+
+/// Adapts a target's counters to a pause that begins, lasts or ends with its new `row`. `cx` must
+/// still have the old row.
+fn follow_pause(cx: &mut Context<'_>, verdicts: &Verdicts, row: &Row) {
+    let slot = row.slot;
+    let old_row = cx.row(slot);
+    let active = &mut cx.active[slot.index()];
+    if row.is_paused() {
+        // The result of a running probe must not count towards a watermark, because no watermark
+        // covers a paused target. The `Paused` state also stops a queued check from starting.
+        return reset_checking(active, State::Paused);
+    }
+    if !old_row.is_paused() {
+        return;
+    }
+
+    // The pause has ended. If it was an operator's, and not the definition's own, request an early
+    // check, because the target is `unknown` until it is checked.
+    let was_paused_by_operator = old_row.is_suspended();
+    if was_paused_by_operator {
+        active.was_checked = false;
+    }
+
+    // The counters must leave the `Paused` state. If a status is on its way to the disk,
+    // `status_stored` will see to that. Otherwise do it now, because a pause that was too short to
+    // change the status is not followed by a new one.
+    let is_status_pending = verdicts.is_writing(slot);
+    if !is_status_pending {
+        active.counters = Counters::new(row.state());
+    }
 }
 
 impl Scheduler {
@@ -67,17 +126,11 @@ impl Scheduler {
         change: CheckChange,
     ) {
         let slot = row.slot;
-        let old_row = cx.row(slot);
         let active = &mut cx.active[slot.index()];
         active.interval = definition.interval;
         active.rule = definition.rule;
+        // Do not make up for a check that became due on the old schedule while a probe was running.
         active.is_check_owed = false;
-
-        // A resumed target is `unknown` until it is checked. Mark it as unchecked, so it is checked early.
-        let was_paused_by_operator = old_row.is_suspended();
-        if was_paused_by_operator && !row.is_paused() {
-            active.was_checked = false;
-        }
 
         // Results of the old check say nothing about the new one. The boot is an exception: the
         // config file may then merely override a definition from the API, as it did before the
@@ -86,25 +139,15 @@ impl Scheduler {
             reset_checking(active, active.counters.state);
             // Check early, so that the operator sees soon whether the change works.
             active.was_checked = false;
+            // The next result is the first with the new settings.
             active.had_result = false;
             // Save the reset counters, so that a crash does not bring back the old streak from disk.
             self.streak_changed(cx, slot);
         }
 
-        let active = &mut cx.active[slot.index()];
-        if row.is_paused() {
-            // The result of a running probe must not count towards a watermark, because no
-            // watermark covers a paused target. The `Paused` state also stops a queued check from
-            // starting.
-            reset_checking(active, State::Paused);
-        } else if old_row.is_paused() && !verdicts.is_writing(slot) {
-            // The pause has ended, so the counters must leave the `Paused` state. `status_stored`
-            // does that when a new status reaches the disk. None is on its way, and none will come
-            // if the pause ended before its `Paused` status was written.
-            active.counters = Counters::new(row.state());
-        }
+        follow_pause(cx, verdicts, row);
 
-        if active.role != Role::None {
+        if cx.active[slot.index()].role != Role::None {
             self.schedule(slot, &row.scheduled());
         }
     }
@@ -128,9 +171,9 @@ impl Scheduler {
         }
     }
 
-    /// Handles a target's new status. If the owner may not know that status, its existing
-    /// watermarks must not make the status look fresh. This function then stops them from covering
-    /// the target, and returns `true`.
+    /// Handles a target's new status. Always updates the checksum of the owner's targets. If the
+    /// owner may not know the status, its existing watermarks must not make the status look fresh.
+    /// This function then stops them from covering the target, and returns `true`.
     ///
     /// `origin` identifies the process that wrote the status, and differs after each restart of a
     /// node.
@@ -142,28 +185,23 @@ impl Scheduler {
         origin: Origin,
     ) -> bool {
         let mut owned = cx.owned(slot);
-        let new_epoch = update_checksum(cx, slot, owned);
+        let epoch_if_changed = update_checksum(cx, slot, owned);
 
-        // The owner surely knows only a status that it has written itself since its last restart. One that
-        // was merely chosen among concurrent writes does not count as its own.
         let [owner_index, ..] = owned.owner_and_standbys;
-        let is_since_writers_restart = cx.freshness.writes_as(cx.cluster, &entry.by, origin);
-        let writer_index = name_index(cx, &entry.by);
-        let is_by_owner = writer_index == owner_index && !entry.is_chosen;
-        let is_known_to_owner = is_by_owner && is_since_writers_restart;
-        if is_known_to_owner || Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
+        let writer = Writer::of(cx, entry, origin, owner_index);
+        if writer == Writer::Owner || Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
             return false;
         }
 
-        // A status from another node has changed the owner's checksum. Raising the target's epoch
-        // stops the watermarks with an older checksum from covering it.
-        if let Some(epoch) = new_epoch {
+        // If the checksum has changed, as it does for a status from another node, raise the
+        // target's epoch. The watermarks with an older checksum then no longer cover the target.
+        if let Some(epoch) = epoch_if_changed {
             owned.epoch = epoch;
         }
-        // The owner wrote the status before its restart, and may have lost it. Such a status does
-        // not change the checksum, so record the time instead. Only a watermark from after that
-        // time can make the status look fresh.
-        if is_by_owner {
+
+        // The owner's own statuses are not part of the checksum. So for one from before its
+        // restart, also record the time. Only a later watermark can make the status look fresh.
+        if writer == Writer::OwnerBeforeRestart {
             owned.mark_rewritten(cx.now);
         }
         self.effects.push_back(Effect::Owners(slot, owned));

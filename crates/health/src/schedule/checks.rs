@@ -142,21 +142,24 @@ impl Scheduler {
         }
     }
 
-    /// Applies the removals and additions that the current input has collected, and queues an early first
-    /// check for each target that has never been checked.
+    /// Applies the removals and additions that the current input has collected. Queues an early
+    /// first check for each added target that has never been checked, unless its interval is so
+    /// short that the scheduled check comes soon anyway.
     fn update_schedule(&mut self, now: NodeTime, checks: &mut ActiveChecks) {
         let mut removals = std::mem::take(&mut self.removals);
         let mut additions = std::mem::take(&mut self.additions);
 
         // One input may add a target and then remove it again. Below, all removals are applied
         // before the additions, which would leave that target scheduled. Drop such an addition.
+        // `is_undone` needs the removals sorted for its binary search.
         removals.sort_unstable();
         additions.retain(|addition| !is_undone(addition, &removals));
 
         for addition in &additions {
             let (slot, interval, _phase) = addition.timing;
             let active = &mut checks[slot.index()];
-            let needs_early_check = interval > FIRST_CHECK_AFTER && !active.was_checked;
+            let is_due_soon = interval <= FIRST_CHECK_AFTER;
+            let needs_early_check = !active.was_checked && !is_due_soon;
             if needs_early_check && !active.is_queued {
                 active.is_queued = true;
                 self.pace.queue_early(slot);
@@ -209,12 +212,12 @@ impl Scheduler {
         verdicts: &Verdicts,
     ) -> Option<Start> {
         while let Some(Released { slot, due }) = self.pace.release(now) {
-            // A queued check is cancelled by clearing its target's `is_queued`, while its entry
-            // stays in the queue. Read the flag before clearing it for the entry that has just
-            // left.
+            // `is_queued` says that a queued check is wanted. Clearing it cancels the check, but
+            // leaves the entry in its queue.
             let active = &mut checks[slot.index()];
-            let is_cancelled = !active.is_queued;
-            active.is_queued = false;
+            let is_still_requested = std::mem::take(&mut active.is_queued);
+
+            // `is_in_due_queue` says that the queue of due checks has an entry, wanted or not.
             let is_from_due_queue = due.is_some();
             if is_from_due_queue {
                 active.is_in_due_queue = false;
@@ -222,8 +225,11 @@ impl Scheduler {
 
             // The target may also have been deleted, moved or paused in the meantime.
             let is_checked_here = active.is_live && active.role != Role::None;
-            let is_wanted = is_checked_here && active.counters.state != State::Paused;
-            if is_wanted && !is_cancelled && !active.in_flight {
+            let is_wanted =
+                is_still_requested && is_checked_here && active.counters.state != State::Paused;
+
+            // If a check is running, it takes the place of the queued one, which is not owed later.
+            if is_wanted && !active.in_flight {
                 // A check outside the schedule has no due time, and so is never late.
                 return Some(self.start(now, active, verdicts, slot, due.unwrap_or(now)));
             }
@@ -247,7 +253,8 @@ impl Scheduler {
         }
 
         if active.in_flight {
-            // Checks of a target never overlap. `owed_check` may start the due check once the probe ends.
+            // Checks of a target never overlap. `start_owed_check` may start the due check once the
+            // probe ends.
             active.is_check_owed = true;
             self.totals.skipped += 1;
             // A probe that is still running may just have a slow target. It suggests overload only
@@ -289,11 +296,14 @@ impl Scheduler {
         true
     }
 
-    /// Queues a due check that the limits hold back. Skips it if the target's previous one is still queued.
+    /// Queues a due check that the limits hold back. Skips it if the target's previous due check
+    /// still has an entry in the queue.
     fn queue_due_check(&mut self, active: &mut ActiveCheck, slot: Slot, due: Time) {
+        // Either way, a queued check is now wanted. This revives the previous entry if it had been
+        // cancelled.
         active.is_queued = true;
-        let is_in_due_queue = active.is_in_due_queue;
-        if is_in_due_queue {
+        if active.is_in_due_queue {
+            // That one entry now stands for two due times, so one of them counts as skipped.
             self.totals.skipped += 1;
             self.overload.count_skipped();
             return;
@@ -302,6 +312,9 @@ impl Scheduler {
         // The target may also be in the queue of early checks. That is no substitute, because early
         // checks have the lowest priority and may wait for a long time.
         active.is_in_due_queue = true;
+
+        // The most overdue check leaves the queue first. A target that has missed checks has needed
+        // one since before `due`, and so moves ahead.
         let needed_since = active.last_start + active.interval;
         self.pace.queue_due(slot, due, needed_since);
     }
@@ -325,7 +338,9 @@ impl Scheduler {
         // `confirms_status` says that the previous check agreed with the status, which counts only
         // while `last_start` is recent. After a stall, the new `last_start` below would make an old
         // result look recent, so clear the flag now if the result has expired.
-        active.confirms_status = active.has_recent_result(now);
+        if !active.has_recent_result(now) {
+            active.confirms_status = false;
+        }
 
         renew_ticket(active);
         active.in_flight = true;
@@ -369,7 +384,7 @@ impl Scheduler {
     /// Without this step, a target whose timeout equals its interval would miss every second check
     /// while it does not respond. An unresponsive target would also miss the scheduled check that
     /// follows an early check.
-    pub(crate) fn owed_check(
+    pub(crate) fn start_owed_check(
         &mut self,
         cx: &mut Context<'_>,
         verdicts: &Verdicts,
@@ -389,22 +404,22 @@ impl Scheduler {
         let next = next_due(cx.clock.node(now), interval, phase);
         let due = cx.clock.time(next) - interval;
 
-        // The owed check stays skipped if it is too late to start now and not worth queueing. That
-        // is so if the previous check began only shortly before `due`, and so can stand in for it.
-        // It is also so if the previous check began late, because the node is then overloaded.
-        let is_too_late = self.is_too_late(now, due);
-        let was_just_checked = due.since(active.last_start) < RECHECK;
-        if is_too_late && (was_just_checked || active.was_late) {
+        // `admit` counted the owed check as skipped when it became due. Each path below that gives
+        // it another chance undoes that count.
+        if self.is_too_late(now, due) {
+            // The previous check can stand in for the owed one if it began only shortly before
+            // `due`. If it began late, the node is overloaded, and should not queue more.
+            let can_previous_stand_in = due.since(active.last_start) < RECHECK;
+            let is_worth_queueing = !can_previous_stand_in && !active.was_late;
+            if is_worth_queueing {
+                self.totals.skipped -= 1;
+                self.check_soon(cx.active, slot);
+            }
             return None;
         }
 
-        // `admit` counted the owed check as skipped when it became due. It gets another chance now,
-        // so undo that count. If `admit` skips it again below, it may count it again.
+        // It is still on time, so treat it like any check that has just become due.
         self.totals.skipped -= 1;
-        if is_too_late {
-            self.check_soon(cx.active, slot);
-            return None;
-        }
         let is_admitted = self.admit(now, active, slot, due);
         is_admitted.then(|| self.start(now, active, verdicts, slot, due))
     }

@@ -52,8 +52,14 @@ enum Step {
     Finish,
 }
 
+/// Whether a dependency is down by this node's checks, or has an outage by its status.
+fn is_down(dependency: &ActiveCheck, row: &Row) -> bool {
+    dependency.counters.state == State::Down || row.is_outage()
+}
+
 impl Request {
-    /// Whether the dependency in `slot` is due for an extra check, or needs no more of them.
+    /// Whether the dependency in `slot` is due for an extra check. The request is finished once the
+    /// dependency has been found up, or if it is paused or no longer owned by this node.
     fn next_step(&self, cx: &Context<'_>, slot: Slot) -> Step {
         if !cx.owns(slot) || cx.row(slot).is_paused() {
             return Step::Finish;
@@ -63,18 +69,21 @@ impl Request {
             return Step::Wait;
         }
 
-        let Some(spacing) = self.time_between_checks(active, cx.row(slot)) else {
-            // The dependency is up, but its changed streak may not have been sent yet. The nodes
-            // that send alerts get that streak only while the request exists. Keep the request
-            // until then, or they would not learn that the failures have ended.
+        let row = cx.row(slot);
+        if self.is_found_up(active, row) {
+            // The dependency's changed streak may not have been sent yet. The nodes that send
+            // alerts get that streak only while the request exists. Keep the request until then, or
+            // they would not learn that the failures have ended.
             return if active.is_streak_dirty {
                 Step::Wait
             } else {
                 Step::Finish
             };
-        };
+        }
 
-        let is_due = cx.now.since(active.last_start) >= spacing;
+        // If the dependency's own schedule is fast enough, the request makes no checks. It still
+        // stays, so that the nodes that send alerts keep getting the streak.
+        let is_due = cx.now.since(active.last_start) >= self.time_between_checks(active, row);
         if is_due && self.needs_extra_checks(active) {
             Step::Check
         } else {
@@ -87,24 +96,25 @@ impl Request {
         dependency.interval > self.pace.min(RECHECK)
     }
 
-    /// The time between two checks of the dependency; `None` once it has been found up since the request.
-    fn time_between_checks(&self, dependency: &ActiveCheck, row: &Row) -> Option<Duration> {
-        let is_down = dependency.counters.state == State::Down || row.is_outage();
-        let is_failing = dependency.counters.failures > 0;
-        let is_unchecked = dependency.last_start < self.since;
+    /// Whether the dependency has been checked since the request, and is neither down nor failing.
+    fn is_found_up(&self, dependency: &ActiveCheck, row: &Row) -> bool {
+        let was_checked = dependency.last_start >= self.since;
+        was_checked && !is_down(dependency, row) && !dependency.has_failures()
+    }
 
-        if is_down || (is_failing && !self.is_urgent) {
-            Some(self.pace)
-        } else if is_failing || is_unchecked {
-            Some(self.pace.min(RECHECK))
+    /// The time between two checks of a dependency that has not been found up yet.
+    fn time_between_checks(&self, dependency: &ActiveCheck, row: &Row) -> Duration {
+        if is_down(dependency, row) || (dependency.has_failures() && !self.is_urgent) {
+            self.pace
         } else {
-            None
+            // The dependency has not been checked since the request, or an alert waits for it.
+            self.pace.min(RECHECK)
         }
     }
 }
 
 impl Dependencies {
-    pub(super) fn contains(&self, slot: Slot) -> bool {
+    pub(super) fn has_failing_dependent(&self, slot: Slot) -> bool {
         self.requests.contains_key(&slot)
     }
 
@@ -186,12 +196,19 @@ impl Scheduler {
         if let Some(earlier) = self.dependencies.requests.get(&dependency) {
             request.pace = request.pace.min(earlier.pace);
             request.is_urgent |= earlier.is_urgent;
-        } else if active.has_failures() {
-            // While there is a request, the dependency's streak also goes to the nodes that send alerts. They
-            // have not received the failures so far, so send the streak again.
+        }
+        let is_new_request = self
+            .dependencies
+            .requests
+            .insert(dependency, request)
+            .is_none();
+
+        // While there is a request, the dependency's streak also goes to the nodes that send
+        // alerts. They have not received the failures so far, so treat the streak as changed, which
+        // sends it again.
+        if is_new_request && active.has_failures() {
             self.streak_changed(cx, dependency);
         }
-        self.dependencies.requests.insert(dependency, request);
     }
 
     /// Queues the extra checks of dependencies that are due, and drops the requests that are finished. Call

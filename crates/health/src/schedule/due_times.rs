@@ -237,15 +237,9 @@ impl Ring {
 
     /// Inserts entries at their sorted places, and moves the cursor to the entry that is now due first.
     fn add(&mut self, now: NodeTime, mut entries: Vec<Entry>) {
-        // `handled_until` may be almost an interval old. A new entry's due time since then would
-        // count as missed, so move `handled_until` close to the present. It must stay before the
-        // cursor's due time, or a check that is waiting to start would be lost.
-        let on_time_since = now.0.saturating_sub(micros(TOO_LATE));
-        let past = match self.due() {
-            Some(pending) => on_time_since.min(pending.0.saturating_sub(1)),
-            None => on_time_since,
-        };
-        self.handled_until = self.handled_until.max(past);
+        // `handled_until` may be almost an interval old, and a new entry's due time since then
+        // would count as missed.
+        self.advance_handled_until(now);
 
         if self.blocks.is_empty() {
             self.blocks.push(Vec::new());
@@ -256,6 +250,17 @@ impl Ring {
             self.insert(entry);
         }
         self.reset_cursor();
+    }
+
+    /// Moves `handled_until` up to [`TOO_LATE`] before `now`, but keeps it before the due time at
+    /// the cursor. Otherwise a check that is waiting to start would be lost.
+    fn advance_handled_until(&mut self, now: NodeTime) {
+        let mut new_handled_until = now.0.saturating_sub(micros(TOO_LATE));
+        if let Some(due_at_cursor) = self.due() {
+            let just_before_cursor = due_at_cursor.0.saturating_sub(1);
+            new_handled_until = new_handled_until.min(just_before_cursor);
+        }
+        self.handled_until = self.handled_until.max(new_handled_until);
     }
 
     /// Inserts an entry at its sorted place, and splits its block if that is full. There must be a block.

@@ -25,6 +25,12 @@ use crate::timing::{
     DELAY_MAX, NodeTime, PEER_TIMEOUT, REPORT_TAKES, SILENT_MAX, TICK, TRANSIT, micros,
 };
 
+/// How long after its due time a check may start and still be taken for the scheduled one.
+const START_DELAY_MAX: Duration = TICK;
+/// How far a lapse around a restart extends past the start of the process, which does not check at
+/// once.
+const START_MARGIN: Duration = TICK;
+
 /// A period in which no node may have been checking a target. Checks due in `(from, until]` count as missed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lapse {
@@ -35,6 +41,11 @@ pub(crate) struct Lapse {
 /// The time `span` before `at`, but not before zero.
 fn before(at: NodeTime, span: Duration) -> NodeTime {
     NodeTime(at.0.saturating_sub(micros(span)))
+}
+
+/// The time `span` after `at`.
+fn after(at: NodeTime, span: Duration) -> NodeTime {
+    NodeTime(at.0 + micros(span))
 }
 
 /// A target's first due time after `at`.
@@ -61,15 +72,23 @@ pub(crate) fn previous_due(cx: &Context<'_>, slot: Slot) -> Wall {
 
     // Find the due time that the latest check belongs to. A scheduled check starts a moment after
     // its due time, so search from shortly before the start. For an early check, the same search
-    // finds the upcoming due time.
-    let just_before_start = before(started, TICK.min(interval / 2));
+    // finds the upcoming due time. With a short interval, go back by at most half of it.
+    let just_before_start = before(started, START_DELAY_MAX.min(interval / 2));
     let latest_due = due_after(just_before_start, row, interval);
 
-    // The previous due time is `latest_due - interval`. Only the start of the check can be
-    // converted to the wall clock, so go back from there by `started - (latest_due - interval)`.
-    let micros_before_start = (started.0 + micros(interval)).saturating_sub(latest_due.0);
+    // The result is one interval before `latest_due`. Only the start of the check can be converted
+    // to the wall clock, so measure how long before that start the result lies.
+    let off_schedule_by = Duration::from_micros(started.0.abs_diff(latest_due.0));
+    let is_early_check = started < latest_due;
+    let since_previous_due = if is_early_check {
+        interval.saturating_sub(off_schedule_by)
+    } else {
+        interval + off_schedule_by
+    };
+
+    let millis_since = u64::try_from(since_previous_due.as_millis()).unwrap_or(u64::MAX);
     let Wall(started_millis) = cx.clock.wall(last_start);
-    Wall(started_millis.saturating_sub_unsigned(micros_before_start / 1_000))
+    Wall(started_millis.saturating_sub_unsigned(millis_since))
 }
 
 impl Lapse {
@@ -100,7 +119,7 @@ impl Lapse {
             // this node's own restart, while peers still regarded this node as the owner.
             return Self {
                 from: went_down,
-                until: NodeTime(process_start.0 + micros(TICK)),
+                until: after(process_start, START_MARGIN),
             };
         }
 
@@ -125,14 +144,15 @@ impl Lapse {
     ) -> Option<NodeTime> {
         let row = cx.row(slot);
         let active = &cx.active[slot.index()];
-        // A target that has never been checked gets an early first check.
+        // `was_checked` is false if the target's status is missing or may be outdated. Such a
+        // target gets an early check anyway.
         let will_be_checked_soon = active.is_queued || !active.was_checked;
         if row.is_paused() || will_be_checked_soon || Defect::NoCatchUp.is_in(cx.defect) {
             return None;
         }
 
         let now = cx.clock.node(cx.now);
-        let (interval, timeout) = row.interval_and_timeout();
+        let (interval, _timeout) = row.interval_and_timeout();
         let next_due = due_after(now, row, interval);
         let last_due = NodeTime(next_due.0.checked_sub(micros(interval))?);
 
@@ -153,14 +173,32 @@ impl Lapse {
             return Some(last_due);
         }
 
-        // The check was due before the lapse began, so the previous owner has started it. Its
-        // result is lost nevertheless if the owner failed before reporting it. The report can take
-        // one timeout for the check and another for the votes of the peers that confirm a failure.
-        let reported_by = NodeTime(last_due.0 + micros(timeout * 2 + REPORT_TAKES));
-        let was_reported = streak_age.is_some_and(|age| is_latest_streak(cx, row, age));
-        let may_be_lost = reported_by > self.from && !was_reported;
+        // The check was due before the lapse began, so the previous owner has started it. If its
+        // result is lost and the interval is short, the next scheduled check replaces it soon
+        // enough.
+        let is_loss_costly = interval > DELAY_MAX;
+        (is_loss_costly && self.may_result_be_lost(cx, row, last_due, streak_age))
+            .then_some(last_due)
+    }
 
-        // With a short interval, the next scheduled check replaces a lost result soon enough.
-        (may_be_lost && interval > DELAY_MAX).then_some(last_due)
+    /// Whether the previous owner may have failed before it reported the result of a target's last
+    /// check, which was due at `last_due`. `streak_age` is the age of the last streak that it sent.
+    fn may_result_be_lost(
+        self,
+        cx: &Context<'_>,
+        row: &Row,
+        last_due: NodeTime,
+        streak_age: Option<Duration>,
+    ) -> bool {
+        // The report can take one timeout for the check, and another for the votes of the peers
+        // that confirm a failure.
+        let (_interval, timeout) = row.interval_and_timeout();
+        let reported_by = after(last_due, timeout * 2 + REPORT_TAKES);
+        let lapse_began_before_report = self.from < reported_by;
+
+        // If no check has been due since the streak was sent, it was sent after `last_due`, and so
+        // is the report of that check.
+        let was_reported = streak_age.is_some_and(|age| is_latest_streak(cx, row, age));
+        lapse_began_before_report && !was_reported
     }
 }

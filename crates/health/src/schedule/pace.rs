@@ -39,8 +39,11 @@ const LONG_QUEUE: usize = 1_000;
 
 /// The number of tokens that one check costs.
 const CHECK_COST: i64 = 1_000_000;
-/// The token bucket's minimum refill per second and minimum capacity: two checks.
-const TOKENS_MIN: u64 = 2_000_000;
+/// A refill of two checks per second that every node gets. With few targets, a share of the steady
+/// rate would be too little to empty a queue soon.
+const BASE_RATE: u64 = 2_000_000;
+/// The token bucket's capacity on a node without targets: two checks.
+const BASE_CAPACITY: u64 = 2_000_000;
 
 /// The token bucket's minimum refill per second while new targets wait for their first check, so that targets
 /// with long intervals get a status soon.
@@ -251,22 +254,23 @@ impl Pace {
     fn refill_rate(&self) -> u64 {
         let has_backlog = !self.missed.is_empty() || self.due.len() > LONG_QUEUE;
         let for_backlog = if has_backlog { self.steady_rate / 4 } else { 0 };
-        // With few targets, a share of the steady rate is too little to empty a queue soon.
-        let for_small_node = if self.early.is_empty() {
-            TOKENS_MIN
+
+        // The queue `early` holds the first checks of new targets, among others. While any wait,
+        // top the steady rate and the base rate up to `EARLY_RATE_MIN`.
+        let for_early_checks = if self.early.is_empty() {
+            0
         } else {
-            // Top the steady rate up to `EARLY_RATE_MIN`.
-            EARLY_RATE_MIN
-                .saturating_sub(self.steady_rate)
-                .max(TOKENS_MIN)
+            EARLY_RATE_MIN.saturating_sub(self.steady_rate + BASE_RATE)
         };
+
         let headroom = self.steady_rate / 10;
-        self.steady_rate + headroom + for_backlog + for_small_node
+        self.steady_rate + BASE_RATE + headroom + for_backlog + for_early_checks
     }
 
-    /// The bucket's capacity: the tokens for 50 ms of checks at the steady rate, plus `TOKENS_MIN`.
+    /// The bucket's capacity: the tokens for 50 ms of checks at the steady rate, plus
+    /// `BASE_CAPACITY`.
     fn bucket_size(&self) -> i64 {
-        i64::try_from(self.steady_rate / 20 + TOKENS_MIN).unwrap_or(i64::MAX)
+        i64::try_from(self.steady_rate / 20 + BASE_CAPACITY).unwrap_or(i64::MAX)
     }
 
     fn refill(&mut self, now: Time) {

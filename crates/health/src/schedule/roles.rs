@@ -35,6 +35,12 @@ use crate::targets::{ActiveCheck, Role};
 use crate::timing::{NodeTime, PEER_TIMEOUT, SILENT_MAX, TICK};
 use crate::verdicts::Verdicts;
 
+/// With a longer interval, a new owner does not wait for the next due time to replace a missing
+/// result. That could take longer than the cluster needs to notice a dead node.
+const SHORT_INTERVAL_MAX: Duration = PEER_TIMEOUT;
+/// Once this many nodes have yielded a target, perhaps no node can check it.
+const MANY_YIELDS: usize = 3;
+
 /// A pass over all targets that updates this node's roles, a slice at a time.
 #[derive(Debug)]
 pub(super) struct RoleReview {
@@ -80,12 +86,27 @@ fn is_urgent_after_yield(
         return false;
     }
 
-    // Waiting for the next due time takes too long if the interval is long. It also does once
-    // several nodes have yielded the target: perhaps no node can check it, and each would add an
+    // Waiting for the next due time takes too long if the interval is long. It also takes too long
+    // once many nodes have yielded the target: perhaps no node can check it, and each would add an
     // interval to the time until the user learns that.
     let (interval, _timeout) = row.interval_and_timeout();
-    let yielding_nodes = || yields.nodes(row.name()).count();
-    interval > PEER_TIMEOUT || yielding_nodes() > 2
+    let is_interval_long = interval > SHORT_INTERVAL_MAX;
+    let have_many_yielded = || yields.nodes(row.name()).count() >= MANY_YIELDS;
+    is_interval_long || have_many_yielded()
+}
+
+/// Whether no other node can have checked a target while this node was down: there are no peers, or
+/// this is its first role since the boot and none of the owner and standbys was running then.
+/// `had_recent_role` is whether this node has stopped checking the target within [`SILENT_MAX`].
+fn was_unattended(cx: &Context<'_>, slot: Slot, had_recent_role: bool) -> bool {
+    if cx.is_alone {
+        return true;
+    }
+
+    // Former roles are forgotten after `SILENT_MAX`, so later a first role cannot be recognised.
+    let remembers_all_roles = cx.now.since(cx.members().began()) < SILENT_MAX;
+    let is_first_role_since_boot = remembers_all_roles && !had_recent_role;
+    is_first_role_since_boot && !cx.cluster.had_running_peer(slot)
 }
 
 impl Scheduler {
@@ -182,53 +203,57 @@ impl Scheduler {
         self.drop_owner_state(cx, slot);
     }
 
-    /// Gives this node a role for the target. If the node had no role before, it starts to check the target.
+    /// Gives this node a role for the target, and makes up for a check that was missed during
+    /// `lapse`. If the node had no role before, it starts to check the target.
     fn set_role(&mut self, cx: &mut Context<'_>, slot: Slot, role: Role, lapse: Option<Lapse>) {
-        let streak_age = self.streaks.age(cx.now, cx.row(slot).name());
-        if cx.active[slot.index()].role == Role::None {
-            return self.start_checking(cx, slot, role, lapse, streak_age);
+        let active = &mut cx.active[slot.index()];
+        if active.role == Role::None {
+            return self.start_checking(cx, slot, role, lapse);
         }
+        active.role = role;
 
-        cx.active[slot.index()].role = role;
-
-        // This node already checks the target, but may have begun only after the last due time. If no node
-        // ran the check at that time and the interval is long, queue the check now.
-        let missed = lapse.and_then(|lapse| lapse.missed_due_time(cx, slot, streak_age));
-        if missed.is_some() && cx.active[slot.index()].interval > PEER_TIMEOUT {
+        // This node already checks the target, but may have begun only after the last due time. If
+        // no node ran the check at that time and the interval is long, queue the check now.
+        let is_interval_long = active.interval > SHORT_INTERVAL_MAX;
+        if is_interval_long && self.missed_due_time(cx, slot, lapse).is_some() {
             self.catch_up(cx.active, slot);
         }
     }
 
+    /// When the target's last check was due, if `lapse` means that this node must make up for it.
+    fn missed_due_time(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        lapse: Option<Lapse>,
+    ) -> Option<NodeTime> {
+        let lapse = lapse?;
+        // A recent streak from the previous owner shows that it has completed that check.
+        let streak_age = self.streaks.age(cx.now, cx.row(slot).name());
+        lapse.missed_due_time(cx, slot, streak_age)
+    }
+
     /// Starts to check a target for which this node had no role: creates its counters from any
     /// streak that it has inherited, schedules it, and has the agent prepare its probe. Also makes
-    /// up for a check that was missed during `lapse`. `streak_age` is the age of the last streak
-    /// that the previous owner sent.
+    /// up for a check that was missed during `lapse`.
     fn start_checking(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
         role: Role,
         lapse: Option<Lapse>,
-        streak_age: Option<Duration>,
     ) {
         let row = cx.row(slot);
         let definition = row.scheduled();
         // This is `Some` if this node has stopped checking the target only recently.
         let last_start = self.last_starts_of_stopped.remove(slot);
+        let was_unattended = was_unattended(cx, slot, last_start.is_some());
 
-        // A target was *unattended* if no other node can have checked it while this node was down:
-        // there are no peers, or none of its owner and standbys was running then.
-        let has_just_booted = cx.now.since(cx.members().began()) < SILENT_MAX;
-        let is_first_role_since_boot = has_just_booted && last_start.is_none();
-        let had_running_peer = || cx.cluster.had_running_peer(slot);
-        let was_unattended = cx.is_alone || (is_first_role_since_boot && !had_running_peer());
-
-        // The first check runs ahead of the schedule if the target's status is missing or may be
-        // outdated. The schedule queues that check when it adds a target whose `was_checked` is
-        // false.
+        // `was_checked` says that some node's checks have kept the status current. If it is false,
+        // `schedule` below has the first check run ahead of its due time.
         let has_status = row.transition() > 0;
         let is_off_schedule_by_injected_bug = Defect::TakeoverWithoutPhase.is_in(cx.defect);
-        let needs_early_check = !has_status || was_unattended || is_off_schedule_by_injected_bug;
+        let was_checked = has_status && !was_unattended && !is_off_schedule_by_injected_bug;
 
         let (counters, onset) = self.inherit_streak(cx, row, was_unattended);
         let active = ActiveCheck {
@@ -238,20 +263,22 @@ impl Scheduler {
             rule: definition.rule,
             is_live: true,
             role,
-            was_checked: !needs_early_check,
+            was_checked,
             ..ActiveCheck::default()
         };
         cx.active.activate(slot, active);
         if let Some(onset) = onset {
             cx.active.onsets.insert(slot, onset);
         }
+        // The result of a probe that is still running from an earlier role must not count.
         renew_ticket(&mut cx.active[slot.index()]);
 
+        // `schedule` makes no early check if the interval is very short, but the bug always does.
         if is_off_schedule_by_injected_bug {
             self.check_soon(cx.active, slot);
         }
         self.schedule(slot, &definition);
-        if let Some(due) = lapse.and_then(|lapse| lapse.missed_due_time(cx, slot, streak_age)) {
+        if let Some(due) = self.missed_due_time(cx, slot, lapse) {
             self.missed_due_times.push((due, slot));
         }
         self.effects

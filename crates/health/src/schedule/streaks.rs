@@ -63,8 +63,7 @@ impl KeptStreak {
     fn is_usable(&self, cx: &Context<'_>, row: &Row, was_unattended: bool) -> bool {
         let interval = interval_of(row);
         let is_about_current_status = self.streak.transition == row.transition();
-        let kept_for = cx.now.since(self.since);
-        if !is_about_current_status || !is_recent_enough(interval, kept_for) {
+        if !is_about_current_status || self.has_expired(cx.now, interval) {
             return false;
         }
         if !self.is_restored {
@@ -72,10 +71,17 @@ impl KeptStreak {
         }
 
         // A streak from disk lacks the results of any checks that other nodes made while this node
-        // was down. It is usable if no check has been due since it was saved. If no peer took the
-        // target over, it need only have been recent when it was read.
-        is_latest_streak(cx, row, self.age(cx.now))
-            || (was_unattended && is_recent_enough(interval, self.age_then))
+        // was down. It is usable if there can have been none.
+        let no_check_was_due_since_saved = is_latest_streak(cx, row, self.age(cx.now));
+        let was_recent_when_read = is_recent_enough(interval, self.age_then);
+        no_check_was_due_since_saved || (was_unattended && was_recent_when_read)
+    }
+
+    /// Whether the streak has been kept in memory for too long. This leaves out `age_then`. For a
+    /// received streak, that only shows that a check was running. For one from disk, `is_usable`
+    /// tests it separately.
+    fn has_expired(&self, now: Time, interval: Duration) -> bool {
+        !is_recent_enough(interval, now.since(self.since))
     }
 }
 
@@ -113,7 +119,7 @@ impl Streaks {
 
     /// Returns the range of the next names in `kept`, about `count` of them, and moves `expiry_cursor` past
     /// it. At the end, the cursor becomes the empty name, so that the next range starts from the beginning.
-    fn next_names_to_expire(&mut self, count: usize) -> (Bound<Arc<str>>, Bound<Arc<str>>) {
+    fn next_range_to_examine(&mut self, count: usize) -> (Bound<Arc<str>>, Bound<Arc<str>>) {
         let from = Excluded(std::mem::take(&mut self.expiry_cursor));
         let Some((last, _)) = self.kept.range((from.clone(), Unbounded)).nth(count) else {
             return (from, Unbounded);
@@ -202,6 +208,15 @@ fn is_costly_to_lose(interval: Duration, failures: u16) -> bool {
     interval * failures.into() > DELAY_MAX
 }
 
+/// Whether a former owner must send its streak to the new owner, who lacks the result of its last
+/// check.
+fn is_owed_to_new_owner(active: &ActiveCheck) -> bool {
+    // A streak can also be empty because this node has lost its network and discarded its failures.
+    // Sending that would erase failures on the new owner that may be real.
+    let is_empty_without_proof = active.counters.is_at_rest() && !active.confirms_status;
+    active.owes_streak && !is_empty_without_proof
+}
+
 /// Whether an owned target has failures that have not changed its status yet. An `unknown` target
 /// counts only until it has `fall` of them, whereas one that is up counts until it is declared
 /// down.
@@ -235,6 +250,7 @@ impl Scheduler {
         // On a standalone node the streak's age is irrelevant, because no other node has checked the target.
         let age = match saved.at {
             Some(saved_at) if !cx.is_alone => {
+                // A time in the future means that the clock was set back. That counts as age too.
                 Duration::from_millis(cx.wall().0.abs_diff(saved_at.0))
             }
             _ => Duration::ZERO,
@@ -246,7 +262,8 @@ impl Scheduler {
             is_restored: true,
         };
         self.streaks.kept.insert(Arc::clone(name), kept);
-        self.streaks.saved.insert(Arc::clone(name))
+        self.streaks.saved.insert(Arc::clone(name));
+        true
     }
 
     /// Handles a streak from another node, which is or was the target's owner. If this node owns
@@ -281,15 +298,16 @@ impl Scheduler {
         }
 
         // The received streak replaces this node's in two cases. In the first, it has more
-        // failures. That does not count if a check may have passed here after them, which would
-        // have ended them.
+        // failures. But a pass ends a streak, so they are outdated if a check has passed here
+        // since.
         let may_be_outdated = may_have_passed_later(cx, slot, received.onset);
         let active = &mut cx.active[slot.index()];
         let adds_failures = received.failures > active.counters.failures && !may_be_outdated;
 
         // In the second, the sender has seen the target pass. That ends the failures that this node
-        // has inherited, but not those of its own checks (`has_failed`).
-        let has_only_inherited_failures = active.has_failures() && !active.has_failed;
+        // has inherited, but not those of its own checks.
+        let has_own_failure = active.has_failed;
+        let has_only_inherited_failures = active.counters.failures > 0 && !has_own_failure;
         let ends_failures = received.failures == 0 && has_only_inherited_failures;
 
         if adds_failures || ends_failures {
@@ -301,14 +319,20 @@ impl Scheduler {
         } else if let Some(reported) = received.onset
             && let Some(own) = cx.active.onsets.get_mut(&slot)
         {
-            // Both nodes have seen the target fail, as during a partition. Keep this node's counters, but use
-            // the last pass and the first failure that either has seen.
+            // Only a failing target has an onset, so both nodes have seen it fail, as during a
+            // partition. Keep this node's counters, but use the last pass and the first failure
+            // that either has seen. That also holds for an outdated streak.
             own.passed_at = own.passed_at.max(reported.passed_at);
             own.failed_at = own.failed_at.min(reported.failed_at);
         }
     }
 
-    /// Saves a received streak to disk if it would take long to count again, and else deletes any saved one.
+    /// Updates the copy on disk of a streak that was received. It is worth saving if its failures
+    /// may lead to an outage, and would take long to count again. Losing a streak during an outage
+    /// delays no alert about the failure.
+    ///
+    /// If it is not worth saving, any saved streak is deleted. If it is, but the sender is in the
+    /// middle of a check, the disk stays as it is.
     fn save_received_streak(&mut self, cx: &Context<'_>, streak: &Streak) {
         let Some(slot) = cx.slot_of(&streak.target) else {
             return self.delete_streak(&streak.target);
@@ -366,7 +390,7 @@ impl Scheduler {
     /// check ahead of the schedule.
     pub(super) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let row = cx.row(slot);
-        let inherited_failures = match self.streaks.kept.remove(row.name()) {
+        let kept_failures = match self.streaks.kept.remove(row.name()) {
             Some(kept) if kept.streak.transition == row.transition() => kept.streak.failures,
             _ => 0,
         };
@@ -377,21 +401,30 @@ impl Scheduler {
         }
 
         // A standby or the previous owner may have counted enough failures for `down` without
-        // writing that status. Inherited counters are capped below `fall`, so the kept streak must
-        // be consulted too. The verdict needs one more check, which must not wait for a long
-        // interval.
-        let has_enough_failures =
-            inherited_failures.max(active.counters.failures) >= active.rule.fall;
+        // writing that status. If they came in a kept streak, the counters show at most `fall - 1`
+        // of them, so look at both numbers.
+        let has_enough_failures = kept_failures.max(active.counters.failures) >= active.rule.fall;
         let is_verdict_pending = has_enough_failures && !row.is_outage();
-        if is_verdict_pending && active.interval > DELAY_MAX {
-            // Check as soon as possible, but at least `RECHECK` after this node's last check.
-            let earliest = active.last_started().map(|started| started + RECHECK);
-            match earliest {
-                Some(at) if at > cx.now => self.effects.push_back(Effect::Retry(slot, at)),
-                _ => self.catch_up(cx.active, slot),
-            }
+
+        // The verdict needs one more check, and may be delayed by at most `DELAY_MAX`.
+        let is_schedule_too_slow = active.interval > DELAY_MAX;
+        if is_verdict_pending && is_schedule_too_slow {
+            self.recheck(cx, slot);
         }
         self.streak_changed(cx, slot);
+    }
+
+    /// Requests a check outside the schedule, but at least [`RECHECK`] after this node's last one.
+    fn recheck(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let last_started = cx.active[slot.index()].last_started();
+        match last_started.map(|started| started + RECHECK) {
+            // It is too soon, so set a timer for the check.
+            Some(earliest) if earliest > cx.now => {
+                self.effects.push_back(Effect::Retry(slot, earliest))
+            }
+            // Queue the check now.
+            _ => self.catch_up(cx.active, slot),
+        }
     }
 
     /// Keeps the failures that this node counted as an active standby, in case it checks the target again.
@@ -429,21 +462,22 @@ impl Scheduler {
         }
     }
 
-    /// Deletes the kept streaks that are too old to be used, also from disk. Call it once a second. Each call
-    /// examines a limited number of streaks, and continues where the previous call has stopped.
+    /// Deletes the streaks that have been kept for too long to be used, also from disk. Call it
+    /// once a second. Each call examines a limited number of streaks, and continues where the
+    /// previous call has stopped.
     pub(crate) fn expire_streaks(&mut self, cx: &mut Context<'_>) {
         // The node takes no roles before the cluster is ready, and may still need the streaks from its disk.
         if !cx.members().is_ready() {
             return;
         }
 
-        let names = self.streaks.next_names_to_expire(self.scan_max);
-        let expired = self.streaks.kept.extract_if(names, |name, streak| {
+        let range = self.streaks.next_range_to_examine(self.scan_max);
+        let expired = self.streaks.kept.extract_if(range, |name, streak| {
             // An undefined target has no interval, so its streak is kept for the shortest time.
             let interval = cx
                 .slot_of(name)
                 .map_or(Duration::ZERO, |slot| interval_of(cx.row(slot)));
-            !is_recent_enough(interval, cx.now.since(streak.since))
+            streak.has_expired(cx.now, interval)
         });
         for (name, _streak) in Vec::from_iter(expired) {
             self.delete_streak(&name);
@@ -585,18 +619,14 @@ impl Scheduler {
         let has_changed = std::mem::take(&mut active.is_streak_dirty);
         let is_owner = active.role == Role::Owner;
 
-        // During a handover, the former owner owes the new one the streak from its last check. An
-        // empty streak is sent only if a check has confirmed the status. It can also be empty
-        // because this node has lost its network and discarded its failures. Sending that would
-        // erase failures on the new owner that may be real.
-        let is_informative = active.confirms_status || !active.counters.is_at_rest();
-        let is_owed_to_new_owner = active.owes_streak && is_informative;
-        let must_send = has_changed && (is_owner || is_owed_to_new_owner);
+        let must_send = has_changed && (is_owner || is_owed_to_new_owner(active));
         if !must_send {
             return;
         }
-        // If a check is still running, the new owner must also get the streak that follows it.
-        if !active.in_flight {
+
+        // This is the last streak that a former owner owes, unless a running check will change it.
+        let is_final_streak = !active.in_flight;
+        if is_final_streak {
             active.owes_streak = false;
         }
 
@@ -611,14 +641,20 @@ impl Scheduler {
             return;
         }
 
-        // The nodes that send alerts need the streak in two cases. If the target is restricted to
-        // some zones, its standbys may fail together with its owner. And if a target that depends
-        // on it is failing, that target's alert may be waiting for the verdict on this one.
-        let is_one_zone_of_target = row.zone().is_some();
-        let is_restricted_to_zones = cx.zones_of(slot).is_some() && !is_one_zone_of_target;
-        let has_failing_dependent = self.dependencies.contains(slot);
-        let to_alert_senders = is_restricted_to_zones || has_failing_dependent;
+        let to_alert_senders = self.is_needed_by_alert_senders(cx, row);
         cx.cluster.send_streak(slot, &streak, to_alert_senders);
+    }
+
+    /// Whether the nodes that send alerts need a target's streak, besides its standbys.
+    fn is_needed_by_alert_senders(&self, cx: &Context<'_>, row: &Row) -> bool {
+        // If only some zones may check the target, its standbys may fail together with its owner. A
+        // target with `from.each` has a hidden check for each zone. Those do not count here,
+        // because alerts are about the target as a whole.
+        let is_hidden_zone_check = row.zone().is_some();
+        let is_restricted_to_zones = cx.zones_of(row.slot).is_some() && !is_hidden_zone_check;
+
+        // The alert of a failing dependent may be waiting for the verdict on this target.
+        is_restricted_to_zones || self.dependencies.has_failing_dependent(row.slot)
     }
 
     /// Whether a streak is worth a disk commit, which writes about 25 kB.

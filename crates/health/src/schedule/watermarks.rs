@@ -105,23 +105,25 @@ pub(super) fn name_index(cx: &mut Context<'_>, name: &Arc<str>) -> u16 {
     cx.freshness.assignments.index_of_name(name)
 }
 
-/// Returns a target's [`Owned`] record, in which `carried` is raised to the time of the last check
-/// that its owner's watermarks show. After a change of owner or definition, those watermarks no
-/// longer cover the target. `carried` keeps it from being shown as stale until a new one does.
+/// Returns a target's [`Owned`] record with an updated `carried`: the time of its last known check.
+/// That time is estimated from the owner's watermarks, which stop covering the target after a
+/// change of owner or definition. `carried` then keeps it from being shown as stale.
 fn with_last_check_time(cx: &Context<'_>, slot: Slot) -> Owned {
     let mut owned = cx.owned(slot);
     let Some(row) = cx.targets.rows().get(slot) else {
         return owned;
     };
 
-    // A settled watermark is older than the last check by about an interval, or by more while a
-    // verdict is pending. To estimate the time of the last check, add the time that a verdict
-    // takes. A progress watermark waits for no verdict, and needs no such correction.
+    // A settled watermark is older than the last check by about an interval, or by up to the time
+    // that a verdict takes if one is pending. The watermark does not say which, so add the longer
+    // time, lest a checked target look stale. A progress watermark waits for no verdict, and needs
+    // no such correction.
     let settled = latest_watermark(cx, owned, row, Basis::Settled);
     let by_settled = settled.map(|at| at.plus(row.definition().verdict_time()));
     let by_progress = latest_watermark(cx, owned, row, Basis::Progress);
 
-    // Use the later of the two, but no time in the future.
+    // Use the later of the two, but no time in the future. Watermarks have `Dated` times, which can
+    // also precede the start of this process.
     if let Some(checked) = by_settled.max(by_progress) {
         owned.carried.raise(checked.min(Dated::of(cx.now)));
     }
@@ -154,8 +156,8 @@ fn latest_watermark(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> 
 }
 
 /// Puts a target into the checksum for its owner in `owned` and its interval, and takes it out of
-/// its previous checksum. If that changes anything, returns the new epoch, which the caller may
-/// store in the target's record.
+/// its previous checksum. If that changes anything, returns the new epoch. The caller must store
+/// that in the target's record if the existing watermarks are to stop covering the target.
 pub(crate) fn update_checksum(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
     let row = cx.targets.rows().get(slot)?;
     let [owner_index, ..] = owned.owner_and_standbys;
@@ -167,8 +169,11 @@ pub(crate) fn update_checksum(cx: &mut Context<'_>, slot: Slot, owned: Owned) ->
     // part of the checksum, so the checksums match only once the owner has the same status. The
     // hash is 0 for any other status.
     let assignments = &mut cx.freshness.assignments;
-    let foreign_status_hash = match assignments.names().get(usize::from(owner_index)) {
-        Some(owner) if !Defect::WatermarkHoldsAtOnce.is_in(cx.defect) => row.foreign_to(owner),
+    let owner_name = assignments.names().get(usize::from(owner_index));
+    let ignores_foreign_by_injected_bug = Defect::WatermarkHoldsAtOnce.is_in(cx.defect);
+    let hash_if_foreign_to = |owner| row.foreign_to(owner);
+    let foreign_status_hash = match owner_name {
+        Some(owner) if !ignores_foreign_by_injected_bug => hash_if_foreign_to(owner),
         _ => 0,
     };
     assignments.move_to_checksum(cx.now, slot, row.name(), checksum_key, foreign_status_hash)
@@ -189,39 +194,48 @@ impl Scheduler {
     pub(crate) fn assign(&mut self, cx: &mut Context<'_>, change: &Change) {
         let slot = change.slot;
 
+        // `ownership` *falls back* to nodes that cannot probe a target only if no node can.
+        let is_yielded_by_all = change.is_fallback;
+
         // The record holds the owner and the first two standbys as indexes of their names.
         let mut owners = [NOBODY; 3];
         let is_ownerless_by_injected_bug =
-            change.is_fallback && Defect::EveryNodeYields.is_in(cx.defect);
+            is_yielded_by_all && Defect::EveryNodeYields.is_in(cx.defect);
         if !is_ownerless_by_injected_bug {
             for (index, name) in owners.iter_mut().zip(&change.after) {
                 *index = name_index(cx, name);
             }
         }
 
-        // The former owner's watermarks stop covering the target, so keep the check time that they prove.
-        let mut owned = cx.owned(slot);
-        let [former_owner, ..] = owned.owner_and_standbys;
+        // A former owner's watermarks stop covering the target, so keep the check time they prove.
+        let old = cx.owned(slot);
+        let [former_owner, ..] = old.owner_and_standbys;
         let [new_owner, ..] = owners;
-        if new_owner != former_owner {
-            owned = with_last_check_time(cx, slot);
-        }
-
-        // A round must not wait for a target that no node can probe. Only one of the two calls
-        // below changes the round: `leave_round` acts if the target belonged in it by the old
-        // record, which `cx` still has, and `join_round_as` if it does by the new one.
-        let has_fallback_changed = owned.is_yielded_by_all != change.is_fallback;
+        let mut owned = if new_owner == former_owner {
+            old
+        } else {
+            with_last_check_time(cx, slot)
+        };
         owned.owner_and_standbys = owners;
-        owned.is_yielded_by_all = change.is_fallback;
-        if has_fallback_changed && cx.owns(slot) {
-            self.leave_round(cx, cx.row(slot));
-            self.join_round_as(cx, slot, owned);
+        owned.is_yielded_by_all = is_yielded_by_all;
+
+        // A round waits for a target only while some node can probe it.
+        if is_yielded_by_all != old.is_yielded_by_all && cx.owns(slot) {
+            self.update_place_in_round(cx, slot, owned);
         }
 
         if let Some(epoch) = update_checksum(cx, slot, owned) {
             owned.epoch = epoch;
         }
         self.effects.push_back(Effect::Owners(slot, owned));
+    }
+
+    /// Makes this node's round agree with the `new` record of an owned target: takes the target out
+    /// if it was in the round, and puts it in if it now belongs there. `cx` must still have the old
+    /// record.
+    fn update_place_in_round(&mut self, cx: &mut Context<'_>, slot: Slot, new: Owned) {
+        self.leave_round(cx, cx.row(slot));
+        self.join_round_as(cx, slot, new);
     }
 
     /// Saves a target's last check time, as known from watermarks. Call it before redefining the target.
@@ -292,8 +306,12 @@ impl Scheduler {
     /// Continues the search for the targets that hold a late watermark back. Once it is complete, makes them
     /// exceptions of that watermark, so that it can advance without them.
     pub(super) fn scan_hanging(&mut self, cx: &mut Context<'_>) {
+        // The scan visits only the owned targets of a search's interval. It collects up to one more
+        // than a watermark can list. That shows `add_exceptions` that there are too many, and it
+        // then adds none.
         let collect_if_hanging = |search: &mut HangingSearch, slot, active: &ActiveCheck| {
-            if search.slots.len() <= EXCEPTIONS_MAX && search.includes(cx, slot, active) {
+            let has_too_many = search.slots.len() > EXCEPTIONS_MAX;
+            if !has_too_many && search.includes(cx, slot, active) {
                 search.slots.push(slot);
             }
         };
@@ -304,9 +322,9 @@ impl Scheduler {
             return;
         }
 
-        // The scan can span several turns, in which a round may have ended or a target may have
-        // been checked. Test each found target again, against a search that is created from the
-        // present state of its round.
+        // The scan can span several turns, in which a round may have ended, or a target may have
+        // been checked, moved or given another interval. Test each found target again, against a
+        // search that is created from the present state of its round.
         let current_searches = HangingSearch::searches(cx);
         for (interval, HangingSearch { mut slots, .. }) in finished_searches {
             let Some(search) = current_searches.get(&interval) else {
