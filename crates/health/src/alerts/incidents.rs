@@ -45,6 +45,7 @@ use std::sync::Arc;
 
 use base::{Slot, Time, Version, Wall};
 use model::{ProbeKinds, State};
+use store::Held;
 
 use super::{
     Absences, Alerts, DeliveryRecord, Faults, Key, LongPauses, Patterns, Plan, UsableSinks, Warning,
@@ -297,13 +298,14 @@ impl Incidents {
     fn touch_possible_incidents(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
         let wall = cx.wall();
         for (slot, row) in cx.targets.rows().iter() {
-            let may_be_flapping =
-                || row.transition() > 1 && alerts::after(row.since(), alerts::FLAPS_FOR) > wall;
-            // There are two signs of a gap: no node can probe the target, so that its owner is only
-            // a fallback, or this node has a cause to *yield* it, which is to pass it to the next
-            // node.
+            // Changes of state are numbered, and number 1 is the target's first verdict.
+            let has_changed_since_first_verdict = || row.transition() > 1;
+            let has_changed_recently = || alerts::after(row.since(), alerts::FLAPS_FOR) > wall;
+            let may_be_flapping = || has_changed_since_first_verdict() && has_changed_recently();
+            // A node that cannot check a target *yields* it to the next node. There may be a gap if
+            // all nodes have yielded the target, or if this node has a cause to.
             let may_have_gap =
-                || cx.owned(slot).is_yielded_by_all || verdicts.yields().cause(slot).is_some();
+                || cx.is_yielded_by_all(slot) || verdicts.yields().cause(slot).is_some();
             if row.state() != State::Up || may_have_gap() || may_be_flapping() {
                 self.touched.push(slot);
             }
@@ -460,6 +462,9 @@ impl Incidents {
     /// Writes a record of the alerts state machine to the store, or deletes it if `value` is
     /// `None`. `write` is the number by which [`Self::write_confirmed`] later confirms it to the
     /// state machine.
+    ///
+    /// Delivery records of peers that the state machine has not seen yet are kept in the entry,
+    /// even if it asks for a deletion. Otherwise, their alerts would never get a recovery.
     fn write_record(
         &mut self,
         cx: &mut Context<'_>,
@@ -469,12 +474,45 @@ impl Incidents {
     ) {
         let key_bytes = key.to_bytes();
         if matches!(key, Key::Delivery(..)) {
-            value = self.with_unseen_deliveries(cx, &key_bytes, value);
+            let store = &cx.cluster.store;
+            let mut peer_entries = store.entries(&key_bytes);
+            peer_entries.retain(|entry| Some(entry.version.origin) != store.origin());
+
+            self.note_seen_peer_entries(cx, &key_bytes, &peer_entries);
+            value = self.with_unseen_deliveries(&key_bytes, &peer_entries, value);
         }
 
         let version = cx.cluster.write(cx.now, key_bytes.clone(), value);
         self.pending_writes.insert(key_bytes, version);
         self.unconfirmed.insert(version, write);
+    }
+
+    /// Before a write under `key`, notes which of the peers' entries the state machine has seen. It
+    /// sees an entry once that is on this node's disk.
+    ///
+    /// The note lasts until this node's write is on disk too ([`Self::entry_stored`]), and further
+    /// writes in that time share it. The store still lists the replaced entries meanwhile, so
+    /// without the note, a second write could bring back records that the first has deleted.
+    fn note_seen_peer_entries(
+        &mut self,
+        cx: &Context<'_>,
+        key: &Vec<u8>,
+        peer_entries: &[Held<'_>],
+    ) {
+        let has_earlier_write_pending = self.pending_writes.contains(key);
+        if has_earlier_write_pending {
+            return;
+        }
+
+        let is_on_disk = |version: &Version| cx.cluster.store.claims(*version);
+        let seen: Vec<Version> = peer_entries
+            .iter()
+            .map(|entry| entry.version)
+            .filter(is_on_disk)
+            .collect();
+        if !seen.is_empty() {
+            self.seen_peer_entries.insert(key.clone(), seen);
+        }
     }
 
     /// Returns the `value` to write under `key`, merged with the peers' delivery records that the
@@ -484,38 +522,17 @@ impl Incidents {
     /// peer's entry only once it is on this node's disk. If an unseen record were overwritten, no
     /// node would know that the sink has received that alert, and its recovery would never be sent.
     fn with_unseen_deliveries(
-        &mut self,
-        cx: &Context<'_>,
-        key: &Vec<u8>,
+        &self,
+        key: &[u8],
+        peer_entries: &[Held<'_>],
         value: Option<Vec<u8>>,
     ) -> Option<Vec<u8>> {
-        let store = &cx.cluster.store;
-        let entries = store.entries(key);
-        let of_peers = entries
-            .iter()
-            .filter(|entry| Some(entry.version.origin) != store.origin());
-
-        // Note which entries the state machine has seen, which are those on disk. The store keeps
-        // listing them until this node's write is on disk too. If a second write comes before that,
-        // it uses the same note, or it could merge back the records that the first write has
-        // deleted.
-        if !self.pending_writes.contains(key) {
-            let is_on_disk = |version: &Version| store.claims(*version);
-            let seen: Vec<Version> = of_peers
-                .clone()
-                .map(|entry| entry.version)
-                .filter(is_on_disk)
-                .collect();
-            if !seen.is_empty() {
-                self.seen_peer_entries.insert(key.clone(), seen);
-            }
-        }
-
         let seen = self
             .seen_peer_entries
             .get(key)
             .map_or(&[][..], Vec::as_slice);
-        let unseen: Vec<&[u8]> = of_peers
+        let unseen: Vec<&[u8]> = peer_entries
+            .iter()
             .filter(|entry| !seen.contains(&entry.version))
             .filter_map(|entry| entry.value)
             .collect();
@@ -541,10 +558,11 @@ impl Incidents {
         let entries = cx.cluster.store.entries(&bytes);
         // This node may have written the key again since. Applying the older values would undo that
         // write in memory, so wait until it is on disk too.
-        let includes_own_write = self.pending_writes.settle(&bytes, &entries);
-        if !includes_own_write {
+        let has_newer_write_pending = !self.pending_writes.settle(&bytes, &entries);
+        if has_newer_write_pending {
             return;
         }
+        // The list of seen entries serves only a pending write, and there is none now.
         self.seen_peer_entries.remove(&bytes);
 
         let values = entries
@@ -567,10 +585,6 @@ impl Incidents {
             Key::Delivery(_, subject) if !values.is_empty() => Some(Arc::clone(subject)),
             _ => None,
         };
-        if let Some(subject) = &notified {
-            self.effects
-                .push_back(Effect::Notified(Arc::clone(subject)));
-        }
 
         match &key {
             Key::Warnings(target) => self.apply_warnings(cx, target, &values),
@@ -579,17 +593,8 @@ impl Incidents {
             Key::UsableSinks(node) => self.apply_sinks(node, &values),
             Key::Faults(node) => self.apply_faults(cx, node, &values),
             Key::Gaps(node) => self.apply_gaps(cx, node, &values),
-            // The record was deleted, usually after a recovery. Examining the target again would
-            // only serve to remove it from `relocated`. Skip that if possible, because a mass
-            // recovery deletes thousands of records at once.
-            Key::Delivery(..) if values.is_empty() && self.relocated.is_empty() => {}
-            // The state machine forgets targets that have neither an incident nor a record. It may
-            // have to send the next message about this one, so it needs its current state.
-            Key::Delivery(_, subject) if !self.alerts.has_outage_or_record(subject) => {
-                self.touch_named(cx, subject);
-            }
-            Key::Delivery(..)
-            | Key::Heartbeat(_)
+            Key::Delivery(_, subject) => self.apply_delivery(cx, subject, &values),
+            Key::Heartbeat(_)
             | Key::Container(_)
             | Key::Failure(..)
             | Key::OpenGroup(..)
@@ -599,10 +604,32 @@ impl Incidents {
 
         // The state machine has now decoded the record. If the record schedules a recheck, the
         // holds must request that check.
+        let last_recheck = None;
         if let Some(subject) = notified
-            && self.alerts.next_recheck(&subject, None).is_some()
+            && self.alerts.next_recheck(&subject, last_recheck).is_some()
         {
             self.holds.expect_recheck(subject);
+        }
+    }
+
+    /// Handles a change to the delivery records about `subject`: reports a stored record as
+    /// [`Effect::Notified`], and touches the target if it must be examined again.
+    fn apply_delivery(&mut self, cx: &mut Context<'_>, subject: &Arc<str>, values: &[Vec<u8>]) {
+        let has_record = !values.is_empty();
+        if has_record {
+            self.effects
+                .push_back(Effect::Notified(Arc::clone(subject)));
+        }
+
+        // A deletion usually follows a recovery, and a mass recovery deletes thousands of records.
+        // It calls for an examination only to take the target out of `relocated`, the targets whose
+        // zones were changed during their outages.
+        let may_be_relocated = !self.relocated.is_empty();
+        // The state machine forgets targets that have neither an incident nor a record. It may have
+        // to send the next message about this one, so it needs its current state.
+        let may_be_forgotten = || !self.alerts.has_outage_or_record(subject);
+        if (has_record || may_be_relocated) && may_be_forgotten() {
+            self.touch_named(cx, subject);
         }
     }
 
@@ -628,7 +655,7 @@ impl Incidents {
             .last()
             .and_then(|bytes| UsableSinks::decode(bytes).ok());
         match announced {
-            Some(able) => self.announced_sinks.insert(Arc::clone(node), able),
+            Some(sinks) => self.announced_sinks.insert(Arc::clone(node), sinks),
             None => self.announced_sinks.remove(node),
         };
         self.members_changed();

@@ -77,7 +77,10 @@ impl Absence {
             .map(|zone| node_id(&zone_as_node(zone)));
         let description = self.why.text.as_deref().unwrap_or("");
         let subject = Subject {
+            // If the node's whole zone is lost, the alert about the zone suppresses this one.
             depends_on: lost_zone.collect(),
+            // The time that the node may need to be up again. The recovery of another node in the
+            // same group of alerts may wait this long, so that one message covers both.
             rises_in: RESTART,
             ..Subject::lost_node(name, self.since, description)
         };

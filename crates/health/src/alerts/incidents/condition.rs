@@ -45,7 +45,7 @@ pub(super) struct Facts {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Outage {
     /// It began so long ago that it may be over, or a wrong clock has dated it.
-    pub(super) is_old: bool,
+    pub(super) may_be_outdated: bool,
     /// This node did not know of it, or owns the target and has just reconnected.
     pub(super) is_news: bool,
     /// The uplink has returned since the last check.
@@ -76,8 +76,8 @@ pub(super) enum Gap {
 pub(super) struct Watch {
     /// When the wait ends without a result.
     pub(super) until: Option<Time>,
-    /// A check has passed on this node during the outage.
-    is_recovering: bool,
+    /// The last check on this node has passed, although the outage continues.
+    has_passed: bool,
     /// From when the results on a lossy link count as steady.
     steady_at: Option<Time>,
 }
@@ -92,7 +92,7 @@ impl Watch {
     }
 
     /// The time from which a check counts as evidence: [`CONFIRM_MAX`] before the wait ends.
-    pub(super) fn evidence_from(&self) -> Option<Time> {
+    pub(super) fn needs_check_since(&self) -> Option<Time> {
         self.until.map(|until| until - CONFIRM_MAX)
     }
 }
@@ -135,30 +135,34 @@ fn during_outage(
     watch: Watch,
     now: Time,
 ) -> (Condition, Option<Watch>) {
+    // An outage is usually news only at its first examination. Later, a running wait shows that it
+    // is still in doubt.
+    let was_waiting = watch.until.is_some();
+    let is_doubted =
+        outage.may_be_outdated && (outage.is_news || was_waiting) && !facts.is_confirmed;
+    if !is_doubted {
+        return (Condition::Outage, None);
+    }
+
+    // A target that works again needs this long to be marked as up.
     let rise_time = facts.interval * u32::from(facts.rise);
-    // Fix the end of the wait when it begins. After a reconnection, a target that works again still
-    // needs `rise` passed checks to be marked as up, so allow for those.
-    let longest_wait = if outage.is_reconnected {
+    // A running wait keeps its end. A new one is longer after a reconnection, because no check
+    // could pass while the uplink was lost.
+    let new_wait = if outage.is_reconnected {
         CONFIRM_MAX + rise_time
     } else {
         CONFIRM_MAX
     };
-    let until = watch.until.unwrap_or(now + longest_wait);
+    let until = watch.until.unwrap_or(now + new_wait);
 
-    // The wait may run over by `rise_time` if the last check has passed, because the target is then
-    // about to be marked as up. If this node no longer checks the target, its last known result
-    // counts.
-    let has_passed = outage.has_passed.unwrap_or(watch.is_recovering);
-    let is_recovering = has_passed && now < until + rise_time;
-    let may_wait = now < until || is_recovering;
-
-    // An outage is usually news only at its first examination. Later, a running wait shows that it
-    // is still in doubt.
-    let was_waiting = watch.until.is_some();
-    let is_doubted = outage.is_old && (outage.is_news || was_waiting) && !facts.is_confirmed;
-    if is_doubted && may_wait {
+    // Either kind of wait is extended while the last check has passed, because the target is then
+    // about to be marked as up. If this node no longer checks the target, the watch has its last
+    // result.
+    let has_passed = outage.has_passed.unwrap_or(watch.has_passed);
+    let extended_until = if has_passed { until + rise_time } else { until };
+    if now < extended_until {
         let next_watch = Watch {
-            is_recovering,
+            has_passed,
             ..Watch::ending_at(until)
         };
         (Condition::PendingOutage, Some(next_watch))
@@ -187,7 +191,8 @@ fn during_gap(
 /// The target is clear, unless sinks were notified of an incident whose end is not proven yet.
 /// `Clear` would send them a recovery, and a mere lack of bad news does not justify that.
 fn without_outage_or_gap(facts: &Facts, watch: Watch, now: Time) -> (Condition, Option<Watch>) {
-    // A gap whose cause is gone stays watched, so that the first result closes it.
+    // A gap whose cause is gone gets a watch without a time limit. The target is then examined
+    // again at its first result, which closes the gap.
     let ending_watch = (facts.gap == Gap::Ending).then(Watch::default);
     let Some(began) = facts.notified_start else {
         return (Condition::Clear, ending_watch);
@@ -205,10 +210,12 @@ fn without_outage_or_gap(facts: &Facts, watch: Watch, now: Time) -> (Condition, 
     // The status has not changed since the notification, as is usual for a gap. Only a new result
     // can then show that the incident is over. On a lossy link, a single result may be luck, so
     // results must keep coming until `steady_at`.
-    let steady_at = watch
-        .steady_at
-        .unwrap_or(now + LOSSY_DELAY + facts.interval * 2);
-    let is_end_proven = facts.is_confirmed && (!facts.is_lossy || steady_at <= now);
+    let has_recent_result = facts.is_confirmed;
+    // A result still counts as recent for two intervals, so add those to the time that it takes to
+    // rule out luck.
+    let steady_for = LOSSY_DELAY + facts.interval * 2;
+    let steady_at = watch.steady_at.unwrap_or(now + steady_for);
+    let is_end_proven = has_recent_result && (!facts.is_lossy || steady_at <= now);
     if is_end_proven {
         return (Condition::Clear, ending_watch);
     }
@@ -216,7 +223,7 @@ fn without_outage_or_gap(facts: &Facts, watch: Watch, now: Time) -> (Condition, 
     // A target with a young gap needs no watch, because the gap's timer has it examined again.
     let next_watch = (facts.gap != Gap::Young).then_some(Watch {
         // A missing result restarts the wait for steady ones.
-        steady_at: facts.is_confirmed.then_some(steady_at),
+        steady_at: has_recent_result.then_some(steady_at),
         ..Watch::default()
     });
     (Condition::AwaitingResult, next_watch)
@@ -235,7 +242,7 @@ mod tests {
     fn facts(words: &str) -> Facts {
         let has = |word: &str| words.split(' ').any(|it| it == word);
         let outage = Outage {
-            is_old: has("old"),
+            may_be_outdated: has("old"),
             is_news: has("news"),
             is_reconnected: has("reconnected"),
             has_passed: (!has("elsewhere")).then(|| has("passes")),

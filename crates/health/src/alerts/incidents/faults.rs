@@ -18,29 +18,34 @@ impl Incidents {
         self.faults.report(cx.now, fault, text);
     }
 
-    /// Tells `faults` if this node's uplink is lost, has the paused targets examined again if a
-    /// pause has become too long, and stores this node's faults. Called once a second.
+    /// Updates both kinds of warning about the checker itself: long pauses, and this node's faults.
+    /// Called once a second.
     pub(crate) fn update_own_warnings(
         &mut self,
         cx: &mut Context<'_>,
         uplink: &Uplink,
         pauses: &Pauses,
     ) {
+        self.update_long_pauses(cx, pauses);
+
         if uplink.is_lost() {
             self.faults.disconnected(cx.now);
         }
-
-        // If the list of overly long pauses has changed, examine the paused targets again.
-        if self.has_sinks && self.long_pauses.refresh(pauses, cx.wall()) {
-            let rows = cx.targets.rows().iter();
-            let paused = rows.filter(|(_, row)| row.is_suspended());
-            self.touched.extend(paused.map(|(slot, _)| slot));
-        }
-
         // Write no faults until the store has synced with peers. A peer may hold a fault entry that
-        // this node wrote before a restart, but that never reached this node's disk.
+        // this node wrote before a restart, but that never reached this node's disk. The new entry
+        // is derived from the old one, and would otherwise lack its faults and their start times.
         if cx.members().is_ready() {
             self.write_faults(cx);
+        }
+    }
+
+    /// If the list of long pauses has changed, has the *suspended* targets examined again. Those
+    /// are paused by an operator. A pause in a target's definition causes no warning.
+    fn update_long_pauses(&mut self, cx: &Context<'_>, pauses: &Pauses) {
+        if self.has_sinks && self.long_pauses.refresh(pauses, cx.wall()) {
+            let rows = cx.targets.rows().iter();
+            let suspended = rows.filter(|(_, row)| row.is_suspended());
+            self.touched.extend(suspended.map(|(slot, _)| slot));
         }
     }
 

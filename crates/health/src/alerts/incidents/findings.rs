@@ -25,6 +25,9 @@ use crate::history::journal::{Cause, Ending, GAPS_MAX, IncidentKind, Observed, T
 use crate::timing::{BACKLOG, PEER_TIMEOUT, RESTART};
 use crate::verdicts::{Verdicts, is_cut_off_detail};
 
+/// How long after a start or a stall this node trusts its knowledge of which members are absent.
+const MEMBERS_KNOWN_AFTER: Duration = RESTART;
+
 /// The gaps that have become incidents.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
@@ -42,7 +45,7 @@ pub(super) struct Findings {
 struct FoundGap {
     observed: Observed,
     /// Whether this node's own connection causes the gap.
-    is_own_connection: bool,
+    is_caused_by_own_connection: bool,
 }
 
 impl Findings {
@@ -60,19 +63,19 @@ impl Findings {
     }
 
     /// When the target of a gap that was `opened` at this time first had no result.
-    pub(super) fn start(&self, slot: Slot, opened: Wall) -> Wall {
+    pub(super) fn backdated_start(&self, slot: Slot, opened: Wall) -> Wall {
         self.starts
             .get(&slot)
             .map_or(opened, |start| opened.min(*start))
     }
 
-    /// A gap as the journal should record it, or `None` if it should not be recorded yet.
+    /// A gap as the journal should record it, or `None` while this node leaves it to its peers.
     ///
     /// While this node was cut off, its peers probably checked the target. A gap that this node's
     /// own connection causes therefore counts only from the last moment at which it was cut off.
-    fn for_journal(&self, cx: &Context<'_>, gap: &FoundGap) -> Option<Observed> {
+    fn unless_left_to_peers(&self, cx: &Context<'_>, gap: &FoundGap) -> Option<Observed> {
         let mut began = gap.observed.began;
-        if gap.is_own_connection
+        if gap.is_caused_by_own_connection
             && let Some(cut_off_at) = self.cut_off_at
         {
             // A node that has just reconnected needs time to learn its peers' results.
@@ -91,7 +94,7 @@ impl Findings {
     pub(super) fn backdate_gaps(&self, cx: &Context<'_>, message: &mut Message) {
         for item in message.items.iter_mut().filter(|item| item.is_gap) {
             if let Some(target) = cx.known(&item.subject.name) {
-                item.since = self.start(target.slot, item.since);
+                item.since = self.backdated_start(target.slot, item.since);
             }
         }
     }
@@ -131,18 +134,20 @@ impl Incidents {
         // If the recovery from an earlier gap is not delivered yet, the subject still has the start
         // of that gap. The journal needs the start of the current one, so take the later time.
         let opened = self.gaps.incident_start(slot).unwrap_or(subject.since);
+        let current_start = opened.max(subject.since);
         let observed = Observed {
             topic: Topic::new(IncidentKind::Gap, &subject.name),
-            began: self.findings.start(slot, opened.max(subject.since)),
+            // The target may have been without a result even before the gap opened.
+            began: self.findings.backdated_start(slot, current_start),
             cause: Cause::of(subject),
         };
-        let is_own_connection =
+        let is_caused_by_own_connection =
             subject.lacks_uplink() || is_cut_off_detail(subject.detail.as_deref());
         self.findings.gaps.insert(
             slot,
             FoundGap {
                 observed,
-                is_own_connection,
+                is_caused_by_own_connection,
             },
         );
     }
@@ -165,11 +170,12 @@ impl Incidents {
                 began,
                 cause: Cause::new(description),
             });
+        // The filter uses `cut_off_at` to drop the gaps that come from being cut off.
         let gaps = self
             .findings
             .gaps
             .values()
-            .filter_map(|gap| self.findings.for_journal(cx, gap));
+            .filter_map(|gap| self.findings.unless_left_to_peers(cx, gap));
         absences.chain(gaps).collect()
     }
 
@@ -192,16 +198,20 @@ impl Incidents {
             IncidentKind::Outage | IncidentKind::Uplink => return None,
         };
 
-        // After a start or a stall, this node may not have noticed the absence yet.
-        let are_members_outdated = cx.continuity.running_for(cx.now) < RESTART;
-        if self.absences.contains(&absence_name) || are_members_outdated {
+        if self.absences.contains(&absence_name) {
+            return None;
+        }
+        // Just after a start or a stall, this node may not have noticed the absence yet.
+        let may_have_missed_absence = cx.continuity.running_for(cx.now) < MEMBERS_KNOWN_AFTER;
+        if may_have_missed_absence {
             return None;
         }
 
         if is_back {
             Some((cx.wall(), Ending::Recovered))
         } else if is_remembered(cx, &absence_name) {
-            // A peer still knows the node, so it has not been removed from the cluster.
+            // A peer still knows the node, so it has not been removed from the cluster. Peers
+            // remember only nodes in this way, so a zone never gets here.
             None
         } else {
             Some((cx.wall(), Ending::Deleted))

@@ -30,6 +30,14 @@ use crate::alerts::{AlertReason, after};
 use crate::timing::{DOMAIN_GAP_GRACE, GAP_GRACE, JOB_GAP_GRACE, NEWS_MAX, PEER_TIMEOUT, STARTUP};
 use crate::verdicts::{Cause, is_cut_off_detail};
 
+/// The gap of a late job may join another one halfway through its grace period.
+const JOB_JOINS_AFTER: Duration = JOB_GAP_GRACE.checked_div(2).unwrap();
+/// The same for a domain.
+const DOMAIN_JOINS_AFTER: Duration = DOMAIN_GAP_GRACE.checked_div(2).unwrap();
+/// A gap that a lost uplink causes may join another one sooner than the usual [`GAP_GRACE`],
+/// because all targets become reachable at the same time when an uplink returns.
+const LOST_PATH_JOINS_AFTER: Duration = JOB_GAP_GRACE;
+
 /// The key under which a node stores, next to its gaps, the time at which `zone` lost its last live node.
 pub(crate) fn zone_loss_key(zone: &str) -> Arc<str> {
     format!("lost {zone}").into()
@@ -48,10 +56,21 @@ struct Gap {
     /// From this time on, the gap becomes an incident as soon as another gap with the same reason
     /// does.
     joins_at: Time,
-    reason: AlertReason,
+    /// The reason for which the gap opened. It stays the same if the cause changes.
+    first_reason: AlertReason,
     stage: Stage,
     /// When a live node returned to the target's zones. Set only if the gap began because they had none.
     zone_returned_at: Option<Time>,
+}
+
+impl Gap {
+    /// Updates `zone_returned_at`. If the gap opened because the zones that may check the target
+    /// had no live node, and it now has another `cause`, a node has returned to those zones.
+    fn note_zone_return(&mut self, now: Time, cause: &Cause) {
+        let has_returned =
+            self.first_reason == AlertReason::NO_LIVE_NODE && !cause.is_no_live_node();
+        self.zone_returned_at = has_returned.then(|| self.zone_returned_at.unwrap_or(now));
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,54 +120,71 @@ struct Inherited {
 struct Waits {
     /// What is added to the time that the target needs to be marked as down.
     grace: Duration,
-    /// The whole wait, including `grace`.
-    full: Duration,
-    /// The shortest wait, however long the target has already been without a result.
+    /// The time that the target needs to be marked as down, plus `grace`.
+    with_grace: Duration,
+    /// The shortest wait, however long the target has already been without a result. For a domain,
+    /// it usually exceeds `with_grace`.
     least: Duration,
     /// The wait after which the gap may join another one.
     to_join: Duration,
 }
 
 impl Waits {
-    /// The waits for a gap with this cause. In total, a gap waits as long as the target's `fall`
-    /// failed checks would take, plus a grace period.
+    /// The waits for a gap with this cause. A gap waits as long as the target's `fall` failed
+    /// checks would take, plus a grace period, but never less than `least`.
     fn of(definition: &Definition, cause: &Cause) -> Self {
-        // A job with a gap has usually missed its heartbeat already, so its own grace period has
-        // passed and it gets a shorter one here. The exception is a node that is cut off from its
-        // peers, which has a gap for every job.
-        let is_late_job = definition.probe.is_push() && !is_cut_off_detail(cause.detail.as_deref());
-        // A domain's registry may be down for hours, so its gap waits much longer.
-        let is_domain = ProbeSpec::is_domain_tag(definition.probe.tag());
-
-        let grace = if is_late_job {
-            JOB_GAP_GRACE
-        } else {
-            GAP_GRACE + definition.timeout
-        };
-        let to_join = if is_late_job {
-            JOB_GAP_GRACE / 2
-        } else if is_domain {
-            DOMAIN_GAP_GRACE / 2
-        } else if cause.is_lost_path() {
-            // A lost uplink gets the same short wait as a job, instead of the `GAP_GRACE` of a lost
-            // zone, because all targets become reachable at the same time when an uplink returns.
-            JOB_GAP_GRACE
-        } else {
-            GAP_GRACE
-        };
-
-        Self {
+        // The first of the `fall` checks is the one at which the gap opens.
+        let fall_time = definition.interval * (u32::from(definition.rule.fall) - 1);
+        let grace = GAP_GRACE + definition.timeout;
+        let usual = Self {
             grace,
-            // The first of the `fall` checks is the one at which the gap opens.
-            full: definition.interval * (u32::from(definition.rule.fall) - 1) + grace,
-            least: if is_domain { DOMAIN_GAP_GRACE } else { STARTUP },
-            to_join,
+            with_grace: fall_time + grace,
+            // A node that has just started needs this long to hear from its peers.
+            least: STARTUP,
+            to_join: GAP_GRACE,
+        };
+
+        // A job with a gap has usually missed its heartbeat already. The exception is a node that
+        // is cut off from its peers, which has a gap for every job.
+        let is_late_job = definition.probe.is_push() && !is_cut_off_detail(cause.detail.as_deref());
+        if is_late_job {
+            // The job's own grace period has passed, so it gets a shorter one here.
+            Self {
+                grace: JOB_GAP_GRACE,
+                with_grace: fall_time + JOB_GAP_GRACE,
+                to_join: JOB_JOINS_AFTER,
+                ..usual
+            }
+        } else if ProbeSpec::is_domain_tag(definition.probe.tag()) {
+            // A domain's registry may be down for hours, so its gap waits much longer.
+            Self {
+                least: DOMAIN_GAP_GRACE,
+                to_join: DOMAIN_JOINS_AFTER,
+                ..usual
+            }
+        } else if cause.is_lost_path() {
+            Self {
+                to_join: LOST_PATH_JOINS_AFTER,
+                ..usual
+            }
+        } else {
+            usual
         }
+    }
+
+    /// The whole wait, from the start of a gap until it becomes an incident.
+    fn until_incident(&self) -> Duration {
+        self.with_grace.max(self.least)
+    }
+
+    /// The wait that is left if the target has been without a result for `waited` already.
+    fn left_after(&self, waited: Duration) -> Duration {
+        self.with_grace.saturating_sub(waited).max(self.least)
     }
 
     /// The wait that is left at `wall` for a gap that began at `since`.
     fn left(&self, since: Wall, wall: Wall) -> Duration {
-        let whole = self.full.max(self.least);
+        let whole = self.until_incident();
         if since >= wall {
             return whole;
         }
@@ -175,9 +211,9 @@ impl Gaps {
     /// Records that a target cannot be checked because of `cause`. Returns the gap's start if the
     /// gap is an incident, and `None` while it is young.
     ///
-    /// Opens a gap unless the target has one. Then updates the gap from `cause`: it may become due
-    /// sooner, and it notes whether a node has returned to the target's zones. `earliest_start` is
-    /// the last time at which the target is known to have had a result, so no gap starts earlier.
+    /// Opens a gap unless the target has one, and then updates the gap from `cause`.
+    /// `earliest_start` is the last time at which the target is known to have had a result, so no
+    /// gap starts earlier.
     pub(crate) fn open_or_update(
         &mut self,
         now: Time,
@@ -195,35 +231,33 @@ impl Gaps {
             let gap = Gap {
                 since,
                 joins_at: now + waits.to_join,
-                reason,
+                first_reason: reason,
                 stage: Stage::Young { due },
                 zone_returned_at: None,
             };
             self.open.insert(slot, gap);
             self.timers.insert((due, slot));
         }
+
+        // The target may have been without a result before the cause appeared, which counts towards
+        // the wait.
+        self.bring_forward(slot, now + waits.left_after(cause.without_result_for));
+
         let gap = self.open.get_mut(&slot).expect("the gap is open");
-
-        // The target may have been without a result for `cause.delay` already, which counts towards
-        // the wait. This is a second estimate of when the gap is due, not a further discount: the
-        // earlier of the two applies.
-        let sooner = now
-            + waits
-                .full
-                .saturating_sub(cause.without_result_for)
-                .max(waits.least);
-        if let Stage::Young { due } = gap.stage
-            && sooner < due
-        {
-            gap.stage = Stage::Young { due: sooner };
-            self.timers.remove(&(due, slot));
-            self.timers.insert((sooner, slot));
-        }
-
-        // If the gap began for lack of a live node and now has another cause, a node has returned.
-        let has_returned = !cause.is_no_live_node() && gap.reason == AlertReason::NO_LIVE_NODE;
-        gap.zone_returned_at = has_returned.then(|| gap.zone_returned_at.unwrap_or(now));
+        gap.note_zone_return(now, cause);
         (gap.stage == Stage::Incident).then_some(gap.since)
+    }
+
+    /// Makes a target's young gap due at `new_due`, unless it is due earlier already.
+    fn bring_forward(&mut self, slot: Slot, new_due: Time) {
+        if let Some(gap) = self.open.get_mut(&slot)
+            && let Stage::Young { due } = gap.stage
+            && new_due < due
+        {
+            gap.stage = Stage::Young { due: new_due };
+            self.timers.remove(&(due, slot));
+            self.timers.insert((new_due, slot));
+        }
     }
 
     /// Counts a new gap in the summary of its reason, and returns the gap's start. That is `wall`,
@@ -237,9 +271,10 @@ impl Gaps {
         definition: &Definition,
         waits: Waits,
     ) -> Wall {
-        // An inherited gap that never became an incident is continued only if it is recent.
-        // Otherwise, a node that was stopped for a day would date a new gap a day back.
-        let max_age = waits.full.max(waits.least) + NEWS_MAX;
+        // An inherited gap that never became an incident is continued only if it is recent: its
+        // wait may have run out at most `NEWS_MAX` (a minute) ago. Otherwise, a node that was
+        // stopped for a day would date a new gap a day back.
+        let max_age = waits.until_incident() + NEWS_MAX;
         let continued = self
             .inherited
             .get(&*reason.description())
@@ -249,9 +284,11 @@ impl Gaps {
 
         let summary = self.summaries.entry(reason.clone()).or_default();
         summary.count += 1;
+        // After a restart, all gaps with this reason get this one start. Keep the latest, so that
+        // none is dated too early.
         summary.since = summary.since.max(since);
-        // A restarted node notices the gap at the target's next check, so the summary must stay
-        // valid for an interval and the grace period.
+        // A restarted node finds the gap again at the target's next check, which is within an
+        // interval. The grace period serves as a margin.
         summary.found_within = summary.found_within.max(definition.interval + waits.grace);
         summary.has_incident |= continued.is_some_and(|old| old.has_incident);
         since
@@ -358,12 +395,12 @@ impl Gaps {
 
         let summary = self
             .summaries
-            .get_mut(&gap.reason)
+            .get_mut(&gap.first_reason)
             .expect("every open gap has a summary");
         summary.count -= 1;
         if summary.count == 0 {
-            self.summaries.remove(&gap.reason);
-            self.inherited.remove(&*gap.reason.description());
+            self.summaries.remove(&gap.first_reason);
+            self.inherited.remove(&*gap.first_reason.description());
         }
     }
 
@@ -372,7 +409,7 @@ impl Gaps {
     pub(crate) fn promote_due(&mut self, now: Time) -> Vec<Slot> {
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
         let due_reasons: BTreeSet<_> = expired
-            .map(|(_, slot)| self.open[slot].reason.clone())
+            .map(|(_, slot)| self.open[slot].first_reason.clone())
             .collect();
         if due_reasons.is_empty() {
             return Vec::new();
@@ -381,7 +418,7 @@ impl Gaps {
         // Remove the timers of the gaps that are due or join one.
         let is_due = |(due, slot): &(Time, Slot)| {
             let gap = &self.open[slot];
-            let joins_another = gap.joins_at <= now && due_reasons.contains(&gap.reason);
+            let joins_another = gap.joins_at <= now && due_reasons.contains(&gap.first_reason);
             *due <= now || joins_another
         };
         let due: Vec<Slot> = self

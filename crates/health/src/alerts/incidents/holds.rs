@@ -46,8 +46,11 @@ use crate::verdicts::Verdicts;
 use release::Hold;
 use suppressions::{End, EndTime, Suppressions, is_window};
 
-/// Matching a target against this many suppressions counts as much as examining it.
-const MATCHES_PER_TARGET: usize = 16;
+/// The work of examining a target, where matching it against one suppression counts as 1.
+const TARGET_COST: usize = 16;
+
+/// How long a recovery is remembered, for dependents whose own outages this node learns of later.
+const RECOVERY_KEPT_FOR: Duration = NEWS_MAX;
 
 /// An action that [`Holds`] requests from the rest of the node.
 #[derive(Debug)]
@@ -122,7 +125,7 @@ pub(crate) struct Holds {
     with_new_recheck: Vec<Arc<str>>,
     /// The targets to examine.
     queue: BTreeSet<Slot>,
-    /// The work of this turn, counted in matches of a target against a suppression.
+    /// The work of this turn, in the unit of [`TARGET_COST`].
     work_done: usize,
     effects: VecDeque<Effect>,
 }
@@ -256,17 +259,15 @@ impl Holds {
             }
         }
 
-        // Limit the work, so that a turn stays short. Each target costs `MATCHES_PER_TARGET`, and
-        // `examine` adds one for each suppression that it matches the target against.
+        // Limit the work, so that a turn stays short. `examine` adds to `work_done` too, for the
+        // suppressions that it matches the target against.
+        let budget = slice.saturating_mul(TARGET_COST);
         self.work_done = 0;
-        while self.work_done / MATCHES_PER_TARGET < slice
+        while self.work_done < budget
             && let Some(slot) = self.queue.pop_first()
         {
-            self.work_done += MATCHES_PER_TARGET;
-            // A target whose zones have no live node is shown as `unknown`, so prefer its stored
-            // row. A target that has been removed has neither.
-            let stored_row = cx.row_behind_mask(slot);
-            if let Some(row) = stored_row.or_else(|| cx.targets.rows().get(slot)) {
+            self.work_done += TARGET_COST;
+            if let Some(row) = row_with_stored_status(cx, slot) {
                 self.examine(cx, sources, &row.open(), probes);
             }
         }
@@ -278,17 +279,19 @@ impl Holds {
     pub(super) fn review(&mut self, cx: &Context<'_>, sources: &Sources<'_>) {
         let wall = cx.wall();
         self.recoveries
-            .retain(|_, recovery| wall < after(recovery.end.at, NEWS_MAX));
+            .retain(|_, recovery| wall < after(recovery.end.at, RECOVERY_KEPT_FOR));
 
-        let until_now = ..=(cx.now, Slot(u32::MAX));
+        // `rechecks` is sorted by time and then by slot.
+        let last_slot = Slot(u32::MAX);
+        let until_now = ..=(cx.now, last_slot);
         let due = self.rechecks.extract_if(until_now, |_| true);
         self.queue.extend(due.map(|(_, slot)| slot));
 
         let mut to_advance = Vec::new();
         for (&slot, hold) in &self.holds {
-            // Skip a job that is still down after its wait. Nothing changes for it until it
-            // succeeds, and that queues it anyway, because its row changes.
-            let is_dead_job = hold.is_for_run() && !hold.blocks_alert && cx.row(slot).is_outage();
+            // Skip a job that is still down after its alert was released. Nothing changes for it
+            // until it succeeds, and that queues it anyway, because its row changes.
+            let is_dead_job = hold.is_for_run() && hold.is_released() && cx.row(slot).is_outage();
             if !is_dead_job {
                 to_advance.push(slot);
             }
@@ -340,6 +343,8 @@ impl Holds {
         let dependents = self.dependents.range(range).map(|(_, slot)| *slot);
         self.queue.extend(dependents);
 
+        // Recoveries and the ends of suppressions are numbered in one sequence. A candidate skips
+        // the numbers that it has seen, so the recovery needs a new one each time it is passed on.
         recovery.end.number = self.suppressions.next_number();
         self.recoveries.insert(name, recovery);
     }
@@ -347,8 +352,8 @@ impl Holds {
     /// Brings one target's hold up to date.
     ///
     /// If the target has recovered, passes that on to its dependents. If it is no longer a
-    /// candidate or is paused, ends its hold. Otherwise, begins a hold if a new end affects it, and
-    /// advances its hold.
+    /// candidate or is paused, ends its hold. Otherwise, begins a hold if a new end affects it,
+    /// applies what the target's owner has reported in the status, and advances the hold.
     fn examine(
         &mut self,
         cx: &Context<'_>,
@@ -364,7 +369,8 @@ impl Holds {
         let gap_began = self.gap_starts.get(&slot).copied();
 
         let has_incident = outage_began.is_some() || gap_began.is_some();
-        if !has_incident {
+        let had_incident = before.incident_began().is_some();
+        if had_incident && !has_incident {
             // All nodes agree on when an outage ended, because that is in the replicated status.
             // The end of a gap is only known locally.
             let time = if before.outage_began.is_some() {
@@ -419,7 +425,7 @@ impl Holds {
         };
 
         // Collect the ends since the incident began. The latest of them decides what to wait for.
-        let mut ends = self.new_ends(row, subject, candidate, began);
+        let mut ends = self.collect_new_ends(row, subject, candidate, began);
         while let Some(at) = self.take_due_recheck(cx, sources, row.slot, subject, candidate) {
             if at > began {
                 ends.push(End::of_recheck(at));
@@ -431,7 +437,13 @@ impl Holds {
 
         // The wait after a maintenance window does not count as downtime.
         let is_excused = ends.iter().any(|end| end.is_window) || self.is_excused(row.slot);
-        let end = self.starting_after_earlier_ends(*latest, began);
+
+        // The hold accepts the owner's report of a new failure back to `from`. A report about an
+        // earlier end must not release it, so `from` has to lie after those.
+        let end = End {
+            from: self.start_after_earlier_ends(latest, began),
+            ..*latest
+        };
         self.begin_hold(row.slot, Hold::for_check(cx, row, &end, is_excused));
     }
 
@@ -462,13 +474,9 @@ impl Holds {
         Some(at)
     }
 
-    /// Returns `end` with its `from` moved to just after the previous suppression that ended during
-    /// the incident, if there is one. `began` is the start of the incident.
-    ///
-    /// A hold may accept a `resumed` as early as `from` as the owner's report that the target has
-    /// failed again. If two suppressions overlap, the report about the first end could otherwise
-    /// release the hold for the second.
-    fn starting_after_earlier_ends(&self, mut end: End, began: Wall) -> End {
+    /// Returns `end.from`, but no earlier than just after the previous suppression that ended
+    /// during the incident. `began` is the start of the incident.
+    fn start_after_earlier_ends(&self, end: &End, began: Wall) -> Wall {
         let previous = self
             .suppressions
             .ended_after(began)
@@ -476,11 +484,11 @@ impl Holds {
             .map(|(other, _)| other.at)
             .take_while(|at| *at < end.at)
             .last();
-        if let Some(previous) = previous {
-            let just_after_previous = after(previous, Duration::from_secs(1)).min(end.at);
-            end.from = end.from.max(just_after_previous);
-        }
-        end
+        let Some(previous) = previous else {
+            return end.from;
+        };
+        let just_after_previous = after(previous, Duration::from_secs(1)).min(end.at);
+        end.from.max(just_after_previous)
     }
 
     /// Holds a job's alert until its next run is overdue, if a new end explains why it has missed
@@ -494,30 +502,38 @@ impl Holds {
         candidate: &mut Candidate,
         runs: Runs,
     ) {
-        // The run in question is the one that has failed, or else the one that is due next. The
-        // trouble began with the outage, or with that run if the job is not marked as down yet.
-        let missed = if runs.has_failed { runs.last } else { runs.due };
-        let began = candidate.outage_began.unwrap_or(missed);
-        if began > cx.wall() {
-            // No run is overdue, so there is nothing to excuse.
+        // The run in question is the one that has failed, or else the next one, which may be
+        // overdue or still ahead.
+        let run_at = if runs.has_failed { runs.last } else { runs.due };
+        // The trouble began with the outage, or with that run if the job is not marked as down.
+        let trouble_began = candidate.outage_began.unwrap_or(run_at);
+
+        // An excuse from an earlier examination lapses once the job is on schedule again.
+        let is_on_schedule = trouble_began > cx.wall();
+        if is_on_schedule {
             candidate.is_excused = false;
         }
 
-        let mut ends = self.new_ends(row, subject, candidate, began.min(missed));
-        ends.retain(|end| explains_missed_run(end, missed, &runs, candidate));
+        // A job is marked as down only some time after its run, and an end in between counts too.
+        // So look back to the earlier of the two times.
+        let look_back_to = trouble_began.min(run_at);
+        let mut ends = self.collect_new_ends(row, subject, candidate, look_back_to);
+        ends.retain(|end| explains_missed_run(end, run_at, &runs, candidate));
         let Some(latest) = ends.iter().max_by_key(|end| end.at) else {
             return;
         };
 
         // A run that was missed during a window is not downtime, unless a sink has been notified of
         // it.
-        let began_in_window = ends.iter().any(|end| end.is_window && end.from <= began);
+        let began_in_window = ends
+            .iter()
+            .any(|end| end.is_window && end.from <= trouble_began);
         if began_in_window && sources.alerts.notified_outage_start(row.name()).is_none() {
             candidate.is_excused = true;
         }
 
-        // A job gets only one wait until it next succeeds, or recurring windows could hide a dead
-        // job for ever. Do not use up that wait while another suppression still covers the job.
+        // `hold_until_next_run` grants only one wait until the job next succeeds. Do not use up
+        // that wait while another suppression still covers the job.
         if !self.is_still_suppressed(subject, candidate) {
             self.hold_until_next_run(cx, sources, row, candidate, latest);
         }
@@ -536,7 +552,8 @@ impl Holds {
     }
 
     /// Begins the wait for a job's first run after `end`, unless the job has already had a wait
-    /// since its last success.
+    /// since its last success. Without that limit, recurring windows could hide a dead job for
+    /// ever.
     ///
     /// There is one exception, a *renewal*: if the run that the earlier wait was for fell into the
     /// outage of a dependency, the job had no chance, and gets another wait.
@@ -548,9 +565,11 @@ impl Holds {
         candidate: &mut Candidate,
         end: &End,
     ) {
+        // A job's hold is kept until the job succeeds, even after its alert was released. So any
+        // wait since the last success is still in `holds`.
         let earlier_wait = self.holds.get(&row.slot).filter(|hold| hold.is_for_run());
         let is_renewal = match (earlier_wait, row.definition.probe.push()) {
-            (Some(hold), Some(push)) => hold.was_spoiled_by(end, push.grace),
+            (Some(hold), Some(push)) => hold.awaited_run_during(end, push.grace),
             _ => false,
         };
         if earlier_wait.is_some() && !is_renewal {
@@ -560,26 +579,29 @@ impl Holds {
             return;
         };
 
-        // From here on, the hold carries the excuse.
+        // Move `is_excused` from the candidate to the hold, so that it applies to this wait only.
         let is_excused = std::mem::take(&mut candidate.is_excused);
         let mut hold = Hold::for_run(cx, end.at, deadline, is_excused);
         hold.is_renewal = is_renewal;
         self.begin_hold(row.slot, hold);
     }
 
-    /// The ends later than `began` that affect a target and have not been applied to it yet: the
-    /// recoveries of its dependencies, and the ends of the suppressions that select it.
+    /// Returns the ends that affect a target and have not been applied to it yet: the recoveries of
+    /// its dependencies, and the ends of the suppressions that select it. Only those later than
+    /// `since` count, which is the start of its outage or gap, or the time of a job's run.
     ///
-    /// Also counts the work in `work_done` and, if the target is failing, passes those recoveries
-    /// on to its own dependents.
-    fn new_ends(
+    /// Also counts the work in `work_done` and, if the target has an outage or a gap, passes those
+    /// recoveries on to its own dependents.
+    fn collect_new_ends(
         &mut self,
         row: &Row,
         subject: &Subject,
         candidate: &Candidate,
-        began: Wall,
+        since: Wall,
     ) -> Vec<End> {
-        let is_new = |end: &End| end.number > candidate.applied_up_to && end.at > began;
+        let is_new = |end: &End| end.number > candidate.applied_up_to && end.at > since;
+        let has_gap = candidate.gap_began.is_some();
+        let has_incident = candidate.incident_began().is_some();
         let mut ends = Vec::new();
 
         for name in &candidate.dependencies {
@@ -588,18 +610,18 @@ impl Holds {
             };
             // A dependency's outage suppresses any outage or gap of this target, but a dependency's
             // gap suppresses only a gap. If nothing was suppressed, there is nothing to hold.
-            let was_suppressing = !recovery.is_from_gap || candidate.gap_began.is_some();
+            let was_suppressing = !recovery.is_from_gap || has_gap;
             if is_new(&recovery.end) && was_suppressing {
                 ends.push(recovery.end);
                 // In a chain such as shop -> api -> db, the recovery of db may bring back both
                 // others, so shop must wait for a new failure too.
-                if candidate.incident_began().is_some() {
+                if has_incident {
                     self.pass_on_recovery(row.shared_name(), recovery);
                 }
             }
         }
 
-        let ended = self.suppressions.ended_after(began);
+        let ended = self.suppressions.ended_after(since);
         let patterns = self.suppressions.quiet().patterns;
         self.work_done += ended.len();
         for (end, suppression) in ended {
@@ -630,6 +652,14 @@ impl Holds {
     }
 }
 
+/// A target's row with its stored status, or `None` if the target has been removed. The usual row
+/// does not always have that status: it is *masked* as `unknown` while the target's zones have no
+/// live node.
+fn row_with_stored_status<'a>(cx: &Context<'a>, slot: Slot) -> Option<&'a Row> {
+    cx.row_behind_mask(slot)
+        .or_else(|| cx.targets.rows().get(slot))
+}
+
 /// The row of the target that a per-zone check belongs to, or `None` if `row` is no such check.
 fn parent_row(cx: &Context<'_>, row: &OpenRow) -> Option<OpenRow> {
     row.zone()?;
@@ -638,12 +668,12 @@ fn parent_row(cx: &Context<'_>, row: &OpenRow) -> Option<OpenRow> {
     Some(cx.row(parent.slot).open())
 }
 
-/// Whether what has ended explains the run that a job `missed` or failed at this time.
-fn explains_missed_run(end: &End, missed: Wall, runs: &Runs, candidate: &Candidate) -> bool {
+/// Whether what has ended explains why a job has missed or failed its run at `run_at`.
+fn explains_missed_run(end: &End, run_at: Wall, runs: &Runs, candidate: &Candidate) -> bool {
     // A run that was due before a suppression, and whose grace ends after it, has not been missed
     // during it.
     let was_down_before_end = candidate.outage_began.is_some_and(|began| began < end.at);
-    let was_affected = end.from <= missed || was_down_before_end || candidate.is_excused;
+    let was_affected = end.from <= run_at || was_down_before_end || candidate.is_excused;
 
     // A dependency does not explain a failure that the job reported before its outage.
     let failed_before_dependency = end.is_recovery && runs.has_failed && runs.last < end.from;

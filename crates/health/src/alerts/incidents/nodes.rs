@@ -33,6 +33,9 @@ use crate::verdicts::Verdicts;
 
 const SILENT: &str = "the node does not respond to other nodes";
 
+/// A peer whose last packet is older than this is taken to be gone, and not behind a lossy link.
+const LOSSY_PEER_HEARD_WITHIN: Duration = RESTART;
+
 /// The state of nodes and zones, as collected from other components.
 #[derive(Debug)]
 pub(crate) struct Attendance {
@@ -51,8 +54,8 @@ impl Incidents {
     /// Tells the alerts state machine which nodes and zones have become absent, are back or were
     /// removed. Called once a second, and when the members have changed.
     ///
-    /// Also deletes the store entries of dropped members that are back, updates which members are
-    /// passed over as senders, and schedules early checks of down targets if a node has returned.
+    /// Also deletes the store entries of dropped members that are back, and schedules early checks
+    /// of down targets if a node has returned.
     pub(crate) fn update_absences(
         &mut self,
         cx: &mut Context<'_>,
@@ -63,6 +66,10 @@ impl Incidents {
             return;
         }
         self.delete_returned_from_dropped(cx);
+
+        // A member that is or recently was absent is *unsteady*. Its link may be losing packets,
+        // which affects when alerts are sent, and by which node.
+        self.alerts.has_lossy_peer = has_lossy_peer(cx);
         self.pass_over_unsteady(cx, verdicts.uplink());
 
         let absent = self.find_absent(cx, verdicts, attendance);
@@ -73,7 +80,8 @@ impl Incidents {
             self.schedule_early_checks(cx);
         }
 
-        // Pass on the absences that are new or have changed.
+        // Pass on the absences that are new or have changed. The starts of those from before a
+        // restart are in `gaps`, because they share its store entry.
         let restored_start = |id: &str| self.gaps.restored_time(id);
         let changed = self
             .absences
@@ -142,21 +150,13 @@ impl Incidents {
         Some(Subject::returned_node(&name, cx.wall()))
     }
 
-    /// Handles the *unsteady* members, which are or recently were absent. Tells the alerts state
-    /// machine whether one of them is behind a lossy link, and updates `passed_over`.
+    /// Updates `passed_over` from the *unsteady* members, which are or recently were absent.
     ///
     /// While this node's uplink loses packets, unsteady members are not chosen to send alerts. Such
     /// a member may look alive while its report that it cannot reach a sink gets lost. It would
     /// then stay responsible for that sink, even if only this node can reach the sink.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink) {
         let unsteady = cx.continuity.unsteady().map(|peer| &peer.name);
-        // A peer that is or recently was absent, but from which packets still arrive, has a lossy
-        // link.
-        self.alerts.has_lossy_peer = unsteady
-            .clone()
-            .filter_map(|name| cx.members().last_packet_at(name))
-            .any(|at| cx.now.since(at) < RESTART);
-
         let passed_over = if uplink.loses_packets(cx.now) {
             unsteady.cloned().collect()
         } else {
@@ -213,11 +213,9 @@ impl Incidents {
         }
 
         // If this node is disconnected, its peers only seem absent. Raise no alerts about them if
-        // the gaps of targets report the problem already. A target has a gap if it cannot be
-        // checked without the uplink, or if its zones have no live node.
-        let has_target_in_lost_zone = || !cx.targets.masked().is_empty();
-        let has_gaps = || verdicts.yields().lack_uplink() || has_target_in_lost_zone();
-        if verdicts.uplink().is_disconnected() && has_gaps() {
+        // the gaps of targets report the problem already. Without such gaps, the alerts about the
+        // peers are kept, because they may be the only sign of it.
+        if verdicts.uplink().is_disconnected() && gaps_report_disconnection(cx, verdicts) {
             absent.values_mut().for_each(Why::make_unconfirmed);
         }
         absent
@@ -249,7 +247,7 @@ impl Incidents {
         let is_announced = |sink: &str| {
             self.announced_sinks
                 .values()
-                .any(|able| able.has_sink(sink))
+                .any(|sinks| sinks.has_sink(sink))
         };
         for key in self.alerts.expire_sinks(cx.now, kept, is_announced) {
             self.write_entry(cx, key, None);
@@ -292,26 +290,33 @@ impl Incidents {
     /// send to, and whether it is isolated. Peers need the first to choose who sends alerts, and
     /// the second to raise an alert about this node. Called once a second.
     pub(crate) fn publish_sinks_and_isolation(&mut self, cx: &mut Context<'_>, uplink: &Uplink) {
-        let cluster = &*cx.cluster;
-        let me = Arc::clone(&cx.members().name);
-        if !cluster.members().is_ready() {
+        // Both entries are compared with their stored values, and a peer may have newer ones than
+        // this node's disk. So wait until the store has synced.
+        if !cx.members().is_ready() {
             return;
         }
+        let me = Arc::clone(&cx.members().name);
 
         // The incarnation grows with each restart, so peers can tell a list from an earlier
         // process.
-        let incarnation = cluster.members().membership.me().incarnation.0;
-        let able = UsableSinks::new(incarnation, self.alerts.sinks());
+        let incarnation = cx.members().membership.me().incarnation.0;
+        let usable_sinks = UsableSinks::new(incarnation, self.alerts.sinks());
         let is_outdated = match self.announced_sinks.get(&me) {
-            Some(published) => !published.is_current(&able),
+            // The entry must list the same sinks, and have a recent incarnation.
+            Some(published) => !published.is_current(&usable_sinks),
             // A node without sinks publishes nothing, unless it has an entry to correct.
             None => self.has_sinks,
         };
         if is_outdated {
-            self.write_entry(cx, Key::UsableSinks(Arc::clone(&me)), Some(able.encode()));
+            self.write_entry(
+                cx,
+                Key::UsableSinks(Arc::clone(&me)),
+                Some(usable_sinks.encode()),
+            );
         }
 
-        // A node is isolated if no target responds to it, while its peers keep reaching them.
+        // This node is isolated if its peers contradict it: they keep reaching the targets, while
+        // none responds to this node.
         let is_isolated = uplink.is_contradicted();
         // The entry is only a flag: it has an empty value while the node is isolated, and is
         // deleted afterwards.
@@ -319,6 +324,23 @@ impl Incidents {
             self.write_entry(cx, Key::Isolation(me), is_isolated.then(Vec::new));
         }
     }
+}
+
+/// Whether a peer seems to be behind a lossy link: it is or recently was absent, yet packets from
+/// it still arrive. A peer that has just restarted looks the same, and so counts too.
+fn has_lossy_peer(cx: &Context<'_>) -> bool {
+    cx.continuity
+        .unsteady()
+        .filter_map(|peer| cx.members().last_packet_at(&peer.name))
+        .any(|at| cx.now.since(at) < LOSSY_PEER_HEARD_WITHIN)
+}
+
+/// Whether some targets have gaps that a lost uplink explains: they cannot be checked without it,
+/// or their zones seem to have no live node.
+fn gaps_report_disconnection(cx: &Context<'_>, verdicts: &Verdicts) -> bool {
+    let has_target_without_uplink = verdicts.yields().lack_uplink();
+    let has_target_in_lost_zone = !cx.targets.masked().is_empty();
+    has_target_without_uplink || has_target_in_lost_zone
 }
 
 /// Whether `node` is a peer of which this node has no reviewed watermark.

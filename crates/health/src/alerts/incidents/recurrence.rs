@@ -66,7 +66,7 @@ impl Recurrences {
     /// Counts a check, and returns the warning after it. That is the one that the check has
     /// `found`, except that a `stored` warning that is recurring stays until it has had enough
     /// clean checks.
-    pub(super) fn count_check(
+    pub(super) fn apply_check(
         &mut self,
         probed: &Probed,
         topic: Topic,
@@ -74,40 +74,105 @@ impl Recurrences {
         found: Assessment,
     ) -> TopicWarning {
         let key = (probed.slot, topic);
+        let count = self.0.remove(&key);
         let is_conclusive = !matches!(probed.result, CheckResult::Inconclusive(_));
-        let previous_count = self.0.remove(&key);
-        let checks = previous_count.unwrap_or(0) + u8::from(is_conclusive);
-
         let change = Change::between(stored.warning.as_ref(), found.warning.as_ref());
-        let (is_recurring, next_count) = match change {
-            Change::Ends if stored.is_recurring && found.is_clean && checks < RECURRENCE_CHECKS => {
-                // Keep the recurring warning, because it needs more clean checks.
-                self.0.insert(key, checks);
-                return stored.clone();
-            }
-            // Start to count the checks within which the warning may return.
-            Change::Ends => (false, found.is_clean.then_some(0)),
-            Change::Begins => {
-                let has_ended_recently = previous_count.is_some();
-                (stored.is_recurring || has_ended_recently, None)
-            }
-            Change::Neither if stored.is_recurring => {
-                // An inconclusive check neither adds to the run of clean checks nor breaks it.
-                let run_continues = found.is_clean || !is_conclusive;
-                (true, run_continues.then_some(checks.min(RECURRENCE_CHECKS)))
-            }
-            Change::Neither => {
-                let may_still_return = previous_count.is_some() && checks < RECURRENCE_CHECKS;
-                (false, may_still_return.then_some(checks))
-            }
+
+        let next = if stored.is_recurring {
+            Next::while_recurring(change, count, is_conclusive, found.is_clean)
+        } else {
+            Next::while_not_recurring(change, count, is_conclusive, found.is_clean)
         };
-        if let Some(count) = next_count {
+        if let Some(count) = next.count() {
             self.0.insert(key, count);
         }
 
+        let is_recurring = match next {
+            Next::KeptOpen { .. } => return stored.clone(),
+            Next::Recurring { .. } => true,
+            Next::RecentlyEnded { .. } | Next::Ordinary => false,
+        };
         TopicWarning {
             warning: found.warning,
             is_recurring,
+        }
+    }
+}
+
+/// The state of a warning after a check.
+#[derive(Clone, Copy, Debug)]
+enum Next {
+    /// The warning is recurring. `clean_checks` is `None` if this check has broken their run.
+    Recurring { clean_checks: Option<u8> },
+    /// The check would end the warning, but it is recurring and needs more clean checks.
+    KeptOpen { clean_checks: u8 },
+    /// The warning has ended so recently that it would be recurring if it returned.
+    RecentlyEnded { checks_since: u8 },
+    /// There is nothing to count.
+    Ordinary,
+}
+
+impl Next {
+    /// The next state of a recurring warning that has had `clean_checks` in a row before this one.
+    fn while_recurring(
+        change: Change,
+        clean_checks: Option<u8>,
+        is_conclusive: bool,
+        is_clean: bool,
+    ) -> Self {
+        // The length of the run if this check continues it. An inconclusive check neither adds to
+        // the run nor breaks it.
+        let clean_checks = clean_checks.unwrap_or(0) + u8::from(is_conclusive);
+        match change {
+            Change::Ends if is_clean && clean_checks < RECURRENCE_CHECKS => {
+                Self::KeptOpen { clean_checks }
+            }
+            Change::Ends => Self::after_end(is_clean),
+            // A clean check can leave the warning unchanged. For example, it takes several fast
+            // checks to end a latency warning.
+            Change::Neither if is_clean || !is_conclusive => Self::Recurring {
+                clean_checks: Some(clean_checks.min(RECURRENCE_CHECKS)),
+            },
+            Change::Neither | Change::Begins => Self::Recurring { clean_checks: None },
+        }
+    }
+
+    /// The next state of a warning that is absent or not recurring. `checks_since_end` is set if it
+    /// has ended recently.
+    fn while_not_recurring(
+        change: Change,
+        checks_since_end: Option<u8>,
+        is_conclusive: bool,
+        is_clean: bool,
+    ) -> Self {
+        let checks_since_end = checks_since_end.map(|checks| checks + u8::from(is_conclusive));
+        match (change, checks_since_end) {
+            (Change::Ends, _) => Self::after_end(is_clean),
+            (Change::Begins, Some(_)) => Self::Recurring { clean_checks: None },
+            (Change::Neither, Some(checks_since)) if checks_since < RECURRENCE_CHECKS => {
+                Self::RecentlyEnded { checks_since }
+            }
+            (Change::Begins | Change::Neither, _) => Self::Ordinary,
+        }
+    }
+
+    /// The state of a warning that has just ended. It can recur only if a clean check has ended it,
+    /// and not a change of its setting.
+    const fn after_end(is_clean: bool) -> Self {
+        if is_clean {
+            Self::RecentlyEnded { checks_since: 0 }
+        } else {
+            Self::Ordinary
+        }
+    }
+
+    /// The count to keep in [`Recurrences`].
+    const fn count(self) -> Option<u8> {
+        match self {
+            Self::Recurring { clean_checks } => clean_checks,
+            Self::KeptOpen { clean_checks } => Some(clean_checks),
+            Self::RecentlyEnded { checks_since } => Some(checks_since),
+            Self::Ordinary => None,
         }
     }
 }

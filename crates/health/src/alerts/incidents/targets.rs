@@ -38,6 +38,34 @@ use crate::targets::{OpenRow, Pauses, Role};
 use crate::timing::{CLOCK_AHEAD, CONFIRM_MAX, OLD_NEWS, ZONE_LOSS_KEPT};
 use crate::verdicts::{Cause, Verdicts};
 
+/// The least time between two examinations of a target whose owner's report is awaited.
+const REEXAMINE_MIN: Duration = OLD_NEWS.checked_div(2).unwrap();
+
+/// A failure in one of a target's zones that the target's owner has yet to report.
+#[derive(Clone, Copy, Debug)]
+struct AwaitedReport {
+    waited: Duration,
+    /// The report is overdue once this node has waited this long.
+    limit: Duration,
+    /// The owner keeps going missing.
+    is_owner_flapping: bool,
+    /// A recent check shows the failure. A zone that was absent may still show one that ended long
+    /// ago.
+    is_failure_current: bool,
+}
+
+impl AwaitedReport {
+    /// Whether the lack of the report is a gap. For that, the report must be overdue.
+    ///
+    /// It opens a gap only if the owner is flapping. If the failure is current, it also keeps a gap
+    /// open that began for another cause, because over a lossy link that cause comes and goes.
+    fn counts_as_gap(&self, is_gap_open: bool) -> bool {
+        let is_overdue = self.waited >= self.limit;
+        let keeps_gap_open = is_gap_open && self.is_failure_current;
+        is_overdue && (self.is_owner_flapping || keeps_gap_open)
+    }
+}
+
 impl Incidents {
     /// Does the work that depends on time: turns due gaps into incidents, stores the start times of
     /// gaps and absences, requests early checks, and touches the targets whose waits are over.
@@ -48,7 +76,7 @@ impl Incidents {
         self.touched.extend(self.gaps.promote_due(cx.now));
 
         self.update_zone_losses(cx.now);
-        self.store_start_times(cx);
+        self.store_gaps_entry(cx);
 
         self.review_waiting_targets(cx, verdicts);
         self.touch_overdue_reports(cx.now);
@@ -70,26 +98,30 @@ impl Incidents {
 
     /// Writes this node's store entry with the start times of its gaps, if it has changed. The
     /// entry also has *extras*: values about absences that a restarted node or a peer needs.
-    fn store_start_times(&mut self, cx: &mut Context<'_>) {
+    fn store_gaps_entry(&mut self, cx: &mut Context<'_>) {
         let mut extras = Vec::new();
 
         // Store when each absence began, but only if the live nodes are not a majority. In a
         // majority, the other live nodes remember those times while this node restarts.
         let cluster_size = cx.members().others() + 1;
-        let is_minority = cx.cluster.living_in(None) * 2 <= cluster_size;
-        if is_minority {
+        let in_any_zone = None;
+        let live_nodes = cx.cluster.living_in(in_any_zone);
+        // Both numbers include this node.
+        let has_live_majority = live_nodes * 2 > cluster_size;
+        if !has_live_majority {
             extras.extend(self.absences.starts());
         }
 
         // Store when each zone was lost, so that its nodes can read that when they return.
-        for (key, (since, _)) in &self.zone_losses {
-            extras.push((Arc::clone(key), *since));
+        for (key, (lost_at, _expiry)) in &self.zone_losses {
+            extras.push((Arc::clone(key), *lost_at));
         }
 
         // Store the absent members that this node knows only from its disk. A node that has joined
         // since has never heard of them, and would end their incidents as if they had been removed.
         for (NodeId(id), name) in cx.members().unseen_members() {
-            if self.is_node_out(name) {
+            let has_absence_incident = self.is_node_out(name);
+            if has_absence_incident {
                 // The entry can hold only times, so the member's id is stored as one.
                 extras.push((unseen_member_key(name), Wall(id.cast_signed())));
             }
@@ -109,7 +141,7 @@ impl Incidents {
         // Touch nothing while there is a backlog, which may still contain the targets of the last
         // review. If they were added again every second, the backlog might never end, and no alert
         // is sent until it does.
-        let has_backlog = self.backlog_at.is_some() && !self.touched.is_empty();
+        let has_backlog = self.has_backlog();
         if !has_backlog {
             let dependents = std::mem::take(&mut self.waiting_dependents);
             self.touched.extend(dependents);
@@ -121,16 +153,23 @@ impl Incidents {
                 continue;
             }
 
-            let evidence_from = watch.evidence_from();
-            if evidence_from.is_some_and(|since| needs_early_check(cx, slot, since)) {
+            // If this is `None`, any recent check will do, and no early one is needed.
+            let needs_check_since = watch.needs_check_since();
+            if needs_check_since.is_some_and(|since| needs_early_check(cx, slot, since)) {
                 self.effects.push_back(Effect::CheckSoon(slot));
             }
 
             let has_expired = watch.until.is_some_and(|until| until <= cx.now);
-            if !has_backlog && (has_expired || verdicts.has_result(cx, slot, evidence_from)) {
+            if !has_backlog && (has_expired || verdicts.has_result(cx, slot, needs_check_since)) {
                 self.touched.push(slot);
             }
         }
+    }
+
+    /// Whether the last turn has left work undone, and touched targets remain. Targets that were
+    /// touched after a complete turn are no backlog.
+    fn has_backlog(&self) -> bool {
+        self.backlog_at.is_some() && !self.touched.is_empty()
     }
 
     /// Touches the targets whose owners should have reported a zone's failure by now.
@@ -155,9 +194,11 @@ impl Incidents {
     /// for a check to confirm an outage. That wait may end before the next regular check.
     pub(super) fn schedule_early_checks(&mut self, cx: &Context<'_>) {
         for (slot, active) in cx.active.iter() {
-            // Include the targets that this node does not own. One that is being handed to the
-            // returned node comes back if that node cannot check it.
-            if active.role == Role::None || active.counters.state != State::Down {
+            // Any role counts, not only that of the owner. A target that is being handed to a node
+            // that has just rejoined comes back here if that node cannot check it.
+            let is_checked_here = active.role != Role::None;
+            let is_down = active.counters.state == State::Down;
+            if !(is_checked_here && is_down) {
                 continue;
             }
 
@@ -225,11 +266,13 @@ impl Incidents {
     fn take_touched(&mut self, cx: &Context<'_>) -> Vec<Slot> {
         let left_over = self.touched.len().saturating_sub(self.slice);
         let touched = if left_over == 0 {
+            // Unlike `split_off(0)`, this copies nothing and does not keep a large buffer.
             std::mem::take(&mut self.touched)
         } else {
             self.touched.split_off(left_over)
         };
 
+        // Drop the removed targets, and replace each per-zone check with its target.
         let mut targets: Vec<Slot> = touched
             .into_iter()
             .filter_map(|slot| alerting_target(cx, slot))
@@ -239,52 +282,62 @@ impl Incidents {
         targets
     }
 
-    /// Returns the cause of a target's gap, or `None` if the target has no gap. Also updates the
-    /// target's entry in `reports_due`.
+    /// Returns the cause of a target's gap, or `None` if the target has no gap. While the owner's
+    /// report of a zone's failure is awaited, also sets the timer for it in `reports_due`.
     ///
-    /// Usually that is the cause that `verdicts` knows. The exception is a target that is down in
-    /// one of its zones, while its owner has not reported that yet. An owner behind a lossy link
+    /// Usually the cause is the one that `verdicts` knows. The exception is a target that is down
+    /// in one of its zones, while its owner has not reported that yet. An owner behind a lossy link
     /// may never do so, and nobody would be alerted. So an overdue report can itself be a gap, and
     /// the time spent waiting for it counts towards the delay of the gap's alert.
-    fn cause_of_gap(&mut self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> Option<Cause> {
+    fn update_gap_cause(
+        &mut self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+    ) -> Option<Cause> {
         self.reports_due.remove(&slot);
         let cause = verdicts.gap_cause(cx, slot);
-        let report = verdicts.awaited_report(cx, slot, &self.warnings);
-        let owner = cx.cluster.ownership.owners(slot).next();
-        let (Some((waited, limit)), Some(owner)) = (report, owner) else {
-            // No report is awaited, which is the usual case.
+        let Some(report) = self.awaited_report(cx, verdicts, slot) else {
             return cause;
         };
 
-        // An overdue report opens a gap only if the owner keeps going missing.
-        let is_owner_flapping = cx.continuity.is_flapping(cx.now, &owner.name);
-
-        // It also keeps a gap open that began for another cause, because over a lossy link that
-        // cause comes and goes. This needs a current failure: a zone that was absent may still show
-        // one that ended long ago.
-        let is_failure_current = verdicts.has_current_failure(cx, slot);
-        let keeps_gap_open = is_failure_current && self.gaps.is_open(slot);
-        let is_report_a_gap = waited >= limit && (is_owner_flapping || keeps_gap_open);
-
         let with_time_waited = |cause: Cause| Cause {
-            without_result_for: waited.max(cause.without_result_for),
+            without_result_for: report.waited.max(cause.without_result_for),
             ..cause
         };
-        if is_report_a_gap {
+        if report.counts_as_gap(self.gaps.is_open(slot)) {
             return Some(with_time_waited(Cause::silent_owner()));
         }
 
-        // Examine the target again when the report is overdue. If it is already or nearly so, leave
-        // a few seconds between the examinations.
-        let wait = limit.saturating_sub(waited).max(OLD_NEWS / 2);
-        self.reports_due.insert(slot, cx.now + wait);
+        // Examine the target again when the report is overdue.
+        let wait = report.limit.saturating_sub(report.waited);
+        self.reports_due
+            .insert(slot, cx.now + wait.max(REEXAMINE_MIN));
 
         // The wait for the report of an outdated failure must not hasten the gap's alert.
-        if is_failure_current {
+        if report.is_failure_current {
             cause.map(with_time_waited)
         } else {
             cause
         }
+    }
+
+    /// The report that this node awaits from a target's owner. `None` if there is nothing to
+    /// report, which is the usual case, or if the target has no owner.
+    fn awaited_report(
+        &self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+    ) -> Option<AwaitedReport> {
+        let (waited, limit) = verdicts.awaited_report(cx, slot, &self.warnings)?;
+        let owner = cx.cluster.ownership.owners(slot).next()?;
+        Some(AwaitedReport {
+            waited,
+            limit,
+            is_owner_flapping: cx.continuity.is_flapping(cx.now, &owner.name),
+            is_failure_current: verdicts.has_current_failure(cx, slot),
+        })
     }
 
     /// Returns a target's subject, with the incident that its [`Condition`] calls for. Returns
@@ -300,11 +353,12 @@ impl Incidents {
         slot: Slot,
     ) -> Option<Subject> {
         let cause = self
-            .cause_of_gap(cx, verdicts, slot)
+            .update_gap_cause(cx, verdicts, slot)
             .filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
         // Read this before `update_gap` can close the gap. If the target has proved to be down, the
         // outage takes over the gap's start.
         let gap_began = self.gaps.incident_start(slot);
+        // Take the watch out. `update_condition` puts the next one in, if one is still needed.
         let watch = self.watches.remove(&slot).unwrap_or_default();
 
         let row = cx.unmasked_row(slot);
@@ -316,8 +370,10 @@ impl Incidents {
         }
 
         let row = row.open();
-        let mut facts = self.collect_facts(cx, verdicts, slot, &row, cause.as_ref(), watch);
-        facts.gap = self.update_gap(cx, slot, &row, cause.as_ref(), &facts);
+        // The other facts decide whether the gap may close, so the gap comes last.
+        let facts = self.collect_facts(cx, verdicts, slot, &row, cause.as_ref(), watch);
+        let gap = self.update_gap(cx, slot, &row, cause.as_ref(), &facts);
+        let facts = Facts { gap, ..facts };
         let condition = self.update_condition(slot, &facts, watch, cx.now);
 
         let mut subject = self.describe(cx, pauses, &row);
@@ -327,10 +383,17 @@ impl Incidents {
             self.waiting_dependents.insert(slot);
         }
 
+        // Sinks get neither an alert nor a recovery for a pending incident.
+        let is_pending = match condition {
+            Condition::Clear | Condition::StillDown(..) => false,
+            Condition::Outage | Condition::Gap(_) => subject.awaits_check,
+            Condition::PendingOutage | Condition::PendingGap(_) | Condition::AwaitingResult => true,
+        };
+        // A target can still await a result after the cause of its gap has gone.
         let cause = cause.unwrap_or_else(|| fallback_cause(&facts));
         let subject = match condition {
-            Condition::Clear => return Some(subject),
-            Condition::StillDown(began, reason) => return Some(subject.still_down(began, reason)),
+            Condition::Clear => subject,
+            Condition::StillDown(began, reason) => subject.still_down(began, reason),
             Condition::Outage | Condition::PendingOutage => {
                 // If a gap or the loss of the zone preceded the outage, both form one incident with
                 // the earlier start. Otherwise, a sink's delay (`after`) would begin again.
@@ -340,29 +403,22 @@ impl Incidents {
                 subject.continuing(earlier_start)
             }
             Condition::Gap(opened) | Condition::PendingGap(opened) => {
-                self.with_gap(cx, slot, &row, subject, gap_start(&facts, opened), cause)
+                let since = gap_start(&facts, opened);
+                self.with_lasting_gap(cx, slot, &row, subject, since, cause)
             }
-            // Show a gap, which is made pending below, so that sinks get no recovery yet.
-            Condition::AwaitingResult => subject.unchecked(
-                cx.wall(),
-                last_real_change(&row),
-                cause.reason,
-                cause.detail,
-                &[],
-            ),
+            // Show a pending gap, so that sinks get no recovery yet.
+            Condition::AwaitingResult => with_gap_incident(subject, &row, cx.wall(), cause, &[]),
         };
-
-        // Sinks get neither an alert nor a recovery for a pending incident.
-        let is_certain = matches!(condition, Condition::Outage | Condition::Gap(_));
-        if is_certain && !subject.awaits_check {
-            Some(subject)
+        Some(if is_pending {
+            subject.pending()
         } else {
-            Some(subject.pending())
-        }
+            subject
+        })
     }
 
-    /// Decides a target's condition, and keeps its next watch. `watch` is the previous one. Once
-    /// the target's incident is over, also forgets that its zones were changed during it.
+    /// Decides a target's condition, and stores its next watch, if it needs one. `watch` is the
+    /// previous one, which the caller has taken out of `watches`. Once the target's incident is
+    /// over, also forgets that its zones were changed during it.
     fn update_condition(
         &mut self,
         slot: Slot,
@@ -375,7 +431,9 @@ impl Incidents {
             self.watches.insert(slot, next_watch);
         }
 
-        let is_incident_over = condition == Condition::Clear && facts.notified_start.is_none();
+        // A clear target's incident lasts until the sinks that were notified have its recovery.
+        let is_recovery_owed = facts.notified_start.is_some();
+        let is_incident_over = condition == Condition::Clear && !is_recovery_owed;
         if is_incident_over {
             self.relocated.remove(&slot);
         }
@@ -404,7 +462,7 @@ impl Incidents {
 
     /// Gives a subject the incident of a gap that has lasted `since` this time, and an *onset*: the
     /// interval in which the trouble began. It is used to group the alerts that may have one cause.
-    fn with_gap(
+    fn with_lasting_gap(
         &self,
         cx: &Context<'_>,
         slot: Slot,
@@ -413,19 +471,17 @@ impl Incidents {
         since: Wall,
         cause: Cause,
     ) -> Subject {
-        let first_missing_result = self.findings.start(slot, since);
+        // The target may have been without a result even before the gap opened.
+        let first_missing_result = self.findings.backdated_start(slot, since);
+        // `falls_in` is the longest time from one result to the next: about an interval and a
+        // timeout.
         subject.onset = Some(gap_onset(first_missing_result, subject.falls_in));
 
         // If the gap is due to lost zones, make the target depend on them. A sink then gets one
         // alert per zone instead of one per target.
         let lost_zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
-        subject.unchecked(
-            since,
-            last_real_change(row),
-            cause.reason,
-            cause.detail,
-            lost_zones.map_or(&[], |zones| zones),
-        )
+        let lost_zones = lost_zones.map_or(&[][..], |zones| zones);
+        with_gap_incident(subject, row, since, cause, lost_zones)
     }
 
     /// Collects what `condition.rs` needs to know about a target. [`Facts::gap`] is left for the
@@ -449,11 +505,11 @@ impl Incidents {
         // check will do.
         let learned_at = outage
             .is_some()
-            .then(|| watch.evidence_from().unwrap_or(cx.now));
+            .then(|| watch.needs_check_since().unwrap_or(cx.now));
         let has_result = cause.is_none() && verdicts.has_result(cx, slot, learned_at);
-        let is_confirmed = has_result
-            || cx.row(slot).is_paused()
-            || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
+        // A paused target gets no checks, so there is none to wait for.
+        let is_confirmed =
+            has_result || row.is_paused() || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
 
         let notified_start = self.alerts.notified_outage_start(row.name());
         // A target that is checked from each zone can turn `up` merely because healthy zones have
@@ -465,6 +521,11 @@ impl Incidents {
             _ => None,
         };
 
+        // Packet loss matters only if the gap that the state machine has for this target is due to
+        // the uplink. A single result may then be luck.
+        let is_lossy =
+            verdicts.uplink().loses_packets(cx.now) && self.alerts.lacks_uplink(row.name());
+
         Facts {
             interval: row.definition.interval,
             timeout: row.definition.timeout,
@@ -474,14 +535,14 @@ impl Incidents {
             is_confirmed,
             notified_start,
             has_changed_since_notified: notified_start
-                .is_some_and(|began| began < last_real_change(row)),
+                .is_some_and(|began| began < last_incident_boundary(row)),
             lasting_failure,
-            is_lossy: verdicts.uplink().loses_packets(cx.now)
-                && self.alerts.lacks_uplink(row.name()),
+            is_lossy,
         }
     }
 
-    /// Collects the facts about the outage in a target's row.
+    /// Collects the facts from which `condition.rs` decides whether the outage in a target's row
+    /// may be over, and so must wait for another check.
     fn outage_facts(
         &self,
         cx: &Context<'_>,
@@ -491,11 +552,11 @@ impl Incidents {
         cause: Option<&Cause>,
     ) -> Outage {
         // Measure the age from the outage's start, not from its verdict, because a partition can
-        // delay the verdict. A start far in the future comes from a wrong clock, and is not trusted
-        // either.
+        // delay the verdict.
         let began = alerts::outage(&row.status).map_or(row.status.since, |outage| outage.began);
         let wall = cx.wall();
-        let is_old = after(began, OLD_NEWS) < wall || began > after(wall, CLOCK_AHEAD);
+        let began_long_ago = after(began, OLD_NEWS) < wall;
+        let is_from_wrong_clock = began > after(wall, CLOCK_AHEAD);
 
         // The last check lacked the uplink, which has returned since.
         let is_reconnected = cause.is_some_and(Cause::is_lost_path) && !verdicts.uplink().is_lost();
@@ -503,13 +564,18 @@ impl Incidents {
         // The state machine treats a gap as a kind of outage, so exclude that.
         let is_known = self.alerts.has_outage(row.name()) && !self.alerts.has_gap(row.name());
 
+        // The owner's checks keep the status up to date. If it was disconnected, even a known
+        // outage may have ended unnoticed.
+        let may_have_missed_recovery = is_reconnected && cx.owns(slot);
+
         let active = &cx.active[slot.index()];
         let is_checked_here = active.role != Role::None;
+        let has_last_check_passed = active.counters.successes > 0;
         Outage {
-            is_old,
-            is_news: !is_known || (is_reconnected && cx.owns(slot)),
+            may_be_outdated: began_long_ago || is_from_wrong_clock,
+            is_news: !is_known || may_have_missed_recovery,
             is_reconnected,
-            has_passed: is_checked_here.then_some(active.counters.successes > 0),
+            has_passed: is_checked_here.then_some(has_last_check_passed),
         }
     }
 
@@ -525,7 +591,8 @@ impl Incidents {
         facts: &Facts,
     ) -> Gap {
         let Some(cause) = cause else {
-            let awaits_result = !facts.is_confirmed && facts.outage.is_none();
+            let has_recent_result = facts.is_confirmed;
+            let awaits_result = !has_recent_result && facts.outage.is_none();
             if self.gaps.is_open(slot) && awaits_result {
                 return Gap::Ending;
             }
@@ -534,20 +601,21 @@ impl Incidents {
         };
 
         let wall = cx.wall();
-        let last_change = last_real_change(row);
+        let boundary = last_incident_boundary(row);
         self.findings
-            .record_start(slot, wall, last_change, cause.without_result_for);
+            .record_start(slot, wall, boundary, cause.without_result_for);
 
-        // A new gap may take over the start of one from before this node's restart. If a check has
-        // had a result on this node, the gap is a different one, and starts now.
-        let has_had_result = cx.active[slot.index()].passed_or_settled.get().is_some();
-        let earliest_start = if has_had_result { wall } else { last_change };
+        // A new gap may take over the start of one from before this node's restart, but none before
+        // `earliest_start`. A result ends a gap, so the start cannot precede the last one that
+        // changed the status. If this node has had a result itself, the gap can only start now.
+        let has_had_result_here = cx.active[slot.index()].passed_or_settled.get().is_some();
+        let earliest_start = if has_had_result_here { wall } else { boundary };
         let incident_start =
             self.gaps
                 .open_or_update(cx.now, wall, slot, earliest_start, &row.definition, cause);
 
-        // If the cause has just gone, the next check may end the gap, so its alert waits for that
-        // check.
+        // A gap keeps a cause until the next check, even if the uplink or the zone has returned.
+        // That check may end the gap, so the alert waits for it.
         let uplink_returned = cx.continuity.reconnected().filter(|_| cause.is_lost_path());
         let zone_returned = self.gaps.zone_returned_at(slot);
         match incident_start {
@@ -597,6 +665,19 @@ fn needs_early_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
     has_long_interval && !was_just_checked && (is_unchecked || is_recovering)
 }
 
+/// Adds the incident of a gap that began at `since` to a subject, and makes the subject depend on
+/// `lost_zones`.
+fn with_gap_incident(
+    subject: Subject,
+    row: &OpenRow,
+    since: Wall,
+    cause: Cause,
+    lost_zones: &[Arc<str>],
+) -> Subject {
+    let not_before = last_incident_boundary(row);
+    subject.unchecked(since, not_before, cause.reason, cause.detail, lost_zones)
+}
+
 /// The cause to show for a target that has no result, although no cause of a gap is known.
 fn fallback_cause(facts: &Facts) -> Cause {
     if facts.is_lossy {
@@ -625,22 +706,25 @@ fn gap_onset(start: Wall, between_checks: Duration) -> Onset {
     }
 }
 
-/// When a result or a pause last changed the target's state. No gap can have begun before that.
-/// Returns the earliest possible time if no such change is known.
-fn last_real_change(row: &OpenRow) -> Wall {
+/// The time that separates a target's current gap from its earlier incidents. The gap cannot have
+/// begun before it, and an alert with an earlier start is about another incident.
+///
+/// Usually that is when a result or a pause last changed the target's state. For a permanent gap,
+/// it is the last recovery. It is the earliest possible time if no such change is known.
+fn last_incident_boundary(row: &OpenRow) -> Wall {
+    // A permanent gap has a cause that lasts until the config changes, such as a denied address. If
+    // it has interrupted an outage, nothing has recovered, so the two count as one incident.
     if row.status.permanent_gap_cause().is_some() {
-        // The status is `unknown` for a cause that lasts until the config changes, such as a denied
-        // address. Go back to when the target last became up or paused. If the gap has interrupted
-        // an outage, it then continues that alert, because nothing has recovered.
         return row.status.last_recovery();
     }
 
-    // Skip a change to `unknown` without a reason, because neither a result nor a pause caused it.
-    let mut transitions = row.status.recent.iter();
-    let last =
-        transitions.rfind(|change| change.to != State::Unknown || change.reason != Reason::None);
-    match last {
-        Some(last) => last.at,
+    let last_by_result_or_pause = row.status.recent.iter().rfind(|change| {
+        // Neither a result nor a pause causes a change to `unknown` without a reason.
+        let is_unexplained_unknown = change.to == State::Unknown && change.reason == Reason::None;
+        !is_unexplained_unknown
+    });
+    match last_by_result_or_pause {
+        Some(change) => change.at,
         // No result is known, so the gap may have begun at any time.
         None if row.status.state == State::Unknown => Wall(i64::MIN),
         None => row.status.since,

@@ -133,7 +133,12 @@ fn stored_warning_period(cx: &Context<'_>, slot: Slot) -> Option<u64> {
 }
 
 /// Selects the warning of one topic from a target's `stored` warnings.
-fn stored_warning(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> TopicWarning {
+fn warning_of_topic(
+    cx: &Context<'_>,
+    slot: Slot,
+    topic: Topic,
+    stored: &[Warning],
+) -> TopicWarning {
     let warning = stored.iter().find(|warning| match warning {
         Warning::Expiry(..) => topic == Topic::Expiry,
         Warning::Slow(..) => topic == Topic::Latency,
@@ -168,10 +173,13 @@ fn with_asset_name(
 
     // The warning may have been kept although this check saw another asset, or none. The name from
     // the check would then be wrong.
-    let has_seen_asset = probed.expiry.is_some()
-        && (probed.expiry == Some(expiry) || is_unrenewed_domain(cx, probed, expiry));
-    let is_first_check = !cx.active[probed.slot.index()].had_result;
-    let may_rename = stored_name.is_none() || is_first_check;
+    let has_seen_asset = probed.expiry.is_some_and(|seen| {
+        // A registry and a registrar may give slightly different dates for the same domain.
+        seen == expiry || is_unrenewed_domain(cx, probed, expiry)
+    });
+    // `had_result` is reset when the target comes to this node, and when its check changes.
+    let is_new_check_or_owner = !cx.active[probed.slot.index()].had_result;
+    let may_rename = stored_name.is_none() || is_new_check_or_owner;
     let name = if has_seen_asset && may_rename {
         probed.asset_name.as_ref()
     } else {
@@ -202,35 +210,43 @@ impl Incidents {
             self.recurrences.forget(slot);
         }
 
-        let stored_entry = self.warnings.get(cx.row(slot).name()).cloned();
-        let stored = stored_entry.as_deref().unwrap_or_default();
-        let ignores_stored = Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check;
-        let previous = if ignores_stored { &[] } else { stored };
-
-        let previous_expiry = stored_warning(cx, slot, Topic::Expiry, previous);
-        let expiry = self.next_expiry_warning(cx, probed, &previous_expiry);
-        let previous_latency = stored_warning(cx, slot, Topic::Latency, previous);
-        let latency = self.next_latency_warning(cx, probed, &previous_latency);
-
-        // The period is stored with an expiry warning, so that a later check can tell if it has
-        // changed.
-        let warning_period = match expiry.warning {
-            Some(Warning::Expiry(warned_expiry, ..)) => {
-                self.thresholds.warning_period(probed, warned_expiry.of)
-            }
-            _ => Duration::ZERO,
+        let stored = self.warnings.get(cx.row(slot).name()).cloned();
+        let stored = stored.as_deref().unwrap_or_default();
+        let forgets_stored = Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check;
+        let (stored_expiry, stored_latency) = if forgets_stored {
+            (TopicWarning::default(), TopicWarning::default())
+        } else {
+            (
+                warning_of_topic(cx, slot, Topic::Expiry, stored),
+                warning_of_topic(cx, slot, Topic::Latency, stored),
+            )
         };
+
+        let expiry = self.next_expiry_warning(cx, probed, &stored_expiry);
+        let latency = self.next_latency_warning(cx, probed, &stored_latency);
         let container = probed.container.as_deref();
         let mut warnings = Vec::from_iter(expiry.warning.into_iter().chain(latency.warning));
         warnings.extend(containers::warnings(container, stored, cx.wall()));
 
         let is_stuck = Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
         if warnings != stored && !is_stuck {
+            let warning_period = self.period_of_expiry_warning(probed, &warnings);
             let recurring_expiry = expiry.is_recurring.then_some(Topic::Expiry);
             let recurring_latency = latency.is_recurring.then_some(Topic::Latency);
             let recurring = recurring_expiry.into_iter().chain(recurring_latency);
             self.write_warnings(cx, slot, &warnings, warning_period, recurring);
         }
+    }
+
+    /// The warning period that applies to the expiry warning among `warnings`. Zero if there is no
+    /// such warning.
+    fn period_of_expiry_warning(&self, probed: &Probed, warnings: &[Warning]) -> Duration {
+        for warning in warnings {
+            if let Warning::Expiry(Expiry { of: asset, .. }, ..) = warning {
+                return self.thresholds.warning_period(probed, *asset);
+            }
+        }
+        Duration::ZERO
     }
 
     /// Whether a check may begin a warning, or there is any warning that it could end or count
@@ -252,6 +268,9 @@ impl Incidents {
 
     /// Stores a target's warnings with the warning period and the topics that are recurring.
     /// Deletes the entry if there are no warnings.
+    ///
+    /// If a later check finds that the same expiry calls for no warning, the stored period tells it
+    /// whether the period was shortened, or its clock is merely behind.
     fn write_warnings(
         &mut self,
         cx: &mut Context<'_>,
@@ -271,7 +290,8 @@ impl Incidents {
         self.write_entry(cx, Key::Warnings(cx.row(slot).shared_name()), value);
     }
 
-    /// The target's expiry warning after this check.
+    /// Counts a check, and returns the target's expiry warning after it. That is the one that the
+    /// check calls for, except that a recurring warning stays until it has had enough clean checks.
     fn next_expiry_warning(
         &mut self,
         cx: &Context<'_>,
@@ -283,11 +303,12 @@ impl Incidents {
             .map(|warning| with_asset_name(cx, probed, warning, stored.warning.as_ref()));
         let is_clean = match stored.warning {
             Some(Warning::Expiry(warned_expiry, ..)) => self.is_renewed(cx, probed, warned_expiry),
+            // Clean checks matter only for ending a stored warning.
             _ => false,
         };
         let found = Assessment { warning, is_clean };
         self.recurrences
-            .count_check(probed, Topic::Expiry, stored, found)
+            .apply_check(probed, Topic::Expiry, stored, found)
     }
 
     /// Whether a check shows that the asset with `warned_expiry` has been renewed. Always false if
@@ -303,27 +324,32 @@ impl Incidents {
                 .is_zero()
     }
 
-    /// Counts a check, and returns the target's latency warning after it. A streak of slow or fast
-    /// checks proposes the warning, but a recurring one stays until it has had enough clean checks.
+    /// Counts a check, and returns the target's latency warning after it. A streak of slow checks
+    /// begins the warning, and a streak of fast ones ends it. A recurring warning stays until it
+    /// has had enough clean checks.
     fn next_latency_warning(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
         stored: &TopicWarning,
     ) -> TopicWarning {
+        let found = Assessment {
+            warning: self.latency_warning_by_streak(cx, probed, stored.warning.clone()),
+            is_clean: self.has_passed_within_limit(probed),
+        };
+        self.recurrences
+            .apply_check(probed, Topic::Latency, stored, found)
+    }
+
+    /// Whether a check has passed within the target's latency limit. False if it has no limit.
+    fn has_passed_within_limit(&self, probed: &Probed) -> bool {
         let threshold = self.thresholds.0.get(&probed.slot);
         let limit = threshold.and_then(|threshold| threshold.latency);
         // `late` is how long this node stalled during the probe, which does not count against the
         // target.
         let took = probed.latency.map(|took| took.saturating_sub(probed.late));
         let is_fast = took.zip(limit).is_some_and(|(took, limit)| took <= limit);
-
-        let found = Assessment {
-            warning: self.latency_warning_by_streak(cx, probed, stored.warning.clone()),
-            is_clean: probed.result == CheckResult::Passed && is_fast,
-        };
-        self.recurrences
-            .count_check(probed, Topic::Latency, stored, found)
+        probed.result == CheckResult::Passed && is_fast
     }
 
     /// The expiry warning that a check calls for, regardless of recurrence. `None` means no
@@ -351,7 +377,7 @@ impl Incidents {
         // Find the expiry that this check has seen, and the warning that it calls for by itself. An
         // unrenewed domain keeps its stored date, so that a slightly different one is not taken for
         // a new expiry.
-        let seen = match stored {
+        let seen_expiry = match stored {
             Some(Warning::Expiry(warned_expiry, ..))
                 if is_unrenewed_domain(cx, probed, warned_expiry) =>
             {
@@ -359,31 +385,62 @@ impl Incidents {
             }
             _ => probed.expiry,
         };
-        let warning_period = |expiry: Expiry| self.thresholds.warning_period(probed, expiry.of);
-        let found = seen.and_then(|seen| Warning::of_expiry(seen, cx.wall(), warning_period(seen)));
+        let new_warning = seen_expiry.and_then(|expiry| {
+            let period = self.thresholds.warning_period(probed, expiry.of);
+            Warning::of_expiry(expiry, cx.wall(), period)
+        });
 
-        let Some(Warning::Expiry(warned_expiry, stored_steps, _)) = stored else {
-            return found;
-        };
-        let is_replaced = if warning_period(warned_expiry).is_zero() {
-            // The warning was turned off, so it ends even if the check did not reach the certificate.
-            true
-        } else if seen != Some(warned_expiry) {
-            // The check saw a different expiry, or none. Replace the warning if the check passed,
-            // or if the new expiry is sooner. A failed check proves no renewal, because it may not
-            // have reached the old certificate.
-            probed.result == CheckResult::Passed
-                || seen.is_some_and(|seen| seen.at < warned_expiry.at)
-        } else if let Some(Warning::Expiry(_, found_steps, _)) = found {
-            // The same expiry is replaced only when its warning has reached a further step.
-            found_steps > stored_steps
+        if self.keeps_expiry_warning(
+            cx,
+            probed,
+            stored.as_ref(),
+            seen_expiry,
+            new_warning.as_ref(),
+        ) {
+            stored
         } else {
-            // The expiry is unchanged, but no longer causes a warning. Either the warning period
-            // was shortened, which ends the warning, or this node's clock is behind that of the
-            // node that raised it, which must not.
-            stored_warning_period(cx, probed.slot) != Some(micros(warning_period(warned_expiry)))
+            new_warning
+        }
+    }
+
+    /// Whether a `stored` expiry warning stays as it is, after a check that has seen `seen_expiry`
+    /// and by itself calls for `new_warning`. False if there is no stored one.
+    fn keeps_expiry_warning(
+        &self,
+        cx: &Context<'_>,
+        probed: &Probed,
+        stored: Option<&Warning>,
+        seen_expiry: Option<Expiry>,
+        new_warning: Option<&Warning>,
+    ) -> bool {
+        let Some(&Warning::Expiry(warned_expiry, stored_steps, _)) = stored else {
+            return false;
         };
-        if is_replaced { found } else { stored }
+
+        // A warning that was turned off ends, even if the check did not reach the certificate.
+        let period = self.thresholds.warning_period(probed, warned_expiry.of);
+        if period.is_zero() {
+            return false;
+        }
+
+        // The check saw a different expiry, or none. A check that did not pass proves no renewal,
+        // because it may not have reached the old certificate. It counts only if its expiry is
+        // sooner.
+        if seen_expiry != Some(warned_expiry) {
+            let has_passed = probed.result == CheckResult::Passed;
+            let is_sooner = seen_expiry.is_some_and(|seen| seen.at < warned_expiry.at);
+            return !has_passed && !is_sooner;
+        }
+
+        // A warning about the same expiry stays until it reaches a further step.
+        if let Some(&Warning::Expiry(_, new_steps, _)) = new_warning {
+            return new_steps <= stored_steps;
+        }
+
+        // The same expiry no longer calls for a warning. If the period is unchanged, this node's
+        // clock is merely behind that of the node that raised the warning, so it stays.
+        let period_when_raised = stored_warning_period(cx, probed.slot);
+        period_when_raised == Some(micros(period))
     }
 
     /// Counts a check towards the streak of slow or fast ones, and returns the latency warning

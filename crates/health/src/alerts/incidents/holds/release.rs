@@ -26,6 +26,7 @@ use super::suppressions::End;
 use super::{Effect, Holds, Sources};
 use crate::alerts::after;
 use crate::context::Context;
+use crate::heartbeats::Runs;
 use crate::targets::{OpenRow, Role};
 use crate::timing::{RECHECK, RESTART, RETRY_AFTER};
 use crate::verdicts::Verdicts;
@@ -67,6 +68,15 @@ enum Wait {
 fn rise_time(row: &OpenRow) -> Duration {
     let definition = &row.definition;
     definition.interval * u32::from(definition.rule.rise) + definition.timeout + RESTART
+}
+
+/// Whether a job's hold has proved to be needless: the job did report before the end, and its
+/// `status` has only now caught up.
+fn is_hold_needless(hold: &Hold, runs: &Runs, status: &Status) -> bool {
+    let has_missed_nothing = status.state == State::Up && runs.due > hold.end;
+    // If the owner has announced a wait, this node would only join it again.
+    let is_wait_announced = status.resumed.is_some();
+    has_missed_nothing && !is_wait_announced
 }
 
 /// Whether this node should check a target that has been on hold `since` this time ahead of its
@@ -126,8 +136,8 @@ impl Hold {
         }
     }
 
-    /// Whether the awaited run was due during the outage of a dependency that has now recovered.
-    pub(super) fn was_spoiled_by(&self, end: &End, grace: Duration) -> bool {
+    /// Whether the awaited run was due during the outage of a dependency, whose recovery is `end`.
+    pub(super) fn awaited_run_during(&self, end: &End, grace: Duration) -> bool {
         let during = end.from..=after(end.at, grace);
         end.is_recovery && matches!(self.wait, Wait::Run(deadline) if during.contains(&deadline))
     }
@@ -135,7 +145,17 @@ impl Hold {
     /// Whether the wait that the owner has reported in `resumed` takes the place of this one. The
     /// owner decides, unless this is a renewal and `resumed` still shows the wait before it.
     fn is_replaced_by(&self, resumed: Wall) -> bool {
-        self.end < resumed || (self.end > resumed && !self.is_renewal)
+        let is_same_wait = resumed == self.end;
+        !is_same_wait && !self.renews(resumed)
+    }
+
+    /// Whether this is a *renewal*, a job's second wait, and `resumed` is from a wait before it.
+    fn renews(&self, resumed: Wall) -> bool {
+        self.is_renewal && resumed < self.end
+    }
+
+    pub(super) const fn is_released(&self) -> bool {
+        !self.blocks_alert
     }
 
     pub(super) const fn is_for_run(&self) -> bool {
@@ -184,47 +204,62 @@ impl Holds {
         }
     }
 
-    /// Applies what the owner has written to the target's status. A hold that waits for a check
-    /// ends if the status has the answer. For a job, this node begins the same wait for a run as
-    /// the owner.
+    /// Applies what the owner has written to the target's status. A hold that waits for a check is
+    /// removed if the status has the answer. For a job, this node joins the owner's wait for a run.
     pub(super) fn follow_owner_status(
         &mut self,
         cx: &Context<'_>,
         sources: &Sources<'_>,
         row: &OpenRow,
     ) {
-        let slot = row.slot;
-        let status = &row.status;
-        let hold = self.holds.get(&slot).copied();
-
+        let hold = self.holds.get(&row.slot);
         if let Some(hold) = hold
             && let Wait::Check {
                 earliest_report, ..
             } = hold.wait
         {
-            let is_over = if row.is_outage() {
-                // The owner has confirmed the outage, or this outage began after the end.
-                status.resumed >= Some(earliest_report) || status.since >= hold.end
-            } else {
-                // The target has recovered, unless it has a gap.
-                !self.gap_starts.contains_key(&slot)
-            };
-            if is_over {
-                self.end_hold(slot);
+            if self.is_check_answered(row, hold.end, earliest_report) {
+                self.end_hold(row.slot);
             }
-            return;
+        } else {
+            self.join_wait_for_run(cx, sources, row);
         }
+    }
 
-        // For a job, `resumed` means that the owner waits for the first run after that time. Join
-        // that wait, unless this node already has it or a newer one. A target that is no job has no
-        // deadline.
-        if let Some(end) = status.resumed
-            && hold.is_none_or(|hold| hold.is_replaced_by(end))
-            && let Some(deadline) = sources.jobs.deadline_after(cx, slot, end)
+    /// Whether `row` shows how a target has fared since `end`, so that its hold need not wait for a
+    /// check any longer.
+    ///
+    /// The owner confirms an outage by setting `resumed` to its own time of the end. That can be
+    /// before this node's `end`, if each node has dated the end when it learned of it. So any
+    /// `resumed` from `earliest_report` on counts.
+    fn is_check_answered(&self, row: &OpenRow, end: Wall, earliest_report: Wall) -> bool {
+        if row.is_outage() {
+            let is_confirmed = row.status.resumed.is_some_and(|at| at >= earliest_report);
+            let is_new_outage = row.status.since >= end;
+            is_confirmed || is_new_outage
+        } else {
+            // The target has recovered, unless it has a gap.
+            !self.gap_starts.contains_key(&row.slot)
+        }
+    }
+
+    /// Begins the same wait for a job's next run as its owner, if the status announces one. For a
+    /// job, `resumed` means that the owner waits for the first run after that time. Does nothing
+    /// for a target that is no job, because `deadline_after` finds no deadline for it.
+    fn join_wait_for_run(&mut self, cx: &Context<'_>, sources: &Sources<'_>, row: &OpenRow) {
+        let slot = row.slot;
+        let Some(resumed) = row.status.resumed else {
+            return;
+        };
+
+        // The owner's wait replaces any other that this node has, except for a renewal of it.
+        let own_wait = self.holds.get(&slot);
+        if own_wait.is_none_or(|hold| hold.is_replaced_by(resumed))
+            && let Some(deadline) = sources.jobs.deadline_after(cx, slot, resumed)
         {
             // The owner shows an excused job as `unknown` instead of down.
-            let is_excused = status.state == State::Unknown && !row.is_outage();
-            self.begin_hold(slot, Hold::for_run(cx, end, deadline, is_excused));
+            let is_excused = row.status.state == State::Unknown && !row.is_outage();
+            self.begin_hold(slot, Hold::for_run(cx, resumed, deadline, is_excused));
         }
     }
 
@@ -246,6 +281,9 @@ impl Holds {
     /// Advances a hold that has waited for a failed check `since` this time. Gives up the wait if
     /// no node can check the target. Otherwise, looks whether the answer has arrived, and requests
     /// an early check if not.
+    ///
+    /// A check that fails on this node is not handled here, but in [`Self::check_failed`]. That is
+    /// where the owner of an ordinary target confirms the outage.
     fn await_check(&mut self, cx: &Context<'_>, sources: &Sources<'_>, slot: Slot, since: Time) {
         let verdicts = sources.verdicts;
         let row = cx.row(slot);
@@ -268,11 +306,20 @@ impl Holds {
 
         let is_checked_per_zone = !verdicts.overalls().zone_checks(slot).is_empty();
         if is_checked_per_zone {
+            // The per-zone checks have holds of their own, and the owner combines their answers.
             if cx.owns(slot) && self.zones_confirm_outage(cx, verdicts, slot) {
                 self.confirm(cx, slot);
             }
-        } else if !cx.owns(slot) && row.is_outage() && verdicts.has_result(cx, slot, Some(since)) {
-            // The owner has checked the target since the end, and it is still down.
+            return;
+        }
+
+        // A peer that owns the target usually answers through `resumed`, but one on an older
+        // release does not. It is also enough that it has checked the target since the end, and
+        // that the outage continues.
+        let is_owned_by_peer = !cx.owns(slot);
+        let is_confirmed_by_peer =
+            is_owned_by_peer && row.is_outage() && verdicts.has_result(cx, slot, Some(since));
+        if is_confirmed_by_peer {
             self.end_hold(slot);
         } else if needs_early_check(cx, slot, since) {
             self.effects.push_back(Effect::CheckSoon(slot));
@@ -306,61 +353,56 @@ impl Holds {
             return self.end_hold(slot);
         };
         let row = cx.row(slot);
-        let wall = cx.wall();
-        let status = sources.verdicts.newest_of(row, cx.cluster);
+        // `row` has the status that is in effect. This one may be ahead of it, because it includes
+        // writes that are not on disk yet.
+        let newest = sources.verdicts.newest_of(row, cx.cluster);
 
         let has_run_since_end = runs.last > hold.end;
         if !has_run_since_end {
-            // The run is still to come, so hold the alert up to the deadline.
-            let is_waiting = crate::heartbeats::is_waiting(wall, hold.end, deadline);
+            let is_waiting = crate::heartbeats::is_waiting(cx.wall(), hold.end, deadline);
             self.set_blocks_alert(slot, is_waiting);
-
-            // The hold may have been unnecessary: the job did report before the end, and its status
-            // has only now caught up.
-            let has_missed_nothing =
-                status.state == State::Up && runs.due > hold.end && status.resumed.is_none();
-            if has_missed_nothing {
+            if is_hold_needless(&hold, &runs, &newest) {
                 self.end_hold(slot);
             } else if is_waiting && cx.owns(slot) {
-                self.announce_wait(slot, hold, &status);
+                self.announce_wait(slot, hold, &newest);
             }
-            return;
+        } else if runs.has_failed {
+            self.release(slot);
+        } else if row.state() == State::Up {
+            self.finish_wait(cx, slot, &newest);
+        } else {
+            // The run has succeeded, but the owner needs a few checks to mark the job as up. Hold
+            // the alert for that long, unless the state has changed since the run.
+            let is_state_from_before_run = row.since() < runs.last;
+            let is_rising =
+                is_state_from_before_run && cx.wall() < after(runs.last, rise_time(&row.open()));
+            self.set_blocks_alert(slot, is_rising);
         }
+    }
 
-        // The job has succeeded and is up. The hold must stay until the owner has cleared
-        // `resumed`, or this node would take that for a new wait.
-        let has_succeeded = !runs.has_failed;
-        if has_succeeded && row.state() == State::Up {
-            match status.resumed {
-                Some(_) if cx.owns(slot) => self.effects.push_back(Effect::SetResumed(slot, None)),
-                Some(_) => self.release(slot),
-                None => self.end_hold(slot),
-            }
-            return;
+    /// Winds up the hold of a job that has succeeded and is up. The hold must stay until the owner
+    /// has cleared `resumed`, or this node would take that for a new wait.
+    fn finish_wait(&mut self, cx: &Context<'_>, slot: Slot, status: &Status) {
+        match status.resumed {
+            Some(_) if cx.owns(slot) => self.effects.push_back(Effect::SetResumed(slot, None)),
+            Some(_) => self.release(slot),
+            None => self.end_hold(slot),
         }
-
-        // Either the run has failed, which releases the alert, or it has succeeded but the job is
-        // not marked as up yet. That takes the owner a few checks, so hold the alert for that long.
-        let is_rising = has_succeeded
-            && row.since() < runs.last
-            && wall < after(runs.last, rise_time(&row.open()));
-        self.set_blocks_alert(slot, is_rising);
     }
 
     /// Requests the write that tells the other nodes of the wait for a job's run, unless `status`
     /// shows it already. Only for a job that this node owns.
     fn announce_wait(&mut self, slot: Slot, hold: Hold, status: &Status) {
-        // The status may have no end yet, or that of the wait which this one renews.
-        let lacks_end = status
-            .resumed
-            .is_none_or(|at| hold.is_renewal && at < hold.end);
+        // `resumed` announces the wait. A job gets only one wait until it succeeds, so a value that
+        // is there already stays, unless this hold renews that wait.
+        let needs_resumed = status.resumed.is_none_or(|resumed| hold.renews(resumed));
         // An excused job is shown as `unknown` instead of down.
         let shows_excuse = status.state == State::Unknown && !status.is_outage();
-        let needs_excuse = hold.is_excused && (lacks_end || !shows_excuse);
 
-        if needs_excuse {
+        if hold.is_excused && (needs_resumed || !shows_excuse) {
+            // This write sets both the state and `resumed`.
             self.effects.push_back(Effect::Excuse(slot, hold.end));
-        } else if lacks_end {
+        } else if needs_resumed {
             self.effects
                 .push_back(Effect::SetResumed(slot, Some(hold.end)));
         }

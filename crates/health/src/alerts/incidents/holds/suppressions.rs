@@ -132,9 +132,14 @@ impl Suppressions {
         self.ended.retain(|(end, _)| is_recent(end.at, wall));
 
         // Find the suppressions that are active now.
-        let was_active = std::mem::take(&mut self.active);
-        let was_active_since = std::mem::take(&mut self.active_since);
-        self.refill_active(alerts, now, wall, &was_active_since);
+        let active = self.find_active(alerts, now, wall);
+        let active_since = self.starts_of(&active);
+        self.elapses_at = active
+            .iter()
+            .filter_map(|suppression| alerts.elapses_at(suppression))
+            .min();
+        let was_active = std::mem::replace(&mut self.active, active);
+        let was_active_since = std::mem::replace(&mut self.active_since, active_since);
 
         // Record the ends. All nodes know a scheduled one, but each learns of an early one at its
         // own time.
@@ -159,27 +164,15 @@ impl Suppressions {
         has_ended
     }
 
-    /// Fills the emptied `active` and `active_since`, and notes when the first of those
-    /// suppressions elapses.
-    fn refill_active(
-        &mut self,
-        alerts: &Alerts,
-        now: Time,
-        wall: Wall,
-        was_active_since: &BTreeMap<Arc<str>, Wall>,
-    ) {
-        self.active = self.find_active(alerts, now, wall);
-        self.elapses_at = self
-            .active
-            .iter()
-            .filter_map(|suppression| alerts.elapses_at(suppression))
-            .min();
-        for suppression in &self.active {
-            self.active_since.insert(
-                Arc::clone(&suppression.id),
-                start_of(suppression, was_active_since),
-            );
+    /// By name, since when each of the suppressions in `active` has been active. One that was
+    /// active at the last update keeps its start, even if an edit has moved that to a later time.
+    fn starts_of(&self, active: &[Arc<Silence>]) -> BTreeMap<Arc<str>, Wall> {
+        let mut starts = BTreeMap::new();
+        for suppression in active {
+            let start = start_of(suppression, &self.active_since);
+            starts.insert(Arc::clone(&suppression.id), start);
         }
+        starts
     }
 
     /// Whether no suppression can have begun or ended since the last update.
@@ -209,9 +202,8 @@ impl Suppressions {
 
     /// The suppressions that have recently expired, and whose ends are not recorded yet.
     fn newly_expired(&self, wall: Wall) -> Vec<Arc<Silence>> {
-        // Only an end with an agreed time counts as recorded. A silence that has elapsed early on
-        // this node thus ends a second time when it expires, so that this node also has the end
-        // that the other nodes know.
+        // Ignore the ends that this node has dated itself. The scheduled end of such a suppression
+        // is then recorded as well, so that this node holds alerts from the same time as its peers.
         let recorded: BTreeSet<_> = self
             .ended
             .iter()
