@@ -227,7 +227,10 @@ impl Store {
 
         // Report the key in both cases: even a superseded write may have removed other entries.
         self.outputs.push_back(Output::Changed(write.key));
-        self.await_confirmation(dot.seq);
+
+        if self.is_own(dot.slot) {
+            self.await_confirmation(dot.seq);
+        }
     }
 
     /// Records that the local write `dot` is on disk, so that this node may report it to peers.

@@ -265,7 +265,8 @@ impl Driver {
         self.report_load(&[]);
         self.warn_about_restart_settings(&config);
 
-        // This only stores the file's sections, which are applied at the end.
+        // This stores the file's sections and publishes the running config. The sections take
+        // effect at the end.
         self.load_sections(LocalFile::of(&config));
 
         let settings = Settings::of(&config);

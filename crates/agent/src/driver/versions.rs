@@ -69,8 +69,7 @@ impl Driver {
     /// This is a sample, which can miss a target that is too new.
     fn sample_targets(&self) -> Vec<Arc<Definition>> {
         // A target whose `from` restricts it to some zones may have only older members there, so
-        // that no node checks it. The first such target stands for all, because a member that lacks
-        // `from` can decode none of them.
+        // that no node checks it. Only the first such target is sampled.
         let start_after = None;
         let mut all_targets = self.node.view().rows(start_after);
         let first_with_from = all_targets

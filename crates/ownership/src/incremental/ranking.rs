@@ -323,9 +323,7 @@ impl Ownership {
 
         // Any other newcomer must beat the highest of the three costs. Because of the zones, that
         // is not always the third owner's.
-        let cost_to_beat = self
-            .highest_cost(key, owners)
-            .expect("the target has three owners");
+        let cost_to_beat = self.highest_cost(key, owners).unwrap_or(ANY_COST);
 
         newcomers.iter().any(|&newcomer| {
             // `contenders` has the same indexes as `members`, and holds what ranking needs of each.
