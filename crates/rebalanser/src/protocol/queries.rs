@@ -131,8 +131,8 @@ impl View {
         let planner: Balance = match balancing {
             Balancing::EvenOut => even_out,
             Balancing::KeepInPlace => {
-                // Members are being replaced, so first give the resources of each departing member
-                // to a new one.
+                // A deploy may be in progress, so first give the resources of each departing
+                // member to a new one, if there is one.
                 self.pass_shares_to_successors(candidates, &mut current);
                 adopt
             }

@@ -92,7 +92,7 @@ impl Member {
             // Of several members that try to take the lock, only the first finds it unchanged.
             if !self.config.has_test_defect(Defect::TakesUnseen) {
                 let revision = lock.map(|lock| lock.revision);
-                write.require(self.unchanged(&id, revision));
+                write.compares.push(self.unchanged(&id, revision));
             }
 
             // The view may be stale, so the registry must confirm that the last holder is gone.

@@ -40,8 +40,8 @@ impl Member {
         let now = self.now.long;
         self.retry_at = now + self.timing.retry_delay;
 
-        // Each error halves the batch size. If the size was 1 even before this error, the write
-        // tried to acquire a single lock. Postpone that lock for a TTL, so that it does not keep
+        // `record_rejection` below halves the batch size. If the size is 1 already, a failed
+        // acquisition was for a single lock. Postpone that lock for a TTL, so that it does not keep
         // other locks from being acquired.
         let was_smallest_batch = self.batch_size() == 1;
         if was_smallest_batch && let Purpose::Acquire(names) = purpose {

@@ -322,7 +322,6 @@ impl Member {
         self.work.awaiting_ready_since.remove(name);
 
         // Keep the delay of restarts only if this member is to acquire the lock again right away.
-        // Dropping it too often is harmless, because the work then only restarts sooner.
         if planned_owner != PlannedOwner::ThisMember {
             self.work.unexpected_ends.remove(name);
             self.work.held_back_until.remove(name);

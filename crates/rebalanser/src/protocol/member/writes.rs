@@ -85,8 +85,8 @@ impl Member {
         if self.retry_at > now {
             return Some(self.retry_at);
         }
-        // A joining member without a heartbeat writes nothing until its read of the group is
-        // answered. That needs no timer.
+        // A joining member that has not written a heartbeat yet, and has no failed write to retry,
+        // is waiting for the response to a read. That needs no timer.
         let awaits_first_read = !self.has_joined() && !self.sequencer.has_heartbeat();
         if awaits_first_read {
             return None;
