@@ -493,8 +493,8 @@ fn alert_deadline(subject: &Subject, cause_began: Wall, became_due: Wall, delay:
     };
 
     // `down_within` allows for long timeouts. But targets that fail in the same way go down within
-    // one interval of each other, so a longer wait would be useless. Any alert may wait for
-    // `OVERDUE`, so there is no need to cut a wait shorter than that.
+    // one interval of each other, so a longer wait would be useless. That limit is never
+    // shorter than `OVERDUE`.
     let longest_wait = (subject.interval + GATHER).max(OVERDUE);
     expected_by.min(after(became_due, longest_wait))
 }

@@ -520,7 +520,8 @@ impl Verdicts {
         };
 
         // `evaluate` records the failure, and judges it by what the uplink already knows. It resets
-        // `responses_in_silence`, unless that shows the target to be independent of the witnesses.
+        // `responses_in_silence` if that is too low to show that the target is independent of the
+        // witnesses, or if the path is lossy.
         let proof = self
             .uplink
             .evaluate(cx.now, &attempt, &mut active.responses_in_silence);
@@ -803,7 +804,7 @@ impl Verdicts {
             has_expired(cx.now, attempt, probed)
         });
         for (slot, (attempt, probed)) in Vec::from_iter(expired) {
-            // The test has not finished. If some witness has missed no response in it so far, the
+            // The test has not finished. If a witness has responded to every attempt so far, the
             // path works and is only slow, so the failure counts.
             let is_only_slow = {
                 let mut awaited_paths = self.uplink.judges(&attempt);
@@ -824,8 +825,7 @@ impl Verdicts {
         let mut tests_needed = BTreeSet::new();
         for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
             let (attempt, _) = self.unproven[&slot];
-            // `evaluate` resets this count, unless it shows the target to be independent of the
-            // witnesses.
+            // `evaluate` may reset this count, as in `seek_proof`.
             let responses = &mut cx.active[slot.index()].responses_in_silence;
             let proof = self.uplink.evaluate(cx.now, &attempt, responses);
 

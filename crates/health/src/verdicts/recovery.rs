@@ -49,9 +49,8 @@ fn can_any_node_end_outage(row: &Row, entry: &StatusEntry) -> bool {
         return true;
     }
 
-    // One node of a two-node cluster has declared the outage without the vote of the other. The
-    // two were out of contact, so no vote shows that they see the target differently, and the
-    // failure may have been due to the same loss of contact.
+    // One node of a two-node cluster has declared the outage without the vote of the other, so no
+    // vote shows that the two see the target differently.
     if entry.sole_voter().is_some() {
         return true;
     }

@@ -158,9 +158,9 @@ impl Verdicts {
     /// counted. There are three cases:
     ///
     /// - The result confirms the status or makes the target up, or the target has an outage. The
-    ///   gap ends, which includes taking the target back if this node has yielded it.
-    /// - It is any other pass, or this node's second verdict as a standby. The target is taken
-    ///   back, but the gap stays.
+    ///   gap ends, and a yielded target is taken back if [`Self::end_yield_if_able`] allows that.
+    /// - It is any other pass, or this node's second verdict as a standby. The target is taken back
+    ///   on the same condition, but the gap stays.
     /// - It is any other failure. The gap stays, or its alert would be resolved before the alert
     ///   about the outage is raised.
     ///

@@ -387,7 +387,7 @@ impl Verdicts {
         }
 
         // The decision may change if the round reviews a `down` that one node has declared alone,
-        // or if a minority of passes refutes the failure.
+        // or if passes refute the failure without a majority.
         let decision = self.adjust_decision(cx, vote_round, decision);
 
         // A timeout may be the fault of this node's own network, which the votes can reveal.
