@@ -257,8 +257,7 @@ pub(crate) fn explain(
     row: &Row,
     active: &ActiveCheck,
 ) -> Explanation {
-    // For a target without a role, `active` is only an empty placeholder.
-    let is_checked_here = active.role != Role::None;
+    let is_checked_here = active.is_live;
     if !is_checked_here {
         return Explanation {
             state: row.state(),
@@ -269,7 +268,7 @@ pub(crate) fn explain(
     // The phase is the offset of the target's due times within its interval.
     let phase = phase(row.name(), row.probe_tag(), active.interval);
     let next = next_due(clock.node(now), active.interval, phase);
-    let is_scheduled = active.counters.state != State::Paused;
+    let is_scheduled = active.counters.state != State::Paused && active.role != Role::None;
     Explanation {
         state: active.counters.state,
         failures: active.counters.failures,

@@ -175,11 +175,11 @@ impl Node {
             match effect {
                 Effect::Changed(slot) => self.incidents.touch(slot),
                 Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
-                // The owner has acted on the end of a window, for example by seeing a check fail
-                // after it. It tells the other nodes by writing that end to the field `resumed` of
-                // the status. `None` clears the field.
-                Effect::SetResumed(slot, window_end) if self.owns(slot) => {
-                    self.with_verdicts(|verdicts, cx| verdicts.set_resumed(cx, slot, window_end))
+                // The owner has acted on the end of a silence, a window or a dependency's outage,
+                // for example by seeing a check fail after it. It tells the other nodes by writing
+                // that end to the field `resumed` of the status. `None` clears the field.
+                Effect::SetResumed(slot, end) if self.owns(slot) => {
+                    self.with_verdicts(|verdicts, cx| verdicts.set_resumed(cx, slot, end))
                 }
                 // The target has been deleted or handed over since the effect was queued.
                 Effect::SetResumed(..) => {}

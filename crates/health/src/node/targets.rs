@@ -130,18 +130,18 @@ impl Node {
         old: Option<&Definition>,
         new: Option<&Definition>,
     ) {
-        self.unmask(slot);
-
         let old_from = old.and_then(|definition| definition.from.as_ref());
         let new_from = new.and_then(|definition| definition.from.as_ref());
-        if old_from == new_from {
-            return;
-        }
+        let have_zones_changed = old_from != new_from;
 
         let is_redefined = old.is_some() && new.is_some();
-        if is_redefined {
+        if have_zones_changed && is_redefined {
             // From now on, only the new zones decide when an open outage ends.
             self.incidents.relocate(slot, name);
+        }
+        self.unmask(slot);
+        if !have_zones_changed {
+            return;
         }
 
         // Update the index of zones, and let only the nodes of the new zones own the target.

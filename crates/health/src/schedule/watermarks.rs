@@ -171,9 +171,8 @@ pub(crate) fn update_checksum(cx: &mut Context<'_>, slot: Slot, owned: Owned) ->
     let assignments = &mut cx.freshness.assignments;
     let owner_name = assignments.names().get(usize::from(owner_index));
     let ignores_foreign_by_injected_bug = Defect::WatermarkHoldsAtOnce.is_in(cx.defect);
-    let hash_if_foreign_to = |owner| row.foreign_to(owner);
     let foreign_status_hash = match owner_name {
-        Some(owner) if !ignores_foreign_by_injected_bug => hash_if_foreign_to(owner),
+        Some(owner) if !ignores_foreign_by_injected_bug => row.foreign_to(owner),
         _ => 0,
     };
     assignments.move_to_checksum(cx.now, slot, row.name(), checksum_key, foreign_status_hash)

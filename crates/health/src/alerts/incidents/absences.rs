@@ -79,8 +79,6 @@ impl Absence {
         let subject = Subject {
             // If the node's whole zone is lost, the alert about the zone suppresses this one.
             depends_on: lost_zone.collect(),
-            // The time that the node may need to be up again. The recovery of another node in the
-            // same group of alerts may wait this long, so that one message covers both.
             rises_in: RESTART,
             ..Subject::lost_node(name, self.since, description)
         };

@@ -123,7 +123,7 @@ struct Waits {
     /// The time that the target needs to be marked as down, plus `grace`.
     with_grace: Duration,
     /// The shortest wait, however long the target has already been without a result. For a domain,
-    /// it usually exceeds `with_grace`.
+    /// it may exceed `with_grace`.
     least: Duration,
     /// The wait after which the gap may join another one.
     to_join: Duration,

@@ -508,8 +508,9 @@ impl Incidents {
             .then(|| watch.needs_check_since().unwrap_or(cx.now));
         let has_result = cause.is_none() && verdicts.has_result(cx, slot, learned_at);
         // A paused target gets no checks, so there is none to wait for.
-        let is_confirmed =
-            has_result || row.is_paused() || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
+        let is_confirmed = has_result
+            || cx.row(slot).is_paused()
+            || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
 
         let notified_start = self.alerts.notified_outage_start(row.name());
         // A target that is checked from each zone can turn `up` merely because healthy zones have
