@@ -17,37 +17,41 @@ use super::record::Name;
 pub(crate) type Released<'a> = BTreeMap<&'a Name, Vec<&'a Name>>;
 
 /// [`plan`](super::plan::plan) or [`adopt`](super::plan::adopt).
-pub(crate) type Balance = fn(&[Candidate], &Weights, &Assignments) -> Assignments;
+pub(crate) type BalanceFn = fn(&[Candidate], &Weights, &Assignments) -> Assignments;
 
-/// Computes the next plan as `balance` does. However, a resource is not given to a member on which its work
-/// kept failing, unless no other member can take the resource.
-pub(crate) fn plan_around(
-    balance: Balance,
+/// Computes the next plan as `balance` does. However, a resource is not given to a member on which
+/// its work kept failing, unless no other member can take the resource. `released` lists those
+/// members for each resource.
+pub(crate) fn plan_around_failures(
+    balance: BalanceFn,
     candidates: &[Candidate],
     weights: &Weights,
     current: &Assignments,
     released: &Released<'_>,
 ) -> Assignments {
+    // The draft holds the members' limits and the failures. It rates each plan, and each proposal
+    // starts from a copy of it.
     let empty_draft = DraftPlan::new(candidates, weights, released);
     let mut best = current.clone();
-    let mut best_cost = empty_draft.cost(current);
+    let mut best_flaws = empty_draft.flaws_of(current);
 
     // Failures or limits may forbid some moves of a proposal, so a further proposal may improve on
     // it. Repeating until nothing improves makes the result stable: planning again keeps it.
     loop {
-        let next = propose_plan(empty_draft.clone(), balance, candidates, &best);
-        let cost = empty_draft.cost(&next);
-        if cost >= best_cost {
+        let proposal = propose_plan(empty_draft.clone(), balance, candidates, &best);
+        let flaws = empty_draft.flaws_of(&proposal);
+        let is_improvement = flaws < best_flaws;
+        if !is_improvement {
             return best;
         }
-        best = next;
-        best_cost = cost;
+        best = proposal;
+        best_flaws = flaws;
     }
 }
 
-/// What is wrong with a plan, most important first.
+/// What is wrong with a plan. Plans are compared field by field, the most important first.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Cost {
+struct Flaws {
     /// Assignments of unknown resources, to unknown members, or beyond a member's limit.
     invalid: usize,
     unassigned: usize,
@@ -59,11 +63,12 @@ struct Cost {
     imbalance: u128,
 }
 
-/// Proposes the plan that follows `current`: balances the nominal owners, and then follows that
-/// result as far as failures and resource limits allow. `draft` must have no assignments yet.
+/// Proposes the next plan after `current`. First computes a balanced plan from the nominal owners,
+/// and then copies as much of it as failures and resource limits allow. `draft` must have no
+/// assignments yet.
 fn propose_plan(
     mut draft: DraftPlan<'_>,
-    balance: Balance,
+    balance: BalanceFn,
     candidates: &[Candidate],
     current: &Assignments,
 ) -> Assignments {
@@ -71,19 +76,19 @@ fn propose_plan(
 
     // Members may reach their resource limits, so first reserve room for the resources that stay in
     // place.
-    draft.keep_released_on_new_owner(current);
+    draft.keep_already_diverted(current);
     draft.keep_unmoved(current, &balanced);
 
-    // Each other resource goes where the balanced plan wants it, or else to any member that can
-    // take it. Resources that have an owner get the remaining room before new ones. Within a group,
-    // the balanced moves come first, so that no fallback takes the room that they need.
-    for priority_group in draft.priority_groups(current) {
-        draft.follow_balanced(&priority_group, &balanced);
-        for name in priority_group {
+    // Assign the other resources tier by tier, so that those with an owner get the remaining room
+    // before new ones.
+    for tier in draft.resources_by_priority(current) {
+        // Make the balanced moves first, so that the other resources cannot take their room.
+        draft.assign_as_balanced(&tier, &balanced);
+        for name in tier {
             draft.find_owner_if_unassigned(name, current.get(name));
         }
     }
-    draft.next
+    draft.assignments
 }
 
 /// What a member has in a draft, and what it may still take.
@@ -110,7 +115,7 @@ struct DraftPlan<'a> {
     loads: BTreeMap<&'a Name, Load>,
     /// The members that may receive resources. Full ones are removed before the list is used.
     takers: Vec<&'a Name>,
-    next: Assignments,
+    assignments: Assignments,
 }
 
 impl<'a> DraftPlan<'a> {
@@ -147,7 +152,7 @@ impl<'a> DraftPlan<'a> {
             released,
             loads,
             takers: open.map(|candidate| &candidate.name).collect(),
-            next: Assignments::new(),
+            assignments: Assignments::new(),
         }
     }
 
@@ -175,7 +180,7 @@ impl<'a> DraftPlan<'a> {
     }
 
     /// Lets resources that have already moved off a failing member keep their new owner.
-    fn keep_released_on_new_owner(&mut self, current: &Assignments) {
+    fn keep_already_diverted(&mut self, current: &Assignments) {
         for &name in self.released.keys() {
             if let Some(owner) = current.get(name)
                 && self.eligibility(owner) != Eligibility::Out
@@ -196,12 +201,12 @@ impl<'a> DraftPlan<'a> {
         }
     }
 
-    /// Groups the resources in the order in which they must be assigned.
+    /// Divides the resources into tiers, in the order in which they must be assigned.
     ///
     /// Resources that have an owner come before new ones. If an owned resource were left out of the plan, its
     /// work would keep running, and its owner could exceed its resource limit. Resources of open members come
     /// first, because only their places can be given to other resources.
-    fn priority_groups(&self, current: &Assignments) -> [Vec<&'a Name>; 3] {
+    fn resources_by_priority(&self, current: &Assignments) -> [Vec<&'a Name>; 3] {
         let mut of_open_members = Vec::new();
         let mut of_other_members = Vec::new();
         let mut unowned = Vec::new();
@@ -216,7 +221,7 @@ impl<'a> DraftPlan<'a> {
     }
 
     /// Offers each of these resources to its owner in the `balanced` plan, if that member may gain resources.
-    fn follow_balanced(&mut self, names: &[&Name], balanced: &Assignments) {
+    fn assign_as_balanced(&mut self, names: &[&Name], balanced: &Assignments) {
         for &name in names {
             if let Some(owner) = balanced.get(name)
                 && self.eligibility(owner) == Eligibility::Open
@@ -226,12 +231,11 @@ impl<'a> DraftPlan<'a> {
         }
     }
 
-    /// Rates any `plan` for these members and resources; a lower cost is better. The draft's own
-    /// assignments play no part.
-    fn cost(&self, plan: &Assignments) -> Cost {
-        let mut cost = Cost {
+    /// Rates any `plan` for these members and resources. The draft's own assignments play no part.
+    fn flaws_of(&self, plan: &Assignments) -> Flaws {
+        let mut flaws = Flaws {
             unassigned: self.weights.len(),
-            ..Cost::default()
+            ..Flaws::default()
         };
         let mut counts: BTreeMap<&Name, u64> = BTreeMap::new();
         let mut nominal_loads: BTreeMap<&Name, u128> = BTreeMap::new();
@@ -240,30 +244,30 @@ impl<'a> DraftPlan<'a> {
             let (Some(&weight), Some(load)) = (self.weights.get(name), self.loads.get(owner))
             else {
                 // The resource or its owner no longer exists.
-                cost.invalid += 1;
+                flaws.invalid += 1;
                 continue;
             };
-            cost.unassigned -= 1;
+            flaws.unassigned -= 1;
 
             let count = counts.entry(owner).or_default();
             *count += 1;
             let exceeds_limit = *count > load.max_resources;
             if exceeds_limit {
-                cost.invalid += 1;
+                flaws.invalid += 1;
             }
             if load.eligibility == Eligibility::Out {
-                cost.on_out_members += 1;
+                flaws.on_out_members += 1;
             }
             if self.has_released(name, owner) {
-                cost.on_failing += 1;
+                flaws.on_failing += 1;
             }
 
             let nominal_owner = self.first_to_release(name).unwrap_or(owner);
             *nominal_loads.entry(nominal_owner).or_default() += u128::from(weight.max(1));
         }
 
-        cost.imbalance = self.imbalance(nominal_loads);
-        cost
+        flaws.imbalance = self.imbalance(nominal_loads);
+        flaws
     }
 
     /// Sums the squared loads, each divided by its member's share. The sum is smallest if the loads
@@ -294,47 +298,47 @@ impl<'a> DraftPlan<'a> {
     fn place(&mut self, name: &Name, member: &Name) {
         if let Some(load) = self.loads.get_mut(member)
             && load.has_room()
-            && !self.next.contains_key(name)
+            && !self.assignments.contains_key(name)
         {
             load.weight += u64::from(self.weights[name].max(1));
             load.resource_count += 1;
-            self.next.insert(name.clone(), member.clone());
+            self.assignments.insert(name.clone(), member.clone());
         }
     }
 
-    /// Gives a resource that is still unassigned to the first of these members that has room:
-    ///
-    /// 1. its current owner, unless that member is `Out` or has released it;
-    /// 2. the least loaded of the `takers` that have not released it;
-    /// 3. its current owner after all, because moving is pointless if the work fails everywhere;
-    /// 4. any of the `takers`.
-    ///
-    /// An owner that is `Out` and has also released the resource comes last instead of third.
+    /// Assigns a resource that is still unassigned, if any member can take it. Its current owner
+    /// keeps it, unless that member is `Out`, is full or has released it.
     fn find_owner_if_unassigned(&mut self, name: &Name, current_owner: Option<&Name>) {
         if let Some(owner) = current_owner
             && self.eligibility(owner) != Eligibility::Out
         {
             self.place_unless_released(name, owner);
         }
-        if self.next.contains_key(name) {
-            return;
+        if !self.assignments.contains_key(name) {
+            self.place_on_fallback(name, current_owner);
         }
+    }
 
+    /// Gives a resource to the best of three members that has room: the least loaded of the
+    /// `takers` that have not released it, its current owner after all, or any of the `takers`.
+    fn place_on_fallback(&mut self, name: &Name, current_owner: Option<&Name>) {
         self.takers.retain(|member| self.loads[member].has_room());
         let untried = self.least_loaded_untried(name);
         let any_taker = self.takers.first().copied();
-        let mut choices: Vec<&Name> = [untried, current_owner, any_taker]
-            .into_iter()
-            .flatten()
-            .collect();
 
-        let is_last_resort = |member: &Name| {
-            self.eligibility(member) == Eligibility::Out && self.has_released(name, member)
+        // Moving is normally pointless if the work fails everywhere. But an owner that should give
+        // up its resources, and on which the work fails too, is worse than any other member.
+        let is_owner_last_resort = current_owner.is_some_and(|owner| {
+            self.eligibility(owner) == Eligibility::Out && self.has_released(name, owner)
+        });
+        let best_first = if is_owner_last_resort {
+            [untried, any_taker, current_owner]
+        } else {
+            [untried, current_owner, any_taker]
         };
-        choices.sort_by_key(|member| is_last_resort(member));
 
         let has_room = |member: &&Name| self.loads.get(*member).is_some_and(Load::has_room);
-        if let Some(member) = choices.into_iter().find(has_room) {
+        if let Some(member) = best_first.into_iter().flatten().find(has_room) {
             self.place(name, member);
         }
     }
@@ -369,7 +373,7 @@ mod tests {
         let mut current = plan(&candidates[..1], &weights, &Assignments::new());
         let failing = Name::from("r0");
         let released = Released::from([(&failing, vec![&candidates[0].name])]);
-        let next = plan_around(adopt, &candidates, &weights, &current, &released);
+        let next = plan_around_failures(adopt, &candidates, &weights, &current, &released);
         current.insert(failing, "ben".into());
         assert_eq!(next, current);
     }
@@ -404,7 +408,7 @@ mod tests {
                         .map(|candidate| (name, vec![&candidate.name])),
                 );
             }
-            let next = plan_around(plan, &candidates, &weights, &current, &released);
+            let next = plan_around_failures(plan, &candidates, &weights, &current, &released);
             let most = |candidate: &Candidate| candidate.most.unwrap() as usize;
             let count =
                 |candidate: &Candidate| next.values().filter(|to| **to == candidate.name).count();

@@ -18,7 +18,7 @@ impl View {
     }
 
     /// Whether all members declare the same list.
-    pub(crate) fn is_list_agreed(&self) -> bool {
+    pub(crate) fn all_declare_same_list(&self) -> bool {
         let mut lists = self
             .session_ids()
             .map(|session| self.declared_digest(session));
@@ -36,7 +36,7 @@ impl View {
     /// Returns a warning if the members declare different lists, or if only some declare one.
     #[must_use]
     pub fn list_conflict(&self) -> Option<String> {
-        if !self.is_declared() || self.is_list_agreed() {
+        if !self.is_declared() || self.all_declare_same_list() {
             return None;
         }
 

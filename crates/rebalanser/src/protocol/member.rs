@@ -274,7 +274,7 @@ impl Member {
             self.phase_due(),
             self.lease_due(),
             self.work.deadline(self.now.long),
-            self.write_due(),
+            self.next_write_at(),
             self.heartbeat_read_due(),
         ];
         let soonest = deadlines.into_iter().flatten().min()?;

@@ -233,56 +233,65 @@ impl<'a> Planner<'a> {
     /// How many resources each candidate in `open` should have, in proportion to its share. Ties in rounding
     /// favor candidates that already hold the extra resource.
     fn quotas(&self) -> Vec<usize> {
-        let kept: usize = self
+        let owned_count: usize = self
             .open
             .iter()
             .map(|&candidate| self.items_of[candidate].len())
             .sum();
-        let mut remaining = kept + self.orphans.len();
+        let mut resources_left = owned_count + self.orphans.len();
 
         // A slot is a position in `open`, and in `quotas`.
         let mut quotas = vec![0; self.open.len()];
-        let mut unfilled: Vec<usize> = (0..self.open.len()).collect();
+        let mut undecided_slots: Vec<usize> = (0..self.open.len()).collect();
 
-        // If a candidate's proportional number of resources exceeds its limit, set its quota to the limit.
-        // Then divide the remaining resources among the other candidates.
-        while !unfilled.is_empty() {
-            let shares: u128 = unfilled
-                .iter()
-                .map(|&slot| u128::from(self.share_of(slot)))
-                .sum();
-            // This is `remaining * share / shares > limit`, without the rounding of a division.
-            let exceeds_limit = |&slot: &usize| {
-                remaining as u128 * u128::from(self.share_of(slot))
-                    > self.limit_of(slot) as u128 * shares
-            };
-            let Some(position) = unfilled.iter().position(exceeds_limit) else {
-                // All other candidates can take their proportional number.
-                self.round_quotas(&mut quotas, &unfilled, remaining, shares);
-                break;
-            };
-
-            let slot = unfilled.remove(position);
+        // Cap each candidate that cannot take its part. That raises the others' parts, so repeat.
+        while let Some(slot) = self.take_slot_over_limit(&mut undecided_slots, resources_left) {
             quotas[slot] = self.limit_of(slot);
-            remaining -= quotas[slot];
+            resources_left -= quotas[slot];
+        }
+
+        // Divide the rest in proportion to the shares.
+        if !undecided_slots.is_empty() {
+            let share_sum = self.share_sum(&undecided_slots);
+            self.round_quotas(&mut quotas, &undecided_slots, resources_left, share_sum);
         }
         quotas
     }
 
-    /// Divides `remaining` resources among the `unfilled_slots` in proportion to their shares, and
+    /// Removes and returns the first of `slots` whose proportional part of `resources` would exceed
+    /// its limit.
+    fn take_slot_over_limit(&self, slots: &mut Vec<usize>, resources: usize) -> Option<usize> {
+        let share_sum = self.share_sum(slots);
+        let position = slots.iter().position(|&slot| {
+            let share = u128::from(self.share_of(slot));
+            let limit = self.limit_of(slot) as u128;
+            // This is `resources * share / share_sum > limit`, without the rounding of a division.
+            resources as u128 * share > limit * share_sum
+        })?;
+        Some(slots.remove(position))
+    }
+
+    fn share_sum(&self, slots: &[usize]) -> u128 {
+        slots
+            .iter()
+            .map(|&slot| u128::from(self.share_of(slot)))
+            .sum()
+    }
+
+    /// Divides `remaining` resources among the `undecided_slots` in proportion to their shares, and
     /// rounds the results to whole `quotas`. A slot is a candidate's position in `open` and in
     /// `quotas`. `share_sum` is the sum of the shares of these slots.
     fn round_quotas(
         &self,
         quotas: &mut [usize],
-        unfilled_slots: &[usize],
+        undecided_slots: &[usize],
         remaining: usize,
         share_sum: u128,
     ) {
         // Round every quota down.
         let mut spare = remaining;
-        let mut claims = Vec::with_capacity(unfilled_slots.len());
-        for &slot in unfilled_slots {
+        let mut claims = Vec::with_capacity(undecided_slots.len());
+        for &slot in undecided_slots {
             let numerator = remaining as u128 * u128::from(self.share_of(slot));
             let quota = usize::try_from(numerator / share_sum).expect("at most all resources");
             quotas[slot] = quota;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::View;
-use super::divert::{Balance, Released, plan_around};
+use super::divert::{BalanceFn, Released, plan_around_failures};
 use super::plan::{Assignments, Candidate, Eligibility, Weights, adopt, plan as even_out};
 use super::record::{MemberRecord, Name, SessionId};
 
@@ -97,7 +97,7 @@ impl View {
     /// The members that have given the resource up because its work kept failing there, earliest first.
     pub(crate) fn released_by(&self, resource: &str) -> Vec<&Name> {
         let marks = self.failing.get(resource).into_iter().flatten();
-        let mut marks: Vec<_> = marks.filter(|(_, mark)| mark.value.release).collect();
+        let mut marks: Vec<_> = marks.filter(|(_, mark)| mark.value.asks_to_move).collect();
         marks.sort_by_key(|(_, mark)| mark.revision);
         let sessions = marks.into_iter().map(|(session, _)| *session);
         sessions
@@ -128,12 +128,12 @@ impl View {
             return adopt(candidates, &weights, &current);
         }
 
-        let planner: Balance = match balancing {
+        let planner: BalanceFn = match balancing {
             Balancing::EvenOut => even_out,
             Balancing::KeepInPlace => {
                 // A deploy may be in progress, so first give the resources of each departing
                 // member to a new one, if there is one.
-                self.pass_shares_to_successors(candidates, &mut current);
+                self.pass_resources_to_successors(candidates, &mut current);
                 adopt
             }
         };
@@ -148,7 +148,7 @@ impl View {
         if released.is_empty() {
             planner(candidates, &weights, &current)
         } else {
-            plan_around(planner, candidates, &weights, &current, &released)
+            plan_around_failures(planner, candidates, &weights, &current, &released)
         }
     }
 
@@ -168,29 +168,36 @@ impl View {
         }
     }
 
-    /// Gives the share (all assigned resources) of each member that is gone or leaving to one new
-    /// member, its *successor*, if there is one. Spreading the resources would leave the last new
-    /// members of a deploy with too few.
+    /// Changes `assignments` so that all resources of each member that is gone or leaving go to one
+    /// new member, its *successor*, if there is one.
     ///
-    /// A member counts as new if it has so few resources that it can take a whole share.
-    fn pass_shares_to_successors(&self, candidates: &[Candidate], current: &mut Assignments) {
-        let mut successors = self.successors_by_share_size(candidates);
-        let owners = BTreeSet::from_iter(current.values().cloned());
-        let size_limit = self.successor_size_limit(&owners);
+    /// In a rolling deploy, new members replace old ones one at a time. If each old member's
+    /// resources were spread over all members, the last new members would get too few.
+    ///
+    /// A member counts as new if it has no resources, or so few that the takeover leaves it with at
+    /// most one more than the fullest owner has now. The `max_count` functions have the details.
+    fn pass_resources_to_successors(
+        &self,
+        candidates: &[Candidate],
+        assignments: &mut Assignments,
+    ) {
+        let mut members_by_count = self.possible_successors_by_count(candidates);
+        let owners = BTreeSet::from_iter(assignments.values().cloned());
+        let max_count_after = self.max_count_after_takeover(&owners);
 
         let departing_owners = owners.iter().filter(|owner| !self.is_staying(owner));
         for owner in departing_owners {
-            // Choose the fullest member that counts as new. It may already have received a part of
-            // this share, and the emptier ones remain for other departing members.
-            let max_size = max_size_of_new_member(size_limit, self.share_size(owner));
-            let fullest = successors.iter().rfind(|(size, _)| *size <= max_size);
-            let Some(&(size, successor)) = fullest else {
+            let incoming_count = self.share_size(owner);
+            let max_count_before = max_count_before_takeover(max_count_after, incoming_count);
+
+            // Choose the fullest member that counts as new. It may already have received some of
+            // these resources, and the emptier ones remain for other departing members.
+            let Some(successor) = take_fullest_up_to(&mut members_by_count, max_count_before)
+            else {
                 continue;
             };
-
-            successors.remove(&(size, successor));
-            for name in self.share_of(owner) {
-                current.insert(name.clone(), successor.clone());
+            for resource in self.share_of(owner) {
+                assignments.insert(resource.clone(), successor.clone());
             }
         }
     }
@@ -200,7 +207,7 @@ impl View {
     /// may already have a part.
     ///
     /// If all shares are small, returns 0, so that only members without any resources count as new.
-    fn successor_size_limit(&self, owners: &BTreeSet<Name>) -> usize {
+    fn max_count_after_takeover(&self, owners: &BTreeSet<Name>) -> usize {
         let largest_share = owners.iter().map(|owner| self.share_size(owner)).max();
         match largest_share {
             Some(size) if size > SMALL_SHARE => size + 1,
@@ -211,7 +218,7 @@ impl View {
     /// Returns the members that may take over all resources of a departing member, as `(number of
     /// resources, name)`. The caller takes a member with few resources to be new, and so to be the
     /// replacement.
-    fn successors_by_share_size<'a>(
+    fn possible_successors_by_count<'a>(
         &self,
         candidates: &'a [Candidate],
     ) -> BTreeSet<(usize, &'a Name)> {
@@ -267,13 +274,26 @@ impl View {
     }
 }
 
+/// Removes and returns the member with the most resources, among those with at most `max_count`.
+/// The set holds `(number of resources, name)`, so it is sorted from the emptiest to the fullest.
+fn take_fullest_up_to<'a>(
+    members_by_count: &mut BTreeSet<(usize, &'a Name)>,
+    max_count: usize,
+) -> Option<&'a Name> {
+    let &(count, member) = members_by_count
+        .iter()
+        .rfind(|(count, _)| *count <= max_count)?;
+    members_by_count.remove(&(count, member));
+    Some(member)
+}
+
 /// Returns the most resources that a member may have to count as new, and so to take over
-/// `incoming` more without exceeding `size_limit`. The result is at least 0, so a member without
-/// resources always counts as new.
+/// `incoming` more without exceeding `max_count_after`. The result is at least 0, so a member
+/// without resources always counts as new.
 ///
 /// `incoming` counts as at least [`SMALL_SHARE`], or old members would have room for it too. For
 /// example, if they have 9 or 10 resources each, the limit is 11. All could take 1 more, but none
 /// can take 3.
-fn max_size_of_new_member(size_limit: usize, incoming: usize) -> usize {
-    size_limit.saturating_sub(incoming.max(SMALL_SHARE))
+fn max_count_before_takeover(max_count_after: usize, incoming: usize) -> usize {
+    max_count_after.saturating_sub(incoming.max(SMALL_SHARE))
 }

@@ -139,12 +139,13 @@ pub(crate) struct StoredMemberRecord {
 #[serde(default)]
 pub(crate) struct Traits {
     /// Whether the member reads the [`Floor`] and gives new locks a token above it. Version 0.1.0 does not.
-    pub reads_floor: bool,
+    #[serde(rename = "reads_floor")]
+    pub respects_floor: bool,
     /// Whether the member sets [`StoredLock::started`].
     pub acknowledges: bool,
     /// The hash of the list of resources that the member declares.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub declares: Option<u64>,
+    #[serde(rename = "declares", skip_serializing_if = "Option::is_none")]
+    pub list_digest: Option<u64>,
 }
 
 /// A [`Lock`] as it is stored.
@@ -174,7 +175,8 @@ pub(crate) struct Silent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Failing {
     /// Whether the resource should move to another member.
-    pub release: bool,
+    #[serde(rename = "release")]
+    pub asks_to_move: bool,
 }
 
 /// A resource, which only one member may use at a time.
@@ -312,20 +314,31 @@ pub struct Keys {
 /// Identifies a record: the parsed form of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RecordId {
+    /// A [`MemberRecord`].
     Member(Name),
     Resource(Name),
+    /// A resource's assignment: the member that should own it.
     Target(Name),
+    /// A resource's lock: the session that holds it now.
     Lock(Name),
+    /// The report that a resource's next owner has prepared.
     Ready(Name),
+    /// The request that a member give up its resources.
     Drain(Name),
     /// A [`Resource`] that the registry has lost.
     Lost(Name),
+    /// A member's report that it has stopped all work for a plan.
     Stopped(Name),
+    /// A session's report that the work on a resource keeps failing.
     Failing(SessionId, Name),
+    /// A session that has stopped its heartbeats, but keeps its locks.
     Silent(SessionId),
+    /// The largest fencing token of any deleted lock.
     Floor,
+    /// The coordinator's record.
     Lead,
     Settings,
+    /// The number of the latest plan.
     Round,
 }
 

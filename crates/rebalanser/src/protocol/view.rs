@@ -155,12 +155,12 @@ impl View {
     }
 
     pub(crate) fn reads_floor(&self, session: SessionId) -> bool {
-        self.traits(session).reads_floor
+        self.traits(session).respects_floor
     }
 
     /// The hash of the list of resources that a session declares.
     pub(crate) fn declared_digest(&self, session: SessionId) -> Option<u64> {
-        self.traits(session).declares
+        self.traits(session).list_digest
     }
 
     pub(crate) fn traits(&self, session: SessionId) -> Traits {
@@ -177,8 +177,10 @@ impl View {
 
     /// Returns whether every member gives new locks a token above [`Self::floor()`]. Members that run version
     /// 0.1.0 ignore the floor.
-    pub(crate) fn all_read_floor(&self) -> bool {
-        self.sessions.values().all(|(_, traits)| traits.reads_floor)
+    pub(crate) fn all_members_respect_floor(&self) -> bool {
+        self.sessions
+            .values()
+            .all(|(_, traits)| traits.respects_floor)
     }
 
     /// The latest revision that a full read or a watch event has delivered.

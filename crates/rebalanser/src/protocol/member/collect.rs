@@ -150,19 +150,32 @@ impl Member {
     fn is_garbage(&self, id: &RecordId) -> bool {
         let view = &self.view;
         match id {
-            // Delete no lock while a member of version 0.1.0 is present. That version ignores the `Floor`
-            // record of deleted tokens, so it could recreate a deleted lock with an old token.
+            // A removed resource's lock is garbage once nobody holds it. But it must stay while a
+            // member of version 0.1.0 is present. That version ignores the floor, so it could
+            // recreate a deleted lock with an old token.
             RecordId::Lock(name) => {
                 !view.resources.contains_key(name)
                     && self.has_free_lock(name)
-                    && view.all_read_floor()
+                    && view.all_members_respect_floor()
             }
-            // The resource is back, or the members' common list decides which resources exist.
-            RecordId::Lost(name) => view.resources.contains_key(name) || view.is_list_agreed(),
+            // A `Lost` record warns that a resource vanished when the registry lost writes. It is
+            // obsolete once the resource is back. It is also obsolete if all members declare the
+            // same list of resources, because they then add the missing ones again themselves.
+            RecordId::Lost(name) => {
+                view.resources.contains_key(name) || view.all_declare_same_list()
+            }
             RecordId::Ready(name) => !view.resources.contains_key(name),
             RecordId::Stopped(name) | RecordId::Drain(name) => view.member(name).is_none(),
             RecordId::Failing(session, _) => !view.has_session(*session),
-            _ => false,
+            // These records are never collected.
+            RecordId::Member(_)
+            | RecordId::Resource(_)
+            | RecordId::Target(_)
+            | RecordId::Silent(_)
+            | RecordId::Floor
+            | RecordId::Lead
+            | RecordId::Settings
+            | RecordId::Round => false,
         }
     }
 

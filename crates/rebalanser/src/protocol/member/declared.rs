@@ -29,8 +29,14 @@ pub(super) struct Declared {
 }
 
 impl Declared {
-    pub(super) const fn deadline(&self) -> Option<Duration> {
+    pub(super) const fn next_comparison_at(&self) -> Option<Duration> {
         self.compare_at
+    }
+
+    /// Returns whether differences are left to write, or else a comparison is due. In the second
+    /// case, clears the timer.
+    fn take_due_work(&mut self, now: Duration) -> bool {
+        !self.queue.is_empty() || self.compare_at.take_if(|at| *at <= now).is_some()
     }
 }
 
@@ -48,29 +54,27 @@ impl Member {
         }
     }
 
-    /// The next write that brings this member's record, or the group's resources, into line with its list.
-    pub(super) fn declaration_write(&mut self) -> Option<WriteRequest> {
+    /// Returns the next write that brings this member's record, or the group's resources, into line
+    /// with its list. Returns `None` if there is nothing to do now.
+    ///
+    /// Shortly after each change, the list is *compared* with the resources in the view. The
+    /// differences are queued, and written in batches.
+    pub(super) fn take_declaration_write(&mut self) -> Option<WriteRequest> {
         let now = self.now.long;
         let list = self.options.resources.clone()?;
 
-        // Go on only if the last comparison has left differences in the queue, or a new one is due.
-        if self.declared.queue.is_empty() {
-            let is_due = self.declared.compare_at.is_some_and(|at| at <= now);
-            if !is_due {
-                return None;
-            }
-            self.declared.compare_at = None;
+        if !self.declared.take_due_work(now) {
+            return None;
         }
 
-        let published_digest = self.view.declared_digest(self.session);
-        let write = if published_digest != Some(list.digest()) {
+        let is_digest_published = self.view.declared_digest(self.session) == Some(list.digest());
+        let write = if !is_digest_published {
             // Publish the digest of the list first. Otherwise, the other members would remove its
             // new resources again.
             self.member_record_write(Purpose::Housekeeping)?
-        } else if self.view.first_to_declare(list.digest()) == Some(self.session) {
-            // This member maintains the list. The call makes the comparison if the queue is empty,
-            // and takes the next batch of differences from the queue.
-            self.correction_write(&list)?
+        } else if self.maintains(&list) {
+            // If nothing differs, there is no write, and no further comparison is needed.
+            self.compare_and_take_corrections(&list)?
         } else {
             // Another member maintains this list.
             self.declared.queue.clear();
@@ -83,13 +87,18 @@ impl Member {
         Some(write)
     }
 
+    /// Whether this member is the one that writes the corrections for `list`.
+    fn maintains(&self, list: &ResourceList) -> bool {
+        self.view.first_to_declare(list.digest()) == Some(self.session)
+    }
+
     /// Returns the write that adds, reweights or removes the next batch of resources that differ
     /// from `list`.
-    fn correction_write(&mut self, list: &ResourceList) -> Option<WriteRequest> {
+    fn compare_and_take_corrections(&mut self, list: &ResourceList) -> Option<WriteRequest> {
         let comparison = Comparison {
             view: &self.view,
             declared: list.weights(),
-            is_agreed: self.view.is_list_agreed()
+            is_agreed: self.view.all_declare_same_list()
                 || self.config.has_test_defect(Defect::EnforcesOwnList),
         };
         // Compare the whole list only once the previous differences are used up.

@@ -38,10 +38,10 @@ struct Streak {
 
 /// A resource's [`Failing`] record as this member keeps it, together with its backoff.
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct KeptRecord {
     record: Failing,
     /// When the backoff ends, so that this member may be given the resource again.
-    expires: Duration,
+    backoff_ends_at: Duration,
     /// How many times that backoff has doubled.
     doublings: u32,
 }
@@ -50,20 +50,21 @@ struct Mark {
 pub(super) struct Failures {
     streaks: BTreeMap<Name, Streak>,
     /// The [`Failing`] records that the registry should contain for this session, by resource.
-    marks: BTreeMap<Name, Mark>,
-    /// The resources whose entry in `marks` has changed and must still be written or deleted.
+    records: BTreeMap<Name, KeptRecord>,
+    /// The resources whose entry in `records` has changed and must still be written or deleted.
     unwritten: BTreeSet<Name>,
     /// How many times the backoff has doubled. All resources share this count, because the coordinator may
     /// assign a different resource when it tries this member again.
     doublings: u32,
-    /// The entry of `marks` whose backoff ended most recently. If work fails again soon, the backoff doubles.
-    last_expired: Option<Mark>,
+    /// The entry of `records` whose backoff ended most recently. If work fails again soon, the
+    /// backoff doubles.
+    last_expired: Option<KeptRecord>,
     pub(super) total: u64,
 }
 
 impl Failures {
     pub(super) fn count(&self) -> usize {
-        self.marks.len()
+        self.records.len()
     }
 
     /// Forgets all failures when a new session starts. The coordinator deletes the old session's records.
@@ -82,10 +83,11 @@ impl Failures {
         }
     }
 
-    /// Notes that the latest failure was a hang, which shows only after the progress `deadline`.
-    pub(super) fn record_hang(&mut self, name: &Name, deadline: Duration) {
+    /// Notes in the resource's streak that the latest failure was a hang. The next run must then
+    /// last `detection_time` longer to count as healthy.
+    pub(super) fn extend_probation(&mut self, name: &Name, detection_time: Duration) {
         if let Some(streak) = self.streaks.get_mut(name) {
-            streak.hang_detection_time = deadline;
+            streak.hang_detection_time = detection_time;
         }
     }
 
@@ -100,20 +102,38 @@ impl Failures {
     }
 
     fn record_of(&self, name: &Name) -> Option<Failing> {
-        self.marks.get(name).map(|mark| mark.record)
+        self.records.get(name).map(|kept| kept.record)
     }
 
     fn clear_record(&mut self, name: &Name) {
-        if self.marks.remove(name).is_some() {
+        if self.records.remove(name).is_some() {
             self.unwritten.insert(name.clone());
         }
     }
 
+    /// Keeps `record` for the resource, and starts a new backoff, whose length it returns.
+    fn set_record(
+        &mut self,
+        name: &Name,
+        record: Failing,
+        now: Duration,
+        ttl: Duration,
+    ) -> Duration {
+        let backoff = self.advance_backoff(now, ttl);
+        let kept = KeptRecord {
+            record,
+            backoff_ends_at: now + backoff,
+            doublings: self.doublings,
+        };
+        self.records.insert(name.clone(), kept);
+        backoff
+    }
+
     /// Returns how long a failing resource stays away from this member. The time doubles if the
     /// work fails soon after the last backoff has ended, and starts over if it fails much later.
-    fn next_backoff(&mut self, now: Duration, ttl: Duration) -> Duration {
+    fn advance_backoff(&mut self, now: Duration, ttl: Duration) -> Duration {
         if let Some(expired) = self.last_expired.take() {
-            let failed_again = now < expired.expires + LONG_RUN * (FAILURES_TO_REPORT + 1);
+            let failed_again = now < expired.backoff_ends_at + LONG_RUN * (FAILURES_TO_REPORT + 1);
             self.doublings = if failed_again {
                 (expired.doublings + 1).clamp(self.doublings, DOUBLINGS)
             } else {
@@ -143,31 +163,28 @@ impl Member {
         }
     }
 
-    /// Marks a resource whose work has failed `count` times in a row, and restarts its backoff.
+    /// Sets the [`Failing`] record of a resource whose work has failed `count` times in a row, and
+    /// queues its write if it has changed. Also restarts the backoff, which takes effect only if
+    /// the resource moves away.
     fn mark_failing(&mut self, name: &Name, count: u32) {
-        // Once this member has asked to move the resource, it keeps asking for as long as the mark
-        // lasts.
-        let before = self.failures.record_of(name);
-        let was_released = before.is_some_and(|record| record.release);
+        // Once this member has asked to move the resource, it keeps asking for as long as the
+        // record exists.
+        let previous_record = self.failures.record_of(name);
+        let has_asked_to_move = previous_record.is_some_and(|record| record.asks_to_move);
         let record = Failing {
-            release: was_released || self.should_move(name, count),
+            asks_to_move: has_asked_to_move || self.should_move(name, count),
         };
+        let backoff = self
+            .failures
+            .set_record(name, record, self.now.long, self.config.ttl);
 
-        let backoff = self.failures.next_backoff(self.now.long, self.config.ttl);
-        let mark = Mark {
-            record,
-            expires: self.now.long + backoff,
-            doublings: self.failures.doublings,
-        };
-        self.failures.marks.insert(name.clone(), mark);
-
-        // The registry stores only the record, so a new expiry needs no write.
-        if before == Some(record) {
+        // The registry stores only the record, so a new backoff needs no write.
+        if previous_record == Some(record) {
             return;
         }
 
         self.failures.unwritten.insert(name.clone());
-        if record.release {
+        if record.asks_to_move {
             self.log(LogEvent::Trouble(format!(
                 "work on {name} failed {count} times in a row on this member; moving it \
                      to another member for {backoff:?} if one is available"
@@ -222,21 +239,23 @@ impl Member {
 
     /// Forgets the failures of a resource that has left this member: its streak at once, and its
     /// [`Failing`] record once the backoff has ended. Until then, sets a timer for that moment.
-    pub(super) fn forget_failures_of_departed(&mut self, name: &Name) {
+    pub(super) fn forget_failures_of_former_resource(&mut self, name: &Name) {
         // If the resource comes back, its failures are counted from zero.
         self.failures.streaks.remove(name);
-        let Some(mark) = self.failures.marks.get(name).copied() else {
+        let Some(kept) = self.failures.records.get(name).copied() else {
             return;
         };
 
-        // A removed resource needs no backoff.
-        if self.view.resources.contains_key(name) {
-            if self.now.long < mark.expires {
-                self.work.reconcile_at(mark.expires, name);
-                return;
-            }
+        // The backoff applies only if the resource has moved away, not if it was removed.
+        let still_exists = self.view.resources.contains_key(name);
+        if still_exists && self.now.long < kept.backoff_ends_at {
+            self.work.reconcile_at(kept.backoff_ends_at, name);
+            return;
+        }
+
+        if still_exists {
             // Remember this backoff, so that the next one doubles if work fails again soon.
-            self.failures.last_expired = Some(mark);
+            self.failures.last_expired = Some(kept);
         }
         self.failures.clear_record(name);
     }

@@ -9,6 +9,7 @@ use super::reconcile::PendingWrite;
 use super::writes::BatchBudget;
 use crate::protocol::record::{self, Lock, Name, Ready, RecordId, Round, StoredLock};
 use crate::protocol::sequencer::{Purpose, WriteRequest};
+use crate::protocol::view::Versioned;
 use crate::protocol::{Defect, Silence};
 
 impl Member {
@@ -89,25 +90,13 @@ impl Member {
             let id = RecordId::Lock(name.clone());
             let lock = self.view.locks.get(&name);
 
-            // Of several members that try to take the lock, only the first finds it unchanged.
-            if !self.config.has_test_defect(Defect::TakesUnseen) {
-                let revision = lock.map(|lock| lock.revision);
-                write.compares.push(self.unchanged(&id, revision));
-            }
+            self.require_lock_is_takeable(&mut write, &id, lock);
 
-            // The view may be stale, so the registry must confirm that the last holder is gone.
-            if let Some(holder) = lock.and_then(|lock| lock.value.holder)
-                && holder != self.session
-                && !self.config.has_test_defect(Defect::TakesFromLiving)
-            {
-                write.require(Compare::Absent(self.keys.heartbeat(holder)));
-            }
-
-            // A new lock starts above the floor, the largest token of any deleted lock. If the
-            // resource was removed and added again unseen, a lock of it may have been deleted with
-            // a token above the floor in the view. Its record must therefore be unchanged.
+            // A new lock's token must exceed the floor, the largest token of any deleted lock. The
+            // floor in the view may be too low if the resource was removed and added again without
+            // this member noticing. So require that the resource's record is unchanged.
             if lock.is_none() {
-                // The resource exists: `reconcile` has just run, and acquires no removed resource.
+                // Never `None`: `reconcile` has just run, and acquires no removed resource.
                 let revision = self.view.resources.get(&name)?.revision;
                 write.require(self.unchanged(&RecordId::Resource(name.clone()), Some(revision)));
             }
@@ -119,6 +108,29 @@ impl Member {
                 .push(Change::Put(self.keys.at(&id), record::write(&acquired)));
         }
         (!write.changes.is_empty()).then_some(write)
+    }
+
+    /// Adds the conditions under which this member may take the lock `id`, even if its view is
+    /// stale. `lock` is that lock as the view shows it.
+    fn require_lock_is_takeable(
+        &self,
+        write: &mut WriteRequest,
+        id: &RecordId,
+        lock: Option<&Versioned<Lock>>,
+    ) {
+        // Of several members that try to take the lock, only the first finds it unchanged.
+        if !self.config.has_test_defect(Defect::TakesUnseen) {
+            let revision = lock.map(|lock| lock.revision);
+            write.compares.push(self.unchanged(id, revision));
+        }
+
+        // The registry must confirm that the last holder is gone.
+        if let Some(holder) = lock.and_then(|lock| lock.value.holder)
+            && holder != self.session
+            && !self.config.has_test_defect(Defect::TakesFromLiving)
+        {
+            write.require(Compare::Absent(self.keys.heartbeat(holder)));
+        }
     }
 
     fn own_lock(&self, name: &Name, token: u64) -> StoredLock {

@@ -26,7 +26,7 @@ struct EndedSession {
 #[derive(Debug, Default)]
 pub(super) struct Loss {
     /// The first session that has ended since the last snapshot.
-    previous: Option<EndedSession>,
+    ended_session: Option<EndedSession>,
     /// The missing resources that are not recorded yet.
     unwritten: BTreeMap<Name, Resource>,
     /// The largest token that this member had seen when it last detected a loss.
@@ -39,34 +39,36 @@ impl Loss {
     }
 
     pub(super) fn session_ended(&mut self, view: View, cause: SessionEnd) {
-        let previous = self.previous.get_or_insert(EndedSession {
+        let ended_session = self.ended_session.get_or_insert(EndedSession {
             view,
             is_loss_certain: false,
         });
-        previous.is_loss_certain |= cause == SessionEnd::RegistryLostWrites;
+        ended_session.is_loss_certain |= cause == SessionEnd::RegistryLostWrites;
     }
 
     /// Checks whether a new snapshot lacks writes that this member has seen before, and if so,
     /// remembers what was lost.
     ///
-    /// The snapshot is normally compared with `current`, this session's view, up to the revision
-    /// that it had when the snapshot was requested. Later writes may be missing without being lost.
-    /// If a session has ended since the last snapshot, its last view is used instead, because the
-    /// new session has not read the group yet.
-    pub(super) fn detect(
+    /// `current` is this session's view. It was complete up to `revision_at_request` when the
+    /// snapshot was requested.
+    pub(super) fn detect_lost_writes(
         &mut self,
         current: &View,
         revision_at_request: Revision,
         snapshot: &View,
     ) {
-        if let Some(ended) = self.previous.take() {
-            // The snapshot was requested after the session had ended, so none of the locks in its
-            // view is too recent to be included.
-            let up_to_any_revision = Revision(u64::MAX);
-            if ended.is_loss_certain || has_lower_token(&ended.view, up_to_any_revision, snapshot) {
+        if let Some(ended) = self.ended_session.take() {
+            // The new session has not read the group yet, so compare with the ended session's view.
+            // The snapshot was requested after that session, so all of its locks count.
+            if ended.is_loss_certain || snapshot_has_lower_token(snapshot, &ended.view, None) {
                 self.remember_lost(&ended.view, snapshot);
             }
-        } else if has_lower_token(current, revision_at_request, snapshot) {
+            return;
+        }
+
+        // Compare only the locks that were written before the snapshot was requested. Later ones
+        // may be missing without being lost.
+        if snapshot_has_lower_token(snapshot, current, Some(revision_at_request)) {
             self.remember_lost(current, snapshot);
         }
     }
@@ -83,12 +85,12 @@ impl Loss {
     }
 }
 
-/// Whether `snapshot` has a lower token than the `old` view for any lock that was written by the
-/// revision `up_to`.
-fn has_lower_token(old: &View, up_to: Revision, snapshot: &View) -> bool {
+/// Whether `snapshot` has a lower token than the `old` view for any lock. If `written_up_to` is
+/// given, the locks that `old` has from later revisions do not count.
+fn snapshot_has_lower_token(snapshot: &View, old: &View, written_up_to: Option<Revision>) -> bool {
     old.locks
         .iter()
-        .filter(|(_, lock)| lock.revision <= up_to)
+        .filter(|(_, lock)| written_up_to.is_none_or(|limit| lock.revision <= limit))
         .any(|(name, old_lock)| {
             let token = match snapshot.locks.get(name) {
                 Some(lock) => lock.value.token,

@@ -203,19 +203,19 @@ impl Member {
     }
 
     /// Handles a write that was refused because one of its comparisons failed, which means that the
-    /// view was stale. `present` has the current entry of each compared key. Updates the view from
-    /// it, and re-evaluates the affected resources.
+    /// view was stale. Updates the view from `current_entries`, which has one for each compared
+    /// key, and re-evaluates the affected resources.
     fn handle_conflict(
         &mut self,
         write: &WriteRequest,
         revision: Revision,
-        present: Vec<Option<Entry>>,
+        current_entries: Vec<Option<Entry>>,
     ) {
         self.rejections
             .record_rejection(Rejection::Conflict, self.now.long, self.config.ttl);
 
         let mut most_urgent = ReplanTrigger::Nothing;
-        for (compare, entry) in write.compares.iter().zip(&present) {
+        for (compare, entry) in write.compares.iter().zip(&current_entries) {
             // An eviction compares heartbeats. A session whose heartbeat has changed is no longer
             // known to be silent.
             if let Some(session) = self.keys.session_of(compare.key()) {
@@ -228,38 +228,44 @@ impl Member {
         self.replan_if_plan_write(&write.purpose);
 
         if let Purpose::Acquire(names) = &write.purpose {
-            self.handle_refused_acquisition(names, &write.compares, &present);
+            self.handle_refused_acquisition(names, &write.compares, &current_entries);
         }
     }
 
-    /// Prepares another attempt to acquire the locks of `names`. `present` has the current entry
-    /// for each of the `compares` of the refused write.
+    /// Prepares another attempt to acquire the locks of `names`. `current_entries` has what the
+    /// registry stores for each of the `compares` of the refused write.
     fn handle_refused_acquisition(
         &mut self,
         names: &[Name],
         compares: &[Compare],
-        present: &[Option<Entry>],
+        current_entries: &[Option<Entry>],
     ) {
         if self.config.has_test_defect(Defect::RejectionEndsSession) {
             self.end_session(SessionEnd::Evicted);
             return;
         }
 
-        // To take a lock from a holder that the view shows as gone, the write required that
-        // holder's heartbeat to be absent. If it exists, the holder is alive and the view is
-        // behind.
-        let has_live_holder = compares.iter().zip(present).any(|(compare, entry)| {
-            let is_heartbeat = self.keys.session_of(compare.key()).is_some();
-            is_heartbeat && matches!(compare, Compare::Absent(_)) && entry.is_some()
-        });
+        let has_live_holder = compares
+            .iter()
+            .zip(current_entries)
+            .any(|(compare, entry)| self.shows_live_holder(compare, entry.as_ref()));
         if has_live_holder {
+            // The view showed a holder as gone that is alive. Wait for the view to catch up.
             self.postpone_acquisitions(names);
         }
 
-        // Re-evaluate every resource of the write, even if a test defect left its lock uncompared.
+        // Have each resource re-evaluated, which acquires its lock if that is still needed.
         for name in names {
-            self.mark_dirty(&self.keys.lock(name));
+            let lock_key = self.keys.lock(name);
+            self.mark_dirty(&lock_key);
         }
+    }
+
+    /// Whether `compare` required a lock holder's heartbeat to be absent, but the heartbeat exists.
+    fn shows_live_holder(&self, compare: &Compare, current_entry: Option<&Entry>) -> bool {
+        let is_heartbeat = self.keys.session_of(compare.key()).is_some();
+        let was_required_absent = matches!(compare, Compare::Absent(_));
+        is_heartbeat && was_required_absent && current_entry.is_some()
     }
 
     /// Forgets a session's heartbeat if it has changed since this member read it.

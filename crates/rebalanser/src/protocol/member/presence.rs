@@ -27,12 +27,13 @@ impl Member {
             prepares: self.config.prepares,
             process: self.config.process.clone(),
         };
-        // The traits tell the other members which parts of the protocol this one uses. Unlike some
-        // earlier releases, this release respects the floor of tokens and acknowledges starts.
+        // Tell the other members what this release does, because some earlier ones do not.
         let traits = Traits {
-            reads_floor: true,
+            // It gives new locks a fencing token above those of all deleted locks.
+            respects_floor: true,
+            // It notes in a lock when the work has started.
             acknowledges: true,
-            declares: self.options.resources.as_ref().map(ResourceList::digest),
+            list_digest: self.options.resources.as_ref().map(ResourceList::digest),
         };
         StoredMemberRecord { record, traits }
     }
@@ -55,12 +56,12 @@ impl Member {
     /// The first write creates the heartbeat, and the join then requires that heartbeat to be
     /// unchanged. If the join only required the name and the heartbeat key to be free, a delayed
     /// join could be applied after its session had ended.
-    pub(super) fn joining_write(&mut self, not_before: Duration) -> Option<WriteRequest> {
-        if self.config.has_test_defect(Defect::JoinsAgain) && self.sequencer.has_unknown_outcome() {
-            self.renew_session_id();
-            self.name = self.session.to_string().into();
-            self.begin_session(not_before);
-        }
+    pub(super) fn next_write_while_joining(
+        &mut self,
+        not_before: Duration,
+    ) -> Option<WriteRequest> {
+        self.inject_joins_again_defect(not_before);
+
         // A plain heartbeat finds out whether the previous write was applied.
         if self.sequencer.has_unknown_outcome() {
             return Some(WriteRequest::new(Purpose::Heartbeat));
@@ -72,15 +73,10 @@ impl Member {
             return has_heartbeat.then(|| WriteRequest::new(Purpose::Leave));
         }
 
-        // Until the member may join and has read the group's state, it only keeps its heartbeat
-        // alive.
         let is_too_early = self.now.long < not_before;
         let has_read_group = self.sync.is_watching;
         if is_too_early || !has_read_group {
-            if has_heartbeat {
-                return self.due_heartbeat();
-            }
-            return is_too_early.then(|| WriteRequest::new(Purpose::Heartbeat));
+            return self.heartbeat_while_waiting_to_join(is_too_early);
         }
 
         if let Some(ending) = self.incompatibility() {
@@ -88,12 +84,32 @@ impl Member {
             return None;
         }
 
-        if has_heartbeat || self.config.has_test_defect(Defect::JoinsAtOnce) {
-            // This applies the backoff of rejected writes to the join too.
-            self.next_write_from(&[|member| member.join_write()])
-        } else {
-            Some(WriteRequest::new(Purpose::Heartbeat))
+        if !has_heartbeat && !self.config.has_test_defect(Defect::JoinsAtOnce) {
+            // Create the heartbeat that the join will require to be unchanged.
+            return Some(WriteRequest::new(Purpose::Heartbeat));
         }
+
+        // Go through `next_write_from`, so that a rejected join is retried with a backoff.
+        self.next_write_from(&[|member| member.join_write()])
+    }
+
+    /// A deliberate bug for tests: after a write with an unknown outcome, starts over under a new
+    /// name. Does nothing unless a test has enabled the defect.
+    fn inject_joins_again_defect(&mut self, not_before: Duration) {
+        if self.config.has_test_defect(Defect::JoinsAgain) && self.sequencer.has_unknown_outcome() {
+            self.renew_session_id();
+            self.name = self.session.to_string().into();
+            self.begin_session(not_before);
+        }
+    }
+
+    /// Renews the heartbeat when it is due. Creates it only while it is too early to join: a member
+    /// that merely waits to read the group's state makes its first write after that read.
+    fn heartbeat_while_waiting_to_join(&self, is_too_early: bool) -> Option<WriteRequest> {
+        if self.sequencer.has_heartbeat() {
+            return self.due_heartbeat();
+        }
+        is_too_early.then(|| WriteRequest::new(Purpose::Heartbeat))
     }
 
     /// Whether `session`, an earlier holder of this member's name, is known to have stopped all work.

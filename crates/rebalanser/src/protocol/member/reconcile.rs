@@ -333,7 +333,7 @@ impl Member {
         let stays_here =
             self.view.assignee(name) == Some(&self.name) && self.view.resources.contains_key(name);
         if !stays_here {
-            self.forget_failures_of_departed(name);
+            self.forget_failures_of_former_resource(name);
         }
     }
 
@@ -426,9 +426,10 @@ impl Member {
 
         // Following a plan that exceeds this member's resource limit would overload the member.
         let awaits_new_plan = self.is_planned_beyond_limit();
-        // A view that misses the token of a deleted lock (the floor) could issue that token again.
-        let awaits_watch = self.may_miss_floor(name);
-        if awaits_new_plan || awaits_watch {
+        // A new lock needs a larger fencing token than any deleted lock had (the floor). While the
+        // view lags behind the registry, this member may not know that token, and could reuse it.
+        let awaits_view_update = self.may_have_stale_floor(name);
+        if awaits_new_plan || awaits_view_update {
             let retry_at = self.now.long + self.acquisition_retry_delay();
             self.work.hold_back(name, retry_at);
             return None;
@@ -462,7 +463,7 @@ impl Member {
     /// Whether this member may not know the latest `Floor`, the largest token of any deleted lock. A new
     /// lock's token must exceed the floor. The floor may be outdated if the resource's record is newer than
     /// the last event from the watch.
-    fn may_miss_floor(&self, name: &Name) -> bool {
+    fn may_have_stale_floor(&self, name: &Name) -> bool {
         let resource = self.view.resources.get(name);
         resource.is_none_or(|resource| resource.revision > self.view.synced_revision())
     }

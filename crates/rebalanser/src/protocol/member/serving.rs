@@ -52,10 +52,10 @@ struct Run {
 /// Describes work that has missed its progress deadline.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hang {
-    /// The configured progress deadline.
-    deadline: Duration,
-    /// For how long the work had made progress.
-    ran: Duration,
+    /// The configured progress deadline: how long work may go without reporting progress.
+    allowed_silence: Duration,
+    /// The time from the start of the work to its last report of progress.
+    progressed_for: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -195,7 +195,7 @@ impl Member {
 
     /// Returns the hang if the work has missed its progress deadline. Otherwise sets a timer for that deadline.
     pub(super) fn detect_hang_or_set_timer(&mut self, name: &Name) -> Option<Hang> {
-        let deadline = self.options.progress_deadline?;
+        let allowed_silence = self.options.progress_deadline?;
         if self.config.has_test_defect(Defect::IgnoresHangs) {
             return None;
         }
@@ -203,28 +203,30 @@ impl Member {
 
         // Progress reports are rate-limited, so the last one may have been dropped. Allow one more
         // interval.
-        let allowed = deadline.saturating_add(self.options.progress_interval()?);
-        let normally_due = run.progress_at.saturating_add(allowed);
-        // A pause of this process postpones the deadline, but by at most a TTL, because a longer pause ends the
-        // lease. Without this limit, repeated pauses would hide a hang forever.
-        let latest_due = normally_due.saturating_add(self.config.ttl);
-        let due = self
-            .serving
-            .catching_up_until
-            .clamp(normally_due, latest_due);
+        let tolerated_silence = allowed_silence.saturating_add(self.options.progress_interval()?);
+        let normally_due_at = run.progress_at.saturating_add(tolerated_silence);
+        let due_at = postpone_after_pause(
+            normally_due_at,
+            self.serving.catching_up_until,
+            self.config.ttl,
+        );
 
         let now = self.now.long;
-        if now >= due {
-            let ran = run.progress_at.saturating_sub(run.since);
-            return Some(Hang { deadline, ran });
+        if now >= due_at {
+            let progressed_for = run.progress_at.saturating_sub(run.since);
+            return Some(Hang {
+                allowed_silence,
+                progressed_for,
+            });
         }
 
         // Keep one timer per run, however often the work reports progress.
         let has_timer = run.timer_at > now;
-        let is_ever_due = due < Duration::MAX;
+        // A huge progress deadline saturates at `Duration::MAX`, which needs no timer.
+        let is_ever_due = due_at < Duration::MAX;
         if is_ever_due && !has_timer {
-            run.timer_at = due;
-            self.work.reconcile_at(due, name);
+            run.timer_at = due_at;
+            self.work.reconcile_at(due_at, name);
         }
         None
     }
@@ -233,18 +235,18 @@ impl Member {
     /// unserved. The caller then stops the work.
     pub(super) fn handle_hang(&mut self, name: &Name, hang: Hang) {
         let Hang {
-            deadline: allowed_silence,
-            ran,
+            allowed_silence,
+            progressed_for,
         } = hang;
 
         self.serving.hangs += 1;
         self.log(LogEvent::Trouble(format!(
             "work on {name} has reported no progress for {allowed_silence:?}; restarting it"
         )));
-        self.count_failure(name, ran);
-        // The next run could hang unnoticed for as long, so it needs that much longer to count as
-        // healthy.
-        self.failures.record_hang(name, allowed_silence);
+        self.count_failure(name, progressed_for);
+        // A hang shows only after `allowed_silence`, so the next run must last that much longer to
+        // count as healthy. This needs the streak, so it must come after `count_failure`.
+        self.failures.extend_probation(name, allowed_silence);
 
         // This failure may make the resource move, so give the coordinator time to plan before the
         // next start.
@@ -292,9 +294,14 @@ impl Member {
     }
 
     /// Returns the write that corrects the next batch of locks whose `started` flag is out of date.
-    /// They stay in `outdated_locks` until `reconcile` finds that they need no write any more.
-    pub(super) fn acknowledgement_write(&mut self) -> Option<WriteRequest> {
-        if self.defers_acknowledgements() {
+    /// Returns `None` if there are no such locks, or while the write is deferred.
+    ///
+    /// The locks stay in `outdated_locks` until `reconcile` finds that they need no write any more.
+    pub(super) fn started_flags_write(&mut self) -> Option<WriteRequest> {
+        // The writes of a handover go first, for at most `DEFERRAL_MAX`, because other work cannot
+        // start without them.
+        let is_deferred = self.begin_or_continue_deferral();
+        if is_deferred {
             return None;
         }
 
@@ -325,20 +332,34 @@ impl Member {
         }
 
         if write.changes.is_empty() {
-            // No held lock is waiting for a write, so later acknowledgements may be deferred again.
+            // The backlog is cleared. End the deferral, so that the next one starts afresh.
             self.serving.deferred_since = None;
             return None;
         }
         Some(write)
     }
 
-    /// Returns whether acknowledgements must wait for the writes of a handover. The first such call
-    /// starts the wait, which lasts at most [`DEFERRAL_MAX`].
-    fn defers_acknowledgements(&mut self) -> bool {
+    /// Returns whether the `started` flags must wait for the writes of a handover. The first such
+    /// call begins the deferral, which lasts at most [`DEFERRAL_MAX`].
+    fn begin_or_continue_deferral(&mut self) -> bool {
         if self.serving.outdated_locks.is_empty() || self.work.pending_writes.is_empty() {
             return false;
         }
         let deferred_since = *self.serving.deferred_since.get_or_insert(self.now.long);
         self.now.long < deferred_since + DEFERRAL_MAX
     }
+}
+
+/// Returns when work counts as hanging. That is `normally_due_at`, unless a pause of this process
+/// may delay progress reports until the later time `catching_up_until`.
+///
+/// The postponement is at most a `ttl`: a longer pause ends the lease, and repeated pauses must not
+/// hide a hang forever.
+fn postpone_after_pause(
+    normally_due_at: Duration,
+    catching_up_until: Duration,
+    ttl: Duration,
+) -> Duration {
+    let latest_due_at = normally_due_at.saturating_add(ttl);
+    normally_due_at.max(catching_up_until).min(latest_due_at)
 }

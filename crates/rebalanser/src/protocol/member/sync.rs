@@ -76,27 +76,35 @@ impl Member {
         self.sync.is_polling
     }
 
-    /// Switches to polling if the watch has stalled, sends the full read or the probe that is due,
-    /// and lets the view forget the deletions that no read can undo any more.
+    /// Switches to polling if the watch has stalled, and sends the reads that are due: a full read,
+    /// and a *probe*, which tests a quiet watch by reading the coordinator's record. Also trims the
+    /// view's memory of deleted locks.
     pub(super) fn sync_view(&mut self) {
         let now = self.now.long;
         if self.stalls_at().is_some_and(|at| at <= now) {
             self.sync.is_polling = true;
         }
 
-        let deadline = now + self.config.ttl / 5;
+        let response_deadline = now + self.config.ttl / 5;
         if self.full_read_due() <= now {
-            self.send_full_read(deadline);
+            self.send_full_read(response_deadline);
         }
         if self.probe_due().is_some_and(|at| at <= now) {
-            self.send_probe(deadline);
+            self.send_probe(response_deadline);
         }
 
-        // The view remembers deleted locks, because a read in flight may still return them. That
-        // cannot happen to the locks that were deleted before the oldest such read was sent.
-        let revision_at_oldest_read = self.sync.full_reads.oldest().copied();
-        let settled_revision = revision_at_oldest_read.unwrap_or(self.view.synced_revision());
-        self.view.forget_deletions_up_to(settled_revision);
+        self.forget_old_deletions();
+    }
+
+    /// The view remembers deleted locks, so that a late response to a read cannot bring them back.
+    /// Forgets the deletions from before the oldest full read in flight. If there is no such read,
+    /// forgets all up to the revision to which the view is complete.
+    fn forget_old_deletions(&mut self) {
+        let no_read_is_older_than = match self.sync.full_reads.oldest() {
+            Some(&revision_at_request) => revision_at_request,
+            None => self.view.synced_revision(),
+        };
+        self.view.forget_deletions_up_to(no_read_is_older_than);
     }
 
     fn send_full_read(&mut self, deadline: Duration) {
@@ -251,7 +259,8 @@ impl Member {
         let snapshot = View::of(&self.keys, &entries);
         // A registry can also lose writes without a lower revision, which shows in lower fencing
         // tokens. The member then remembers its tokens and the missing resources, and carries on.
-        self.loss.detect(&self.view, revision_at_request, &snapshot);
+        self.loss
+            .detect_lost_writes(&self.view, revision_at_request, &snapshot);
 
         // Mark this member's resources while the old view still shows them, because the snapshot
         // may take some away.

@@ -53,8 +53,8 @@ const SOURCES: [Source; 14] = [
     Member::failure_report,
     Member::plan_write,
     Member::collection_write,
-    Member::acknowledgement_write,
-    Member::declaration_write,
+    Member::started_flags_write,
+    Member::take_declaration_write,
     Member::loss_report,
 ];
 
@@ -76,7 +76,7 @@ impl Member {
 
     /// Returns when the passing of time next requires a write, or `None` if the member waits for a
     /// response.
-    pub(super) fn write_due(&self) -> Option<Duration> {
+    pub(super) fn next_write_at(&self) -> Option<Duration> {
         if !self.sequencer.can_send() || self.phase == Phase::Gone {
             return None;
         }
@@ -85,25 +85,30 @@ impl Member {
         if self.retry_at > now {
             return Some(self.retry_at);
         }
-        // A joining member that has not written a heartbeat yet, and has no failed write to retry,
-        // is waiting for the response to a read. That needs no timer.
+        // Until its first heartbeat is written, a joining member waits for the response to a read,
+        // which needs no timer.
         let awaits_first_read = !self.has_joined() && !self.sequencer.has_heartbeat();
         if awaits_first_read {
             return None;
         }
 
-        // A backoff delays only one kind of write, which keeps being rejected. A task may be
-        // overdue for that reason alone, so wake up when the backoff ends instead of immediately.
-        let backoff_ends = self.rejections.deadline(now);
-        let waits_for_backoff = |due: Duration| due <= now && backoff_ends.is_some();
-
-        let declaration_due = self.declared.deadline().filter(|_| self.has_joined());
-        let tasks = [self.coordination_due(), declaration_due]
+        // Two tasks write on a timer: coordinating, and comparing the declared resources with the
+        // view.
+        let comparison_at = self
+            .declared
+            .next_comparison_at()
+            .filter(|_| self.has_joined());
+        let task_times = [self.coordination_due(), comparison_at]
             .into_iter()
-            .flatten()
-            .filter(|due| !waits_for_backoff(*due));
-        tasks
-            .chain(backoff_ends)
+            .flatten();
+
+        // An overdue task may be blocked by the backoff after rejected writes. Returning its past
+        // time would cause a busy loop, so the end of the backoff takes its place.
+        let next_backoff_end = self.rejections.deadline(now);
+        let may_be_blocked_by_backoff = |due: Duration| due <= now && next_backoff_end.is_some();
+        task_times
+            .filter(|due| !may_be_blocked_by_backoff(*due))
+            .chain(next_backoff_end)
             .chain([self.heartbeat_due()])
             .min()
     }
@@ -111,7 +116,7 @@ impl Member {
     /// Chooses the write to send now, or returns `None` if none is due.
     fn next_write(&mut self) -> Option<WriteRequest> {
         match self.phase {
-            Phase::Joining { not_before } => return self.joining_write(not_before),
+            Phase::Joining { not_before } => return self.next_write_while_joining(not_before),
             Phase::Present => {}
             Phase::Gone => return None,
         }

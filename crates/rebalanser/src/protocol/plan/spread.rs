@@ -40,10 +40,10 @@ fn hash<'a>(parts: impl IntoIterator<Item = &'a str>) -> u64 {
 struct Stock<'a> {
     by_kind: BTreeMap<Kind, Vec<&'a Name>>,
     /// For each resource that must move, the member that receives it.
-    receivers: Vec<&'a Name>,
+    receiver_per_move: Vec<&'a Name>,
 }
 
-/// A member's resources of one weight.
+/// The counts by which a receiver's need for each kind is judged, for one member and weight.
 #[derive(Default)]
 struct Mix {
     /// How many of each kind the member has before the moves, plus those received so far.
@@ -89,7 +89,7 @@ pub(super) fn spread(
     let mut next = Assignments::new();
     for ((owner, weight), mut stock) in stocks {
         // Make the planned moves, but choose for each the resource that suits its receiver.
-        let mut receivers = std::mem::take(&mut stock.receivers);
+        let mut receivers = std::mem::take(&mut stock.receiver_per_move);
         receivers.sort_unstable();
         for receiver in receivers {
             let mix = mixes.entry((receiver, weight)).or_default();
@@ -122,23 +122,25 @@ impl<'a> Inventory<'a> {
         let mut inventory = Self::default();
         for (name, kind) in shuffled_with_kinds(planned) {
             let weight = weights[name];
-            let owner = current.get(name);
+            let current_owner = current.get(name);
             let planned_owner = &planned[name];
 
-            let stock = inventory.stocks.entry((owner, weight)).or_default();
+            // Any resource in the current owner's stock may be chosen to move. For a planned move,
+            // note only who receives one, because which resource goes is decided later.
+            let stock = inventory.stocks.entry((current_owner, weight)).or_default();
             stock.by_kind.entry(kind).or_default().push(name);
-            if owner != Some(planned_owner) {
-                stock.receivers.push(planned_owner);
+            if current_owner != Some(planned_owner) {
+                stock.receiver_per_move.push(planned_owner);
             }
 
             // The resource counts toward the size that its planned owner will have.
-            let mix = inventory.mixes.entry((planned_owner, weight)).or_default();
-            mix.planned_size += 1;
+            let planned_owners_mix = inventory.mixes.entry((planned_owner, weight)).or_default();
+            planned_owners_mix.planned_size += 1;
 
             // Its kind counts for the member that has it now.
-            if let Some(owner) = owner {
-                let mix = inventory.mixes.entry((owner, weight)).or_default();
-                *mix.held_by_kind.entry(kind).or_default() += 1;
+            if let Some(owner) = current_owner {
+                let current_owners_mix = inventory.mixes.entry((owner, weight)).or_default();
+                *current_owners_mix.held_by_kind.entry(kind).or_default() += 1;
             }
         }
         inventory

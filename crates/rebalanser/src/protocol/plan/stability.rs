@@ -3,11 +3,16 @@
 use std::ops::Range;
 
 use super::*;
-use crate::protocol::divert::{Released, plan_around};
+use crate::protocol::divert::{Released, plan_around_failures};
 
 struct Random(u64);
 
 impl Random {
+    /// Spreads consecutive seeds over all 64 bits, so that their sequences differ from the start.
+    fn from_seed(seed: u64) -> Self {
+        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+    }
+
     fn below(&mut self, bound: usize) -> usize {
         // Knuth's MMIX generator; its upper bits are the better ones.
         self.0 = (self.0.wrapping_mul(6_364_136_223_846_793_005)).wrapping_add(1);
@@ -67,76 +72,97 @@ impl Random {
     }
 }
 
-/// Whether `plan` assigns only known resources to known members within their limits, and leaves no
-/// resource unplaced while a member could take it. A plan that never changes would be stable too,
-/// so stability alone proves little.
+fn capacity(member: &Candidate) -> usize {
+    member
+        .max_resources()
+        .map_or(usize::MAX, |max| max as usize)
+}
+
+fn assigned_count(plan: &Assignments, member: &Candidate) -> usize {
+    plan.values().filter(|to| **to == member.name).count()
+}
+
+/// Whether `plan` assigns only known resources to known members within their limits, and gives
+/// every resource an acceptable owner unless no member can take more. The stability test needs this
+/// too, because a planner that does nothing would pass it.
 fn is_sound(
     candidates: &[Candidate],
     weights: &Weights,
-    released: &Released<'_>,
+    released_after_failures: &Released<'_>,
     plan: &Assignments,
 ) -> bool {
-    let count = |member: &Candidate| plan.values().filter(|to| **to == member.name).count();
-    let capacity = |member: &Candidate| {
-        member
-            .max_resources()
-            .map_or(usize::MAX, |max| max as usize)
-    };
     let candidate_named = |name: &Name| candidates.iter().find(|member| member.name == *name);
-    let can_take_more = |member: &Candidate| {
-        member.eligibility() == Eligibility::Open && count(member) < capacity(member)
-    };
-
-    // A resource must leave a member that is `Out`. One whose work has failed somewhere is exempt,
-    // because it may have failed on all the members that have room.
-    let is_placed = |name: &Name| {
-        let owner = plan.get(name).and_then(candidate_named);
-        owner.is_some_and(|owner| {
-            owner.eligibility() != Eligibility::Out || released.contains_key(name)
-        })
-    };
-
     let resources_exist = plan.keys().all(|name| weights.contains_key(name));
     let owners_exist = plan.values().all(|owner| candidate_named(owner).is_some());
     let respects_limits = candidates
         .iter()
-        .all(|member| count(member) <= capacity(member));
-    let is_complete = weights.keys().all(is_placed) || !candidates.iter().any(can_take_more);
+        .all(|member| assigned_count(plan, member) <= capacity(member));
+
+    // An owner that is drained or leaving (`Out`) is acceptable only for a resource whose work has
+    // failed somewhere, because it may have failed on every member that has room.
+    let all_have_acceptable_owner = weights.keys().all(|name| {
+        let has_failed = released_after_failures.contains_key(name);
+        let owner = plan.get(name).and_then(candidate_named);
+        owner.is_some_and(|owner| owner.eligibility() != Eligibility::Out || has_failed)
+    });
+    let any_can_take_more = candidates.iter().any(|member| {
+        member.eligibility() == Eligibility::Open && assigned_count(plan, member) < capacity(member)
+    });
+    let is_complete = all_have_acceptable_owner || !any_can_take_more;
+
     resources_exist && owners_exist && respects_limits && is_complete
 }
 
-fn check(seeds: Range<u64>) {
+#[derive(Clone, Copy, Debug)]
+enum Method {
+    Plan,
+    Adopt,
+    PlanAroundFailures,
+    AdoptAroundFailures,
+}
+
+/// For the random input of each seed, asserts that every method returns a sound plan, and that
+/// planning again from that plan does not change it.
+fn assert_plans_are_stable_and_sound(seeds: Range<u64>) {
+    use Method::{Adopt, AdoptAroundFailures, Plan, PlanAroundFailures};
     for seed in seeds {
-        let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let mut random = Random::from_seed(seed);
         let candidates = random.candidates();
         let weights = random.weights();
         let current = random.assignments(candidates.len(), weights.len());
+        // For some resources, the members on which their work keeps failing.
         let released = random.released(&candidates, &weights);
-        for planner in ["plan", "adopt", "plan around", "adopt around"] {
-            let after = |current: &Assignments| match planner {
-                "plan" => plan(&candidates, &weights, current),
-                "adopt" => adopt(&candidates, &weights, current),
-                "plan around" => plan_around(plan, &candidates, &weights, current, &released),
-                _ => plan_around(adopt, &candidates, &weights, current, &released),
+
+        for method in [Plan, Adopt, PlanAroundFailures, AdoptAroundFailures] {
+            let plan_from = |current: &Assignments| match method {
+                Plan => plan(&candidates, &weights, current),
+                Adopt => adopt(&candidates, &weights, current),
+                PlanAroundFailures => {
+                    plan_around_failures(plan, &candidates, &weights, current, &released)
+                }
+                AdoptAroundFailures => {
+                    plan_around_failures(adopt, &candidates, &weights, current, &released)
+                }
             };
-            let first = after(&current);
-            assert_eq!(after(&first), first, "{planner}, seed {seed}");
+            let first_plan = plan_from(&current);
+            let second_plan = plan_from(&first_plan);
+            assert_eq!(second_plan, first_plan, "{method:?}, seed {seed}");
             assert!(
-                is_sound(&candidates, &weights, &released, &first),
-                "{planner}, seed {seed}"
+                is_sound(&candidates, &weights, &released, &first_plan),
+                "{method:?}, seed {seed}"
             );
         }
     }
 }
 
-/// Fails if `plan` levels only once, or if `plan_around` takes a single step.
+/// Fails if `plan` levels only once, or if `plan_around_failures` takes a single step.
 #[test]
 fn replanning_an_unchanged_input_does_not_change_the_plan() {
-    check(0..3_000);
+    assert_plans_are_stable_and_sound(0..3_000);
 }
 
 #[test]
 #[ignore = "takes two minutes"]
 fn replanning_does_not_change_any_of_200_000_plans() {
-    check(0..200_000);
+    assert_plans_are_stable_and_sound(0..200_000);
 }

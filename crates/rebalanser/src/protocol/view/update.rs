@@ -28,10 +28,10 @@ impl View {
 
     /// Replaces the view with a snapshot taken at `revision`.
     ///
-    /// The next watch delivers all later writes again, so most records simply go back to the
-    /// snapshot until then. Those that say who owns a resource do not: later versions of locks,
-    /// assignments (`targets`), member records (`cards`) and the plan's number (`round`) are kept,
-    /// as are later deletions of locks.
+    /// The old view may have later writes. Most are dropped, because the next watch delivers them
+    /// again. Those that decide who owns a resource are kept, so that the member never returns to
+    /// an earlier owner: locks and their deletions, assignments, member records and the plan's
+    /// number.
     pub(crate) fn apply_snapshot(&mut self, snapshot: Self, revision: Revision) {
         let old = std::mem::replace(self, snapshot);
         self.synced_revision = revision;
@@ -43,20 +43,16 @@ impl View {
             }
         }
         for (name, lock) in newer_than(old.locks, revision) {
+            // The view keeps a lock's `started` flag in a separate index, so carry it over too.
             let started = is_started(&old.unstarted, &name, &lock.value);
             self.put_lock(name, lock, started);
         }
-        for (name, target) in newer_than(old.targets, revision) {
-            self.put_target(name, target);
+        for (name, assignment) in newer_than(old.targets, revision) {
+            self.put_target(name, assignment);
         }
-        for (name, record) in newer_than(old.cards, revision) {
-            // The protocol features of a member (its traits) are kept in the index of sessions.
-            let session = record
-                .value
-                .session()
-                .and_then(|session| old.sessions.get(&session));
-            let traits = session.map_or_else(Traits::default, |(_, traits)| *traits);
-            self.put_member(name, record, traits);
+        for (name, member_record) in newer_than(old.cards, revision) {
+            let traits = traits_of(&old.sessions, &member_record.value);
+            self.put_member(name, member_record, traits);
         }
         if let Some(round) = old.round.filter(|round| round.revision > revision) {
             insert_single_if_newer(&mut self.round, round);
@@ -99,11 +95,11 @@ impl View {
     }
 
     /// Stores one registry entry in the view, and returns how urgently it calls for a new plan.
-    /// Skips an unreadable record, unless it is the group's settings.
+    /// An unreadable record is skipped, except for the settings: see [`GroupSettings::read`].
     ///
-    /// `Drain`, `Failing` and `Silent` records are stored without comparing revisions. If an older
-    /// version replaces a newer one, the watch has yet to deliver the newer one, and so restores
-    /// it.
+    /// `Drain`, `Failing` and `Silent` records are stored without comparing revisions. If a
+    /// response has brought such a record ahead of the watch, an older version may overwrite it.
+    /// That is temporary, because the watch still delivers the newer version.
     ///
     /// An outdated entry may still return a trigger, which at worst causes a needless plan.
     fn put(&mut self, keys: &Keys, entry: &Entry) -> ReplanTrigger {
@@ -113,21 +109,13 @@ impl View {
 
         match id {
             RecordId::Member(name) => {
-                with_record(entry, |stored: Versioned<StoredMemberRecord>| {
-                    let value = stored.value.record;
-                    let revision = stored.revision;
-                    self.put_member(name, Versioned { value, revision }, stored.value.traits)
-                })
+                with_record(entry, |stored| self.put_stored_member(name, stored))
             }
             RecordId::Target(name) => with_record(entry, |record| self.put_target(name, record)),
-            RecordId::Lock(name) => with_record(entry, |stored: Versioned<StoredLock>| {
-                let value = stored.value.lock;
-                let revision = stored.revision;
-                self.put_lock(name, Versioned { value, revision }, stored.value.started)
-            }),
+            RecordId::Lock(name) => with_record(entry, |stored| self.put_stored_lock(name, stored)),
             RecordId::Lost(name) => with_record(entry, |record| {
                 insert_if_newer(&mut self.lost, name, record);
-                // The plan is not affected, but the record may have to be collected.
+                // The plan is not affected, but the coordinator must delete an obsolete record.
                 ReplanTrigger::Minor
             }),
             RecordId::Resource(name) => with_record(entry, |record| {
@@ -171,17 +159,35 @@ impl View {
                 insert_single_if_newer(&mut self.round, record);
                 ReplanTrigger::Nothing
             }),
-            RecordId::Settings => {
-                let value = GroupSettings::read(&entry.value);
-                let revision = entry.revision;
-                // `charter` holds the settings. An operator rewrites them to pause, resume or
-                // request rebalancing.
-                match insert_single_if_newer(&mut self.charter, Versioned { value, revision }) {
-                    Insertion::Stored { .. } => ReplanTrigger::Debounced,
-                    Insertion::Outdated => ReplanTrigger::Nothing,
-                }
-            }
+            RecordId::Settings => self.put_settings(entry),
         }
+    }
+
+    /// Stores the group's settings unless the view has newer ones.
+    fn put_settings(&mut self, entry: &Entry) -> ReplanTrigger {
+        let value = GroupSettings::read(&entry.value);
+        let revision = entry.revision;
+        match insert_single_if_newer(&mut self.charter, Versioned { value, revision }) {
+            // An operator rewrites the settings to pause, resume or request rebalancing.
+            Insertion::Stored { .. } => ReplanTrigger::Debounced,
+            Insertion::Outdated => ReplanTrigger::Nothing,
+        }
+    }
+
+    fn put_stored_member(
+        &mut self,
+        name: Name,
+        stored: Versioned<StoredMemberRecord>,
+    ) -> ReplanTrigger {
+        let value = stored.value.record;
+        let revision = stored.revision;
+        self.put_member(name, Versioned { value, revision }, stored.value.traits)
+    }
+
+    fn put_stored_lock(&mut self, name: Name, stored: Versioned<StoredLock>) -> ReplanTrigger {
+        let value = stored.value.lock;
+        let revision = stored.revision;
+        self.put_lock(name, Versioned { value, revision }, stored.value.started)
     }
 
     /// Stores a member's record unless the view has a newer one, and updates the index of sessions.
@@ -234,8 +240,8 @@ impl View {
     /// updates the indexes of the old and the new holder. `is_started` says whether the holder has
     /// acknowledged the start.
     ///
-    /// Every version of a lock that is not known to be deleted returns the same trigger, stored or
-    /// not. A needless trigger costs at most a scan for unused keys and a plan.
+    /// Returns [`ReplanTrigger::Minor`], or `Nothing` if the lock has been deleted since this
+    /// version.
     fn put_lock(&mut self, name: Name, record: Versioned<Lock>, is_started: bool) -> ReplanTrigger {
         let deleted_at = self.deleted_locks.get(&name);
         if deleted_at.is_some_and(|deleted_at| *deleted_at >= record.revision) {
@@ -245,7 +251,9 @@ impl View {
         let holder = record.value.holder;
         let Insertion::Stored { replaced } = insert_if_newer(&mut self.locks, name.clone(), record)
         else {
-            // This happens, for example, when the watch delivers this member's own write.
+            // The view has this version or a newer one, as when the watch delivers this member's
+            // own write. Report a change anyway, which at worst makes the coordinator plan and look
+            // for unused keys once more.
             return ReplanTrigger::Minor;
         };
 
@@ -253,15 +261,20 @@ impl View {
             self.forget_holder(&name, &old);
         }
         if let Some(session) = holder {
-            if !is_started {
-                self.unstarted
-                    .entry(session)
-                    .or_default()
-                    .insert(name.clone());
-            }
-            self.held.entry(session).or_default().insert(name);
+            self.remember_holder(name, session, is_started);
         }
         ReplanTrigger::Minor
+    }
+
+    /// Adds a lock to the indexes of its holder.
+    fn remember_holder(&mut self, name: Name, holder: SessionId, is_started: bool) {
+        if !is_started {
+            self.unstarted
+                .entry(holder)
+                .or_default()
+                .insert(name.clone());
+        }
+        self.held.entry(holder).or_default().insert(name);
     }
 
     /// Removes a replaced or deleted lock from the indexes of its holder.
@@ -286,9 +299,8 @@ impl View {
     /// indexes.
     ///
     /// The response to a write can overtake the watch, so the view may already have a version of
-    /// the record that was written after the deletion. For most kinds of record, that version is
-    /// kept. The others are removed regardless, and are missing until the watch delivers the later
-    /// write.
+    /// the record that was written after the deletion. That version is kept, except for the kinds
+    /// of record in the second half of the `match`.
     fn remove(&mut self, id: &RecordId, revision: Revision) {
         match id {
             RecordId::Member(name) => self.remove_member(name, revision),
@@ -310,7 +322,8 @@ impl View {
                 self.floor.take_if(|floor| floor.revision <= revision);
             }
 
-            // These are removed whatever their revision.
+            // Exceptions to the rule that the later revision wins: a later version is removed too.
+            // The gap is temporary, because the watch has yet to deliver that version.
             RecordId::Failing(session, name) => self.remove_failing(*session, name),
             RecordId::Drain(name) => {
                 self.drained.remove(name);
@@ -362,13 +375,15 @@ impl ReplanTrigger {
     /// Returns how urgently the deletion of a record calls for a new plan.
     const fn of_deletion(id: &RecordId) -> Self {
         match id {
-            // A resource may have lost its owner.
+            // A resource may have lost its planned owner: the member or the assignment is gone.
             RecordId::Member(_) | RecordId::Target(_) => Self::AtOnce,
             // The load may have become uneven, or a member may take resources again.
             RecordId::Resource(_)
             | RecordId::Drain(_)
             | RecordId::Failing(..)
             | RecordId::Silent(_) => Self::Debounced,
+            // These deletions leave no resource without a planned owner, and change no load. In
+            // particular, the coordinator deletes a lock only after its resource was removed.
             RecordId::Lock(_)
             | RecordId::Lost(_)
             | RecordId::Ready(_)
@@ -379,6 +394,12 @@ impl ReplanTrigger {
             | RecordId::Settings => Self::Nothing,
         }
     }
+}
+
+/// Returns the protocol features of a member, which are kept in the index of `sessions`.
+fn traits_of(sessions: &BTreeMap<SessionId, (Name, Traits)>, record: &MemberRecord) -> Traits {
+    let indexed = record.session().and_then(|session| sessions.get(&session));
+    indexed.map_or_else(Traits::default, |(_, traits)| *traits)
 }
 
 /// Decodes an entry and passes the record to `put`. Skips an unreadable entry.
