@@ -213,7 +213,7 @@ impl Scheduler {
         remove_from_checksum(cx, row);
 
         // Stop checking it.
-        self.delete_streak(row.name());
+        self.delete_saved_streak(row.name());
         if role != Role::None {
             self.unschedule(slot, &row.scheduled());
         }
@@ -250,7 +250,8 @@ impl Scheduler {
 }
 
 /// Describes for a user how close a target is to a change of status: its state, its counters and
-/// its next due time. For a target that this node does not check, only the state is known.
+/// its next due time. For a target that this node does not check, `active` is an empty placeholder
+/// whose `is_live` is false, and only the state is known.
 pub(crate) fn explain(
     now: Time,
     clock: &NodeClock,

@@ -72,42 +72,49 @@ impl Writer {
     }
 }
 
-/// Resets the counters, and changes the ticket (check ID) so that a running probe's result is dropped.
-fn reset_checking(active: &mut ActiveCheck, state: State) {
+/// Restarts the counters from `state`, and ensures that a running probe's result is dropped.
+fn discard_streak_and_running_probe(active: &mut ActiveCheck, state: State) {
     active.counters = Counters::new(state);
     renew_ticket(active);
     active.in_flight = false;
 }
 
-/// Adapts a target's counters to a pause that begins, lasts or ends with its new `row`. `cx` must
-/// still have the old row.
-fn follow_pause(cx: &mut Context<'_>, verdicts: &Verdicts, row: &Row) {
-    let slot = row.slot;
+/// Adapts a target's counters to a pause that begins, lasts or ends with `new_row`. `cx` must still
+/// have the old row. A row is paused if its definition says so, or if an operator has paused it.
+fn adapt_counters_to_pause(cx: &mut Context<'_>, verdicts: &Verdicts, new_row: &Row) {
+    let slot = new_row.slot;
     let old_row = cx.row(slot);
     let active = &mut cx.active[slot.index()];
-    if row.is_paused() {
-        // The result of a running probe must not count towards a watermark, because no watermark
-        // covers a paused target. The `Paused` state also stops a queued check from starting.
-        return reset_checking(active, State::Paused);
+    if new_row.is_paused() {
+        // Drop the result of any running probe, because no watermark covers a paused target. The
+        // `Paused` state in the counters also stops a queued check from starting.
+        discard_streak_and_running_probe(active, State::Paused);
+    } else if old_row.is_paused() {
+        resume(active, verdicts, old_row, new_row);
     }
-    if !old_row.is_paused() {
-        return;
-    }
+}
 
-    // The pause has ended. If it was an operator's, and not the definition's own, request an early
-    // check, because the target is `unknown` until it is checked.
+/// Adapts a target's counters to the end of its pause. Requests an early check only if an operator
+/// had paused the target.
+fn resume(active: &mut ActiveCheck, verdicts: &Verdicts, old_row: &Row, new_row: &Row) {
     let was_paused_by_operator = old_row.is_suspended();
     if was_paused_by_operator {
-        active.was_checked = false;
+        // The operator would otherwise see `unknown` until the target's next due time.
+        request_early_check(active);
     }
 
-    // The counters must leave the `Paused` state. If a status is on its way to the disk,
-    // `status_stored` will see to that. Otherwise do it now, because a pause that was too short to
-    // change the status is not followed by a new one.
-    let is_status_pending = verdicts.is_writing(slot);
-    if !is_status_pending {
-        active.counters = Counters::new(row.state());
+    // The counters must leave `Paused`. `status_stored` sees to that when the next status reaches
+    // the disk. After a pause too short to change the status, none is on its way, so do it here.
+    let is_status_on_its_way = verdicts.is_writing(new_row.slot);
+    if !is_status_on_its_way {
+        active.counters = Counters::new(new_row.state());
     }
+}
+
+/// Marks a target as unchecked, so that it gets an early check when it is next added to the
+/// schedule, unless its interval is very short.
+const fn request_early_check(active: &mut ActiveCheck) {
+    active.was_checked = false;
 }
 
 impl Scheduler {
@@ -132,24 +139,31 @@ impl Scheduler {
         // Do not make up for a check that became due on the old schedule while a probe was running.
         active.is_check_owed = false;
 
-        // Results of the old check say nothing about the new one. The boot is an exception: the
-        // config file may then merely override a definition from the API, as it did before the
-        // restart, so the saved streak still applies.
-        if change == CheckChange::Changed && !cx.is_booting {
-            reset_checking(active, active.counters.state);
-            // Check early, so that the operator sees soon whether the change works.
-            active.was_checked = false;
-            // The next result is the first with the new settings.
-            active.had_result = false;
-            // Save the reset counters, so that a crash does not bring back the old streak from disk.
-            self.streak_changed(cx, slot);
+        // During the boot, a change may be only apparent: the config file's definition may replace
+        // the API's again, as it did before the restart. The saved streak then still applies.
+        let has_check_really_changed = change == CheckChange::Changed && !cx.is_booting;
+        if has_check_really_changed {
+            self.forget_results_of_old_check(cx, slot);
         }
 
-        follow_pause(cx, verdicts, row);
+        adapt_counters_to_pause(cx, verdicts, row);
 
-        if cx.active[slot.index()].role != Role::None {
+        let is_checked_here = cx.active[slot.index()].role != Role::None;
+        if is_checked_here {
             self.schedule(slot, &row.scheduled());
         }
+    }
+
+    /// Discards a target's streak and any running probe's result, which say nothing about its new
+    /// check. Requests an early check, so that the operator sees soon whether the change works.
+    fn forget_results_of_old_check(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let active = &mut cx.active[slot.index()];
+        discard_streak_and_running_probe(active, active.counters.state);
+        request_early_check(active);
+        // Warnings about the target treat the next result as its first.
+        active.had_result = false;
+        // Have the empty streak flushed, so that a crash does not bring back the old one from disk.
+        self.streak_changed(cx, slot);
     }
 
     /// Handles a status that has reached the disk, which another node may have written. Resets the
@@ -171,9 +185,12 @@ impl Scheduler {
         }
     }
 
-    /// Handles a target's new status. Always updates the checksum of the owner's targets. If the
-    /// owner may not know the status, its existing watermarks must not make the status look fresh.
-    /// This function then stops them from covering the target, and returns `true`.
+    /// Stops the owner's existing watermarks from covering a target, unless the owner's present
+    /// process wrote the target's new status. Returns whether it has excluded the target. In either
+    /// case, it updates the owner's checksum.
+    ///
+    /// If another node wrote the status, or the owner did before a restart, the owner may not know
+    /// it. The owner's earlier checks then do not prove that it is fresh.
     ///
     /// `origin` identifies the process that wrote the status, and differs after each restart of a
     /// node.
@@ -185,25 +202,30 @@ impl Scheduler {
         origin: Origin,
     ) -> bool {
         let mut owned = cx.owned(slot);
-        let epoch_if_changed = update_checksum(cx, slot, owned);
+
+        // Every new status updates the checksum. There is a new epoch if that changes it.
+        let new_epoch = update_checksum(cx, slot, owned);
 
         let [owner_index, ..] = owned.owner_and_standbys;
         let writer = Writer::of(cx, entry, origin, owner_index);
-        if writer == Writer::Owner || Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
+        let owner_knows_status = writer == Writer::Owner;
+        if owner_knows_status || Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
             return false;
         }
 
-        // If the checksum has changed, as it does for a status from another node, raise the
-        // target's epoch. The watermarks with an older checksum then no longer cover the target.
-        if let Some(epoch) = epoch_if_changed {
+        // A status from another node changes the checksum. Raise the target's epoch, so that
+        // watermarks with the old checksum no longer cover it.
+        if let Some(epoch) = new_epoch {
             owned.epoch = epoch;
         }
 
-        // The owner's own statuses are not part of the checksum. So for one from before its
-        // restart, also record the time. Only a later watermark can make the status look fresh.
+        // A status that the owner wrote before its restart is not part of the checksum. Record the
+        // present time instead, so that only a later watermark can make the status look fresh.
         if writer == Writer::OwnerBeforeRestart {
             owned.mark_rewritten(cx.now);
         }
+
+        // `owned` is a copy, which this effect stores.
         self.effects.push_back(Effect::Owners(slot, owned));
         true
     }

@@ -19,7 +19,7 @@
 //! - A skipped check is counted in `self.totals` for the metrics. If it suggests that the node
 //!   lacks capacity, it is also counted in `self.overload`, which raises a warning.
 
-use base::{Slot, Time};
+use base::{Duration, Slot, Time};
 use model::outcome::Probed;
 use model::{Check, Definition, State};
 
@@ -27,7 +27,7 @@ use super::due_times::{Next, next_due, phase};
 use super::pace::Released;
 use super::{Load, ScheduleChange, Scheduler, Timing};
 use crate::context::Context;
-use crate::targets::{ActiveCheck, ActiveChecks, Role};
+use crate::targets::{ActiveCheck, ActiveChecks, Role, Row};
 use crate::timing::{FIRST_CHECK_AFTER, NodeClock, NodeTime, RECHECK, SKIP_COSTS_MAX, TOO_LATE};
 use crate::verdicts::Verdicts;
 
@@ -64,6 +64,37 @@ fn is_undone(addition: &ScheduleChange, removals: &[ScheduleChange]) -> bool {
 /// Changes a target's ticket (check ID), so that the result of any earlier probe is dropped.
 pub(super) const fn renew_ticket(active: &mut ActiveCheck) {
     active.ticket.0 = active.ticket.0.wrapping_add(1);
+}
+
+/// Notes that an entry of a target has left a queue. Returns whether its check is still wanted: it
+/// was not cancelled, and the target was not deleted, moved or paused in the meantime.
+fn dequeue(active: &mut ActiveCheck, is_from_due_queue: bool) -> bool {
+    // Cancelling a check clears `is_queued`, but leaves the entry in its queue.
+    let was_cancelled = !active.is_queued;
+    active.is_queued = false;
+    if is_from_due_queue {
+        active.is_in_due_queue = false;
+    }
+
+    let is_checked_here = active.is_live && active.role != Role::None;
+    let is_paused = active.counters.state == State::Paused;
+    is_checked_here && !was_cancelled && !is_paused
+}
+
+/// Records the start of a check. If the previous check has confirmed the status, the age of that
+/// confirmation is measured from `last_start`. An expired one is therefore dropped first, or it
+/// would look recent again.
+fn set_last_start(active: &mut ActiveCheck, now: Time) {
+    let has_recent_confirmation = active.has_recent_result(now);
+    active.confirms_status = has_recent_confirmation;
+    active.last_start = now;
+}
+
+/// A target's most recent due time, which is one interval before its next.
+fn last_due_time(now: Time, clock: &NodeClock, row: &Row, interval: Duration) -> Time {
+    let phase = phase(row.name(), row.probe_tag(), interval);
+    let next = next_due(clock.node(now), interval, phase);
+    clock.time(next) - interval
 }
 
 fn timing(slot: Slot, definition: &Definition) -> Timing {
@@ -185,14 +216,31 @@ impl Scheduler {
             return None;
         }
 
-        // The checks that have become due on the schedule go first.
-        while self.is_group_due
-            && let Some(next) = self.due_times.next(clock.node(now), self.pace.grouping())
+        // Due checks go first, but only in an input that may start them. Otherwise they wait, so
+        // that a group can form.
+        if self.is_group_due
+            && let Some(start) = self.next_scheduled_check(now, clock, checks, verdicts)
         {
+            return Some(start);
+        }
+        self.next_queued_check(now, checks, verdicts)
+    }
+
+    /// Starts the first due check that may start now. [`Self::admit`] queues or skips those before
+    /// it, or marks them as owed.
+    fn next_scheduled_check(
+        &mut self,
+        now: Time,
+        clock: &NodeClock,
+        checks: &mut ActiveChecks,
+        verdicts: &Verdicts,
+    ) -> Option<Start> {
+        let now_on_node_clock = clock.node(now);
+        while let Some(next) = self.due_times.next(now_on_node_clock, self.pace.grouping()) {
             match next {
-                Next::Due(slot, due) => {
+                Next::Due(slot, due_on_node_clock) => {
                     let active = &mut checks[slot.index()];
-                    let due = clock.time(due);
+                    let due = clock.time(due_on_node_clock);
                     if self.admit(now, active, slot, due) {
                         return Some(self.start(now, active, verdicts, slot, due));
                     }
@@ -200,8 +248,7 @@ impl Scheduler {
                 Next::Missed(count) => self.totals.skipped += count,
             }
         }
-
-        self.next_queued_check(now, checks, verdicts)
+        None
     }
 
     /// Starts the next check from the queues that is still wanted, if the limits allow.
@@ -212,29 +259,16 @@ impl Scheduler {
         verdicts: &Verdicts,
     ) -> Option<Start> {
         while let Some(Released { slot, due }) = self.pace.release(now) {
-            // `is_queued` says that a queued check is wanted. Clearing it cancels the check, but
-            // leaves the entry in its queue.
             let active = &mut checks[slot.index()];
-            let is_still_requested = std::mem::take(&mut active.is_queued);
-
-            // `is_in_due_queue` says that the queue of due checks has an entry, wanted or not.
             let is_from_due_queue = due.is_some();
-            if is_from_due_queue {
-                active.is_in_due_queue = false;
-            }
-
-            // The target may also have been deleted, moved or paused in the meantime.
-            let is_checked_here = active.is_live && active.role != Role::None;
-            let is_wanted =
-                is_still_requested && is_checked_here && active.counters.state != State::Paused;
-
-            // If a check is running, it takes the place of the queued one, which is not owed later.
+            let is_wanted = dequeue(active, is_from_due_queue);
             if is_wanted && !active.in_flight {
                 // A check outside the schedule has no due time, and so is never late.
                 return Some(self.start(now, active, verdicts, slot, due.unwrap_or(now)));
             }
 
-            // Limit the number of dropped entries, so that a long queue of them does not delay the turn.
+            // Drop the entry: its check is not wanted, or a running check makes it unnecessary.
+            // Limit the drops, so that a long queue of such entries does not delay the turn.
             let may_drop_more = self.drop_budget.take();
             if !may_drop_more {
                 break;
@@ -299,18 +333,19 @@ impl Scheduler {
     /// Queues a due check that the limits hold back. Skips it if the target's previous due check
     /// still has an entry in the queue.
     fn queue_due_check(&mut self, active: &mut ActiveCheck, slot: Slot, due: Time) {
-        // Either way, a queued check is now wanted. This revives the previous entry if it had been
-        // cancelled.
+        // A queue entry starts a check only while `is_queued` is set. Cancelling clears the flag
+        // but leaves the entry, so setting the flag also revives a cancelled entry.
         active.is_queued = true;
-        if active.is_in_due_queue {
+
+        // Only an entry in the due queue makes a new one needless. One in the early queue does not,
+        // because it has the lowest priority and may wait for a long time.
+        let has_due_queue_entry = active.is_in_due_queue;
+        if has_due_queue_entry {
             // That one entry now stands for two due times, so one of them counts as skipped.
             self.totals.skipped += 1;
             self.overload.count_skipped();
             return;
         }
-
-        // The target may also be in the queue of early checks. That is no substitute, because early
-        // checks have the lowest priority and may wait for a long time.
         active.is_in_due_queue = true;
 
         // The most overdue check leaves the queue first. A target that has missed checks has needed
@@ -330,23 +365,17 @@ impl Scheduler {
         slot: Slot,
         due: Time,
     ) -> Start {
-        // A target with `each` has one check per zone, and no probe of its own.
+        // A target that is checked from each zone has no probe of its own. Its check only
+        // recomputes its *overall* state from the zones' results.
         if verdicts.overalls().contains(slot) {
             return Start::Overall(slot);
-        }
-
-        // `confirms_status` says that the previous check agreed with the status, which counts only
-        // while `last_start` is recent. After a stall, the new `last_start` below would make an old
-        // result look recent, so clear the flag now if the result has expired.
-        if !active.has_recent_result(now) {
-            active.confirms_status = false;
         }
 
         renew_ticket(active);
         active.in_flight = true;
         active.is_check_owed = false;
         active.was_checked = true;
-        active.last_start = now;
+        set_last_start(active, now);
         active.was_late = self.is_too_late(now, due);
 
         self.pace.started(now);
@@ -397,31 +426,33 @@ impl Scheduler {
             return None;
         }
 
-        // The owed check was due one interval before the target's next due time.
         let row = cx.targets.rows().get(slot)?;
-        let interval = active.interval;
-        let phase = phase(row.name(), row.probe_tag(), interval);
-        let next = next_due(cx.clock.node(now), interval, phase);
-        let due = cx.clock.time(next) - interval;
+        let due = last_due_time(now, cx.clock, row, active.interval);
 
-        // `admit` counted the owed check as skipped when it became due. Each path below that gives
-        // it another chance undoes that count.
+        // If it is too late for a scheduled check, queue an early one instead, or leave it skipped.
         if self.is_too_late(now, due) {
-            // The previous check can stand in for the owed one if it began only shortly before
-            // `due`. If it began late, the node is overloaded, and should not queue more.
+            // A previous check that began just before the owed one was due can stand in for it.
             let can_previous_stand_in = due.since(active.last_start) < RECHECK;
-            let is_worth_queueing = !can_previous_stand_in && !active.was_late;
-            if is_worth_queueing {
-                self.totals.skipped -= 1;
-                self.check_soon(cx.active, slot);
+            // If the previous check started behind its own due time, do not add to the queues.
+            let is_overloaded = active.was_late;
+            if can_previous_stand_in || is_overloaded {
+                return None;
             }
+            self.undo_skip();
+            self.check_soon(cx.active, slot);
             return None;
         }
 
         // It is still on time, so treat it like any check that has just become due.
-        self.totals.skipped -= 1;
+        self.undo_skip();
         let is_admitted = self.admit(now, active, slot, due);
         is_admitted.then(|| self.start(now, active, verdicts, slot, due))
+    }
+
+    /// Takes back the skip that [`Self::admit`] counted when a check became owed, because that
+    /// check gets another chance.
+    const fn undo_skip(&mut self) {
+        self.totals.skipped -= 1;
     }
 
     /// Checks a target ahead of its schedule, as soon as the rate limit allows.
@@ -467,8 +498,6 @@ impl Scheduler {
 
 #[cfg(test)]
 mod tests {
-    use base::Duration;
-
     use super::*;
     use crate::targets::testing::definition;
 

@@ -237,14 +237,16 @@ impl Ring {
 
     /// Inserts entries at their sorted places, and moves the cursor to the entry that is now due first.
     fn add(&mut self, now: NodeTime, mut entries: Vec<Entry>) {
-        // `handled_until` may be almost an interval old, and a new entry's due time since then
-        // would count as missed.
+        // `reset_cursor` below resumes after `handled_until`, which stands still while no entry is
+        // due, and so may be almost an interval old. Bring it up to date first, or a new entry
+        // would seem to have missed a due time from before it was added.
         self.advance_handled_until(now);
 
         if self.blocks.is_empty() {
             self.blocks.push(Vec::new());
         }
         self.len += entries.len();
+        // In ascending order, no insertion has to shift the new entries that came before it.
         entries.sort_unstable();
         for entry in entries {
             self.insert(entry);

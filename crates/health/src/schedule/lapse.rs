@@ -53,8 +53,9 @@ fn due_after(at: NodeTime, row: &Row, interval: Duration) -> NodeTime {
     next_due(at, interval, phase(row.name(), row.probe_tag(), interval))
 }
 
-/// Whether a streak that the target's owner sent `age` ago is its latest: no check has been due since.
-pub(super) fn is_latest_streak(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
+/// Whether the target's last due time is more than `age` ago. A streak of that age then dates from
+/// after the last check was due.
+pub(super) fn is_newer_than_last_due(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
     let now = cx.clock.node(cx.now);
     let (interval, _timeout) = row.interval_and_timeout();
     let until_next = due_after(now, row, interval).0 - now.0;
@@ -68,27 +69,24 @@ pub(crate) fn previous_due(cx: &Context<'_>, slot: Slot) -> Wall {
     let row = cx.row(slot);
     let (interval, _timeout) = row.interval_and_timeout();
     let last_start = cx.active[slot.index()].last_start;
-    let started = cx.clock.node(last_start);
+    let start_on_node_clock = cx.clock.node(last_start);
+    let own_due = due_time_of_check(start_on_node_clock, row, interval);
 
-    // Find the due time that the latest check belongs to. A scheduled check starts a moment after
-    // its due time, so search from shortly before the start. For an early check, the same search
-    // finds the upcoming due time. With a short interval, go back by at most half of it.
-    let just_before_start = before(started, START_DELAY_MAX.min(interval / 2));
-    let latest_due = due_after(just_before_start, row, interval);
+    // Count back from the start of the check, whose wall time is known. The previous due time
+    // is `own_due - interval`, so it lies `start + interval - own_due` before the start.
+    let start_plus_interval = after(start_on_node_clock, interval);
+    let micros_before_start = start_plus_interval.0.saturating_sub(own_due.0);
+    let Wall(start_in_millis) = cx.clock.wall(last_start);
+    Wall(start_in_millis.saturating_sub_unsigned(micros_before_start / 1_000))
+}
 
-    // The result is one interval before `latest_due`. Only the start of the check can be converted
-    // to the wall clock, so measure how long before that start the result lies.
-    let off_schedule_by = Duration::from_micros(started.0.abs_diff(latest_due.0));
-    let is_early_check = started < latest_due;
-    let since_previous_due = if is_early_check {
-        interval.saturating_sub(off_schedule_by)
-    } else {
-        interval + off_schedule_by
-    };
-
-    let millis_since = u64::try_from(since_previous_due.as_millis()).unwrap_or(u64::MAX);
-    let Wall(started_millis) = cx.clock.wall(last_start);
-    Wall(started_millis.saturating_sub_unsigned(millis_since))
+/// The due time that the check which began at `start` belongs to. It is shortly before `start` for
+/// a scheduled check, and after `start` for an early one.
+fn due_time_of_check(start: NodeTime, row: &Row, interval: Duration) -> NodeTime {
+    // A scheduled check starts a moment after its due time, so search from shortly before the
+    // start. With a short interval, go back by at most half of it.
+    let just_before_start = before(start, START_DELAY_MAX.min(interval / 2));
+    due_after(just_before_start, row, interval)
 }
 
 impl Lapse {
@@ -182,7 +180,8 @@ impl Lapse {
     }
 
     /// Whether the previous owner may have failed before it reported the result of a target's last
-    /// check, which was due at `last_due`. `streak_age` is the age of the last streak that it sent.
+    /// check, as a streak or a status. That check was due at `last_due`. `streak_age` is the age of
+    /// the last streak that the previous owner sent.
     fn may_result_be_lost(
         self,
         cx: &Context<'_>,
@@ -193,12 +192,12 @@ impl Lapse {
         // The report can take one timeout for the check, and another for the votes of the peers
         // that confirm a failure.
         let (_interval, timeout) = row.interval_and_timeout();
-        let reported_by = after(last_due, timeout * 2 + REPORT_TAKES);
-        let lapse_began_before_report = self.from < reported_by;
+        let report_deadline = after(last_due, timeout * 2 + REPORT_TAKES);
+        let earliest_owner_failure = self.from;
+        let may_have_failed_before_report = earliest_owner_failure < report_deadline;
 
-        // If no check has been due since the streak was sent, it was sent after `last_due`, and so
-        // is the report of that check.
-        let was_reported = streak_age.is_some_and(|age| is_latest_streak(cx, row, age));
-        lapse_began_before_report && !was_reported
+        // A streak that was sent after `last_due` is the report of that check.
+        let was_reported = streak_age.is_some_and(|age| is_newer_than_last_due(cx, row, age));
+        may_have_failed_before_report && !was_reported
     }
 }

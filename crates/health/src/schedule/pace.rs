@@ -45,6 +45,13 @@ const BASE_RATE: u64 = 2_000_000;
 /// The token bucket's capacity on a node without targets: two checks.
 const BASE_CAPACITY: u64 = 2_000_000;
 
+/// The extra refill that the queues always get, as a share of the steady rate.
+const HEADROOM_PERCENT: u64 = 10;
+/// The further refill during a backlog, as a share of the steady rate. It must let a node run a
+/// dead owner's missed checks within the detection time. The worst case is the survivor of two
+/// nodes, which must catch up on 5 seconds of checks for half of all targets.
+const BACKLOG_PERCENT: u64 = 25;
+
 /// The token bucket's minimum refill per second while new targets wait for their first check, so that targets
 /// with long intervals get a status soon.
 const EARLY_RATE_MIN: u64 = 20_000_000;
@@ -246,25 +253,28 @@ impl Pace {
         self.due.len() + self.missed.len() + self.early.len()
     }
 
-    /// Returns the token bucket's refill rate, in millionths of a check per second.
-    ///
-    /// While there is a backlog, the rate rises by a quarter of the steady rate, because the checks that a
-    /// dead owner missed must be run within the detection time. In the worst case, the survivor of a two-node
-    /// cluster must catch up on 5 seconds of checks for half of all targets.
+    /// Returns the token bucket's refill rate, in millionths of a check per second: the steady rate
+    /// plus [`BASE_RATE`] and some headroom, and more during a backlog or while early checks wait.
     fn refill_rate(&self) -> u64 {
-        let has_backlog = !self.missed.is_empty() || self.due.len() > LONG_QUEUE;
-        let for_backlog = if has_backlog { self.steady_rate / 4 } else { 0 };
+        let minimum = self.steady_rate + BASE_RATE;
+        let headroom = self.steady_rate * HEADROOM_PERCENT / 100;
 
-        // The queue `early` holds the first checks of new targets, among others. While any wait,
-        // top the steady rate and the base rate up to `EARLY_RATE_MIN`.
+        let has_backlog = !self.missed.is_empty() || self.due.len() > LONG_QUEUE;
+        let for_backlog = if has_backlog {
+            self.steady_rate * BACKLOG_PERCENT / 100
+        } else {
+            0
+        };
+
+        // While early checks wait, such as the first ones of new targets, add whatever `minimum`
+        // lacks to reach `EARLY_RATE_MIN`.
         let for_early_checks = if self.early.is_empty() {
             0
         } else {
-            EARLY_RATE_MIN.saturating_sub(self.steady_rate + BASE_RATE)
+            EARLY_RATE_MIN.saturating_sub(minimum)
         };
 
-        let headroom = self.steady_rate / 10;
-        self.steady_rate + BASE_RATE + headroom + for_backlog + for_early_checks
+        minimum + headroom + for_backlog + for_early_checks
     }
 
     /// The bucket's capacity: the tokens for 50 ms of checks at the steady rate, plus

@@ -23,9 +23,9 @@ use model::State;
 
 use super::scan::Scan;
 use super::watermarks::is_watermarked;
-use crate::cluster::{Basis, Dated, EXCEPTIONS_MAX, OwnWatermark, Rounds};
+use crate::cluster::{Basis, Dated, EXCEPTIONS_MAX, OwnWatermark, Owned, Rounds};
 use crate::context::Context;
-use crate::targets::ActiveCheck;
+use crate::targets::{ActiveCheck, Row};
 use crate::timing::RESTART;
 
 /// The time between two progress watermarks. Peers raise an alert about an owner whose watermarks
@@ -46,9 +46,12 @@ pub(super) struct Progress {
 }
 
 /// The targets whose last results are oldest, with the times of those results. The newest of them
-/// is at the top of the heap. A watermark can exclude up to `EXCEPTIONS_MAX` targets, so the heap
-/// holds one target more, whose time can become the watermark.
+/// is at the top of the heap.
 type Oldest = BinaryHeap<(Dated, Slot)>;
+
+/// The most targets in [`Oldest`]: as many as a watermark can exclude, and one more, whose time can
+/// become the watermark.
+const OLDEST_CAPACITY: usize = EXCEPTIONS_MAX + 1;
 
 impl Progress {
     /// Starts a scan of the owned targets if any progress watermark is due. Call it once a second.
@@ -75,17 +78,21 @@ impl Progress {
     /// Scans up to `limit` more targets. Once the scan is complete, returns a watermark for each scanned
     /// interval that still lags. Until then, the list is empty.
     pub(super) fn advance(&mut self, cx: &Context<'_>, limit: usize) -> Vec<OwnWatermark> {
-        let visit =
-            |oldest: &mut Oldest, slot, active: &ActiveCheck| keep_if_old(cx, oldest, slot, active);
-        let mut found = self.scan.advance(cx.active, limit, visit);
-        if found.is_empty() {
+        let visit = |oldest: &mut Oldest, slot, active: &ActiveCheck| {
+            keep_if_among_oldest(cx, oldest, slot, active)
+        };
+        let mut oldest_by_interval = self.scan.advance(cx.active, limit, visit);
+        let has_scan_just_ended = !oldest_by_interval.is_empty();
+        if !has_scan_just_ended {
             return Vec::new();
         }
 
-        let lagging = cx.freshness.rounds.lagging(cx.now);
-        lagging
-            .filter_map(|(interval, total)| {
-                watermark(cx, interval, total, found.remove(&interval)?)
+        let lagging_intervals = cx.freshness.rounds.lagging(cx.now);
+        lagging_intervals
+            .filter_map(|(interval, target_count)| {
+                // Skip an interval that this scan did not include.
+                let oldest = oldest_by_interval.remove(&interval)?;
+                build_watermark(cx, interval, target_count, oldest)
             })
             .collect()
     }
@@ -93,7 +100,7 @@ impl Progress {
 
 /// Builds the progress watermark for the `total` targets of one interval. The targets with late results become
 /// its exceptions, as far as there is room, and the oldest result of the others becomes its time.
-fn watermark(
+fn build_watermark(
     cx: &Context<'_>,
     interval: Duration,
     total: usize,
@@ -125,10 +132,10 @@ fn watermark(
 
 /// Adds a target to `oldest` if its last result is among the oldest that the scan has seen so far. The top of
 /// the heap is the newest of those, and is dropped when the heap overflows.
-fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &ActiveCheck) {
-    // Most targets can be rejected without the cost of reading their rows. `last_result` below is
-    // never older than `checked_here`, so it cannot enter a full heap if `checked_here` cannot.
-    let is_full = oldest.len() > EXCEPTIONS_MAX;
+fn keep_if_among_oldest(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &ActiveCheck) {
+    // A shortcut that saves reading most rows: if this node has checked the target since the newest
+    // result in a full heap, the target is not among the oldest.
+    let is_full = oldest.len() >= OLDEST_CAPACITY;
     let checked_here = last_check_here(active);
     if is_full
         && let Some(&(newest_kept, _)) = oldest.peek()
@@ -144,20 +151,26 @@ fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &Activ
         return;
     }
 
-    // Take the latest of three times: the last check here, the last one by a previous owner, and the last
-    // change of status. A status changes only at a check or when the target is created.
-    let checked_before_takeover = owned.carried.get();
-    let status_age = Duration::from_millis(cx.wall().0.abs_diff(row.since().0));
-    let status_changed = Dated::ago(cx.now, status_age);
-    let last_result = match checked_here.max(checked_before_takeover) {
-        Some(checked) => checked.max(status_changed),
-        None => status_changed,
-    };
-
-    oldest.push((last_result, slot));
+    oldest.push((last_result_at(cx, row, owned, checked_here), slot));
     if is_full {
         oldest.pop();
     }
+}
+
+/// The time of a target's last result. It is the latest of three times: the last check here, the
+/// last one by a previous owner, and the last change of status. A status changes only at a check or
+/// when the target is created.
+fn last_result_at(cx: &Context<'_>, row: &Row, owned: Owned, checked_here: Option<Dated>) -> Dated {
+    let checked_before_takeover = owned.carried.get();
+
+    // A time in the future comes from a wrong clock. `abs_diff` keeps it from counting as fresh.
+    let status_age = Duration::from_millis(cx.wall().0.abs_diff(row.since().0));
+    let status_changed = Dated::ago(cx.now, status_age);
+
+    let known_checks = [checked_here, checked_before_takeover]
+        .into_iter()
+        .flatten();
+    known_checks.fold(status_changed, Dated::max)
 }
 
 /// The time of this node's last check of a target, as far as a progress watermark may rely on it.

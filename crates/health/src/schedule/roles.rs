@@ -48,7 +48,7 @@ pub(super) struct RoleReview {
     /// the first standby.
     suspect: Option<Arc<str>>,
     /// The slot at which the pass continues.
-    next: Slot,
+    next_slot: Slot,
 }
 
 /// The number that stands for this node among the owners and standbys in an `Owned` record.
@@ -56,6 +56,21 @@ fn own_index(cx: &mut Context<'_>) -> u16 {
     cx.freshness
         .assignments
         .index_of_name(&cx.cluster.members().name)
+}
+
+/// Whether a [`RoleReview`] applies to a target. A review without a suspect applies to all targets.
+/// One with a suspect applies to that member's targets for which this node is the first standby.
+fn is_under_review(
+    cx: &Context<'_>,
+    slot: Slot,
+    suspect_index: Option<u16>,
+    own_index: u16,
+) -> bool {
+    let Some(suspect_index) = suspect_index else {
+        return true;
+    };
+    let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
+    owner == suspect_index && first_standby == own_index
 }
 
 /// Whether this node must check a target at once, because the `former` owner has yielded it. That
@@ -245,15 +260,15 @@ impl Scheduler {
     ) {
         let row = cx.row(slot);
         let definition = row.scheduled();
-        // This is `Some` if this node has stopped checking the target only recently.
         let last_start = self.last_starts_of_stopped.remove(slot);
-        let was_unattended = was_unattended(cx, slot, last_start.is_some());
+        let had_recent_role = last_start.is_some();
+        // A target was *unattended* if no other node can have checked it while this one was down.
+        let was_unattended = was_unattended(cx, slot, had_recent_role);
 
-        // `was_checked` says that some node's checks have kept the status current. If it is false,
-        // `schedule` below has the first check run ahead of its due time.
-        let has_status = row.transition() > 0;
-        let is_off_schedule_by_injected_bug = Defect::TakeoverWithoutPhase.is_in(cx.defect);
-        let was_checked = has_status && !was_unattended && !is_off_schedule_by_injected_bug;
+        // Without a current status, the first check must not wait for its due time. The scheduler
+        // queues an early check for a target that is added with `was_checked` unset.
+        let lacks_status = row.transition() == 0;
+        let needs_early_check = lacks_status || was_unattended;
 
         let (counters, onset) = self.inherit_streak(cx, row, was_unattended);
         let active = ActiveCheck {
@@ -263,7 +278,7 @@ impl Scheduler {
             rule: definition.rule,
             is_live: true,
             role,
-            was_checked,
+            was_checked: !needs_early_check,
             ..ActiveCheck::default()
         };
         cx.active.activate(slot, active);
@@ -273,8 +288,9 @@ impl Scheduler {
         // The result of a probe that is still running from an earlier role must not count.
         renew_ticket(&mut cx.active[slot.index()]);
 
-        // `schedule` makes no early check if the interval is very short, but the bug always does.
-        if is_off_schedule_by_injected_bug {
+        // Tests can plant the bug that every takeover causes a check at once, off the schedule.
+        if Defect::TakeoverWithoutPhase.is_in(cx.defect) {
+            cx.active[slot.index()].was_checked = false;
             self.check_soon(cx.active, slot);
         }
         self.schedule(slot, &definition);
@@ -316,7 +332,7 @@ impl Scheduler {
         // Delete the saved streak if the target has a new owner. A draining node, which hands over all its
         // targets, keeps the streak instead, because the new owner may be about to stop too.
         if !cx.members().is_draining() && cx.cluster.ownership.owners(slot).next().is_some() {
-            self.delete_streak(cx.row(slot).name());
+            self.delete_saved_streak(cx.row(slot).name());
         }
         self.effects.push_back(Effect::Disowned(slot));
     }
@@ -359,8 +375,9 @@ impl Scheduler {
     /// Begins or restarts a [`RoleReview`] for the targets of `suspect`, or for all targets.
     pub(crate) fn begin_review(&mut self, suspect: Option<Arc<str>>) {
         self.role_reviews.retain(|review| review.suspect != suspect);
-        let next = Slot(0);
-        self.role_reviews.push_back(RoleReview { suspect, next });
+        let next_slot = Slot(0);
+        self.role_reviews
+            .push_back(RoleReview { suspect, next_slot });
     }
 
     pub(crate) fn is_reviewing(&self) -> bool {
@@ -373,35 +390,28 @@ impl Scheduler {
     /// Returns `None` once all reviews are finished, but also if this turn may handle no more
     /// targets, or while the owners are being recomputed. A later call then continues.
     pub(crate) fn next_review(&mut self, cx: &mut Context<'_>) -> Option<(Slot, Lapse)> {
-        // While targets are moving, their records may still list the previous owners.
+        // Wait while targets are moving, because `cx.owned` may still list their previous owners.
         while !cx.cluster.ownership.has_moves()
-            && let Some(RoleReview { suspect, next }) = self.role_reviews.front_mut()
+            && let Some(RoleReview { suspect, next_slot }) = self.role_reviews.front_mut()
         {
             let me = own_index(cx);
             let suspect_index = suspect.as_ref().map(|name| name_index(cx, name));
 
-            while next.index() < cx.targets.rows().capacity() {
-                // A turn may handle only a limited number of targets (its `slice`). Empty slots do
-                // not count. At the limit, `next` stays, so that a later call resumes at this slot.
-                let slot = *next;
-                if !cx.is_live(slot) {
-                    next.0 += 1;
-                    continue;
-                }
-                let is_within_limit = cx.cluster.slice.take();
-                if !is_within_limit {
-                    return None;
-                }
-                next.0 += 1;
+            while next_slot.index() < cx.targets.rows().capacity() {
+                let slot = *next_slot;
+                let has_target = cx.is_live(slot);
 
-                let is_affected = match suspect_index {
-                    Some(suspect) => {
-                        let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
-                        owner == suspect && first_standby == me
+                // Each target counts against this turn's budget (its `slice`). Once that is spent,
+                // `next_slot` stays, so that a later call resumes at this slot.
+                if has_target {
+                    let is_within_budget = cx.cluster.slice.take();
+                    if !is_within_budget {
+                        return None;
                     }
-                    None => true,
-                };
-                if is_affected {
+                }
+                next_slot.0 += 1;
+
+                if has_target && is_under_review(cx, slot, suspect_index, me) {
                     return Some((slot, Lapse::of(cx, &self.suspects, suspect.as_ref())));
                 }
             }

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time};
 use model::{Onset, Rule, State, Status};
 
-use super::lapse::is_latest_streak;
+use super::lapse::is_newer_than_last_due;
 use super::{Effect, Scheduler};
 use crate::cluster::{Key, Streak, Write};
 use crate::context::Context;
@@ -48,14 +48,14 @@ struct KeptStreak {
     /// When the streak was received or read from the disk.
     since: Time,
     /// The streak's age at `since`.
-    age_then: Duration,
+    age_on_arrival: Duration,
     /// Whether the streak was read from the disk instead of received.
     is_restored: bool,
 }
 
 impl KeptStreak {
     fn age(&self, now: Time) -> Duration {
-        now.since(self.since) + self.age_then
+        now.since(self.since) + self.age_on_arrival
     }
 
     /// Whether the streak still describes the target in `row`, so that this node may continue it.
@@ -63,24 +63,26 @@ impl KeptStreak {
     fn is_usable(&self, cx: &Context<'_>, row: &Row, was_unattended: bool) -> bool {
         let interval = interval_of(row);
         let is_about_current_status = self.streak.transition == row.transition();
-        if !is_about_current_status || self.has_expired(cx.now, interval) {
+        if !is_about_current_status || self.is_too_long_in_memory(cx.now, interval) {
             return false;
         }
         if !self.is_restored {
             return true;
         }
 
-        // A streak from disk lacks the results of any checks that other nodes made while this node
-        // was down. It is usable if there can have been none.
-        let no_check_was_due_since_saved = is_latest_streak(cx, row, self.age(cx.now));
-        let was_recent_when_read = is_recent_enough(interval, self.age_then);
+        // A streak from disk is outdated if another node has checked the target since it was saved.
+        // That cannot have happened if no check was due, or if the target was unattended. An
+        // unattended target may have missed any number of checks, so its streak must also have been
+        // recent when it was read.
+        let no_check_was_due_since_saved = is_newer_than_last_due(cx, row, self.age(cx.now));
+        let was_recent_when_read = is_recent_enough(interval, self.age_on_arrival);
         no_check_was_due_since_saved || (was_unattended && was_recent_when_read)
     }
 
-    /// Whether the streak has been kept in memory for too long. This leaves out `age_then`. For a
-    /// received streak, that only shows that a check was running. For one from disk, `is_usable`
-    /// tests it separately.
-    fn has_expired(&self, now: Time, interval: Duration) -> bool {
+    /// Whether the streak has been kept in memory for too long. This leaves out `age_on_arrival`.
+    /// For a received streak, that only shows that a check was running. For one from disk,
+    /// `is_usable` tests it separately.
+    fn is_too_long_in_memory(&self, now: Time, interval: Duration) -> bool {
         !is_recent_enough(interval, now.since(self.since))
     }
 }
@@ -173,6 +175,21 @@ fn may_have_passed_later(cx: &Context<'_>, slot: Slot, onset: Option<Onset>) -> 
     }
 }
 
+/// Whether `received` has more failures than this node has counted, and they are still current. A
+/// pass ends a streak, so they are outdated if a check here may have passed after they began.
+fn has_more_current_failures(cx: &Context<'_>, slot: Slot, received: &Streak) -> bool {
+    let may_be_outdated = may_have_passed_later(cx, slot, received.onset);
+    received.failures > cx.active[slot.index()].counters.failures && !may_be_outdated
+}
+
+/// Whether the sender of `received` has seen the target pass, and this node's failures are all
+/// inherited. Another node's pass does not end the failures of this node's own checks.
+const fn ends_inherited_failures(active: &ActiveCheck, received: &Streak) -> bool {
+    let has_own_failure = active.has_failed;
+    let has_only_inherited_failures = active.has_failures() && !has_own_failure;
+    received.failures == 0 && has_only_inherited_failures
+}
+
 /// Converts an inherited streak to counters, capped so that a verdict needs a check by this node.
 fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
     let mut counters = Counters::new(state);
@@ -204,7 +221,7 @@ fn is_recent_enough(interval: Duration, age: Duration) -> bool {
 }
 
 /// Whether losing a streak of `failures` failed checks would delay the verdict by more than [`DELAY_MAX`].
-fn is_costly_to_lose(interval: Duration, failures: u16) -> bool {
+fn takes_long_to_recount(interval: Duration, failures: u16) -> bool {
     interval * failures.into() > DELAY_MAX
 }
 
@@ -258,7 +275,7 @@ impl Scheduler {
         let kept = KeptStreak {
             streak,
             since: cx.now,
-            age_then: age,
+            age_on_arrival: age,
             is_restored: true,
         };
         self.streaks.kept.insert(Arc::clone(name), kept);
@@ -270,6 +287,7 @@ impl Scheduler {
     /// the target, the streak is merged into its counters. Otherwise it is kept in case this node
     /// takes the target over, and its copy on disk is updated.
     pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
+        // The target may not be defined here. A slot is *live* while it holds a target's row.
         let slot = cx.slot_of(&streak.target);
         if let Some(slot) = slot
             && cx.is_live(slot)
@@ -278,15 +296,16 @@ impl Scheduler {
             return self.merge_streak(cx, slot, &streak);
         }
 
-        // If the sender is in the middle of a check, the streak ends with the check before that
-        // one, and so is already one interval old. At a takeover, that age shows that a result is
-        // missing.
-        let age = match slot {
-            Some(slot) if streak.is_checking => interval_of(cx.row(slot)),
+        // A streak is as old as its last result. If the sender has a check in flight, that result
+        // is one interval old. Record that, so that if the sender dies before its next result, this
+        // node sees at the takeover that the check was not reported, and can repeat it.
+        let has_check_in_flight = streak.is_checking;
+        let last_result_age = match slot {
+            Some(slot) if has_check_in_flight => interval_of(cx.row(slot)),
             _ => Duration::ZERO,
         };
-        self.remember_streak(streak.clone(), cx.now, age);
-        self.save_received_streak(cx, &streak);
+        self.keep_streak(streak.clone(), cx.now, last_result_age);
+        self.save_or_delete_received_streak(cx, &streak);
     }
 
     /// Merges a received streak into the counters and the onset of a target that this node already
@@ -297,58 +316,34 @@ impl Scheduler {
             return;
         }
 
-        // The received streak replaces this node's in two cases. In the first, it has more
-        // failures. But a pass ends a streak, so they are outdated if a check has passed here
-        // since.
-        let may_be_outdated = may_have_passed_later(cx, slot, received.onset);
-        let active = &mut cx.active[slot.index()];
-        let adds_failures = received.failures > active.counters.failures && !may_be_outdated;
-
-        // In the second, the sender has seen the target pass. That ends the failures that this node
-        // has inherited, but not those of its own checks.
-        let has_own_failure = active.has_failed;
-        let has_only_inherited_failures = active.counters.failures > 0 && !has_own_failure;
-        let ends_failures = received.failures == 0 && has_only_inherited_failures;
-
-        if adds_failures || ends_failures {
+        let replaces_own_streak = has_more_current_failures(cx, slot, received)
+            || ends_inherited_failures(&cx.active[slot.index()], received);
+        if replaces_own_streak {
+            let active = &mut cx.active[slot.index()];
             active.counters = counters_of(received, active.counters.state, active.rule);
             if let Some(onset) = received.onset {
                 cx.active.onsets.insert(slot, onset);
             }
             self.streak_changed(cx, slot);
-        } else if let Some(reported) = received.onset
-            && let Some(own) = cx.active.onsets.get_mut(&slot)
+        } else if let Some(received_onset) = received.onset
+            && let Some(own_onset) = cx.active.onsets.get_mut(&slot)
         {
             // Only a failing target has an onset, so both nodes have seen it fail, as during a
-            // partition. Keep this node's counters, but use the last pass and the first failure
-            // that either has seen. That also holds for an outdated streak.
-            own.passed_at = own.passed_at.max(reported.passed_at);
-            own.failed_at = own.failed_at.min(reported.failed_at);
+            // partition. Keep this node's counters. Use the last pass and the first failure that
+            // either node has seen, even if the received failures are outdated.
+            own_onset.passed_at = own_onset.passed_at.max(received_onset.passed_at);
+            own_onset.failed_at = own_onset.failed_at.min(received_onset.failed_at);
         }
     }
 
-    /// Updates the copy on disk of a streak that was received. It is worth saving if its failures
-    /// may lead to an outage, and would take long to count again. Losing a streak during an outage
-    /// delays no alert about the failure.
-    ///
-    /// If it is not worth saving, any saved streak is deleted. If it is, but the sender is in the
-    /// middle of a check, the disk stays as it is.
-    fn save_received_streak(&mut self, cx: &Context<'_>, streak: &Streak) {
-        let Some(slot) = cx.slot_of(&streak.target) else {
-            return self.delete_streak(&streak.target);
+    /// Saves a received streak to disk if it is worth saving, and otherwise deletes the target's
+    /// saved streak. A streak that is worth saving but awaits a check's result changes nothing.
+    fn save_or_delete_received_streak(&mut self, cx: &Context<'_>, streak: &Streak) {
+        let row = cx.slot_of(&streak.target).map(|slot| cx.row(slot));
+        let Some(row) = row.filter(|row| self.is_received_streak_worth_saving(row, streak)) else {
+            self.delete_saved_streak(&streak.target);
+            return;
         };
-        let row = cx.row(slot);
-
-        // A streak is missing from `kept` if it is empty or there was no room. Such a streak must
-        // not be saved, because `expire_streaks` looks only at `kept` and would never delete it.
-        let is_kept = self.streaks.kept.contains_key(row.name());
-        let is_about_current_status = row.transition() == streak.transition;
-        let may_lead_to_outage = is_about_current_status && !row.is_outage();
-        let is_worth_saving =
-            is_kept && may_lead_to_outage && is_costly_to_lose(interval_of(row), streak.failures);
-        if !is_worth_saving {
-            return self.delete_streak(&streak.target);
-        }
 
         // While the sender's check is running, the streak lacks the result of that check, and the record on
         // disk has no way to say so. Wait for the streak that follows the check.
@@ -357,6 +352,25 @@ impl Scheduler {
         }
         let counters = counters_of(streak, row.state(), row.scheduled().rule);
         self.write_streak(cx, row, &row.status(), counters, streak.onset);
+    }
+
+    /// Whether a received streak belongs on disk, because losing it in a restart would noticeably
+    /// delay an alert.
+    fn is_received_streak_worth_saving(&self, row: &Row, streak: &Streak) -> bool {
+        // A streak is missing from `kept` if it is empty or there was no room. Such a streak must
+        // not be saved, because `expire_streaks` looks only at `kept` and would never delete it.
+        if !self.streaks.kept.contains_key(row.name()) {
+            return false;
+        }
+        // The streak belongs to another status.
+        if streak.transition != row.transition() {
+            return false;
+        }
+        // The outage has begun already, so its alert does not depend on the streak.
+        if row.is_outage() {
+            return false;
+        }
+        takes_long_to_recount(interval_of(row), streak.failures)
     }
 
     #[cfg(test)]
@@ -390,19 +404,17 @@ impl Scheduler {
     /// check ahead of the schedule.
     pub(super) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let row = cx.row(slot);
-        let kept_failures = match self.streaks.kept.remove(row.name()) {
-            Some(kept) if kept.streak.transition == row.transition() => kept.streak.failures,
-            _ => 0,
-        };
+        let kept_failures = self.take_kept_failures(row);
 
         let active = &cx.active[slot.index()];
         if active.counters.is_at_rest() {
-            return self.delete_streak(row.name());
+            self.delete_saved_streak(row.name());
+            return;
         }
 
-        // A standby or the previous owner may have counted enough failures for `down` without
-        // writing that status. If they came in a kept streak, the counters show at most `fall - 1`
-        // of them, so look at both numbers.
+        // The previous owner or a standby may have reached `fall` failures without writing `down`.
+        // Inherited counters are capped at `fall - 1`, so that a verdict needs a new check. Only
+        // the kept streak then has the full number.
         let has_enough_failures = kept_failures.max(active.counters.failures) >= active.rule.fall;
         let is_verdict_pending = has_enough_failures && !row.is_outage();
 
@@ -411,7 +423,18 @@ impl Scheduler {
         if is_verdict_pending && is_schedule_too_slow {
             self.recheck(cx, slot);
         }
+
+        // Mark the streak as dirty, so that the next flush sends and saves it.
         self.streak_changed(cx, slot);
+    }
+
+    /// Removes a target's kept streak, and returns its number of failures. Returns 0 if there is
+    /// none, or if it belongs to another status.
+    fn take_kept_failures(&mut self, row: &Row) -> u16 {
+        match self.streaks.kept.remove(row.name()) {
+            Some(kept) if kept.streak.transition == row.transition() => kept.streak.failures,
+            _ => 0,
+        }
     }
 
     /// Requests a check outside the schedule, but at least [`RECHECK`] after this node's last one.
@@ -436,14 +459,14 @@ impl Scheduler {
                 is_checking: false,
                 ..current_streak(cx, row)
             };
-            self.remember_streak(streak, active.last_start, Duration::ZERO);
+            self.keep_streak(streak, active.last_start, Duration::ZERO);
         }
     }
 
     /// Keeps a streak for a later takeover, in place of the target's previous one. The streak was
-    /// `age_then` old at `since`. An empty streak only removes the previous one. Once [`KEPT_MAX`]
-    /// streaks are kept, those of further targets are dropped.
-    fn remember_streak(&mut self, streak: Streak, since: Time, age_then: Duration) {
+    /// `age_on_arrival` old at `since`. An empty streak only removes the previous one. Once
+    /// [`KEPT_MAX`] streaks are kept, those of further targets are dropped.
+    fn keep_streak(&mut self, streak: Streak, since: Time, age_on_arrival: Duration) {
         let kept = &mut self.streaks.kept;
         if streak.is_at_rest() {
             kept.remove(&streak.target);
@@ -455,7 +478,7 @@ impl Scheduler {
             let entry = KeptStreak {
                 streak,
                 since,
-                age_then,
+                age_on_arrival,
                 is_restored: false,
             };
             kept.insert(Arc::clone(&entry.streak.target), entry);
@@ -477,10 +500,10 @@ impl Scheduler {
             let interval = cx
                 .slot_of(name)
                 .map_or(Duration::ZERO, |slot| interval_of(cx.row(slot)));
-            streak.has_expired(cx.now, interval)
+            streak.is_too_long_in_memory(cx.now, interval)
         });
         for (name, _streak) in Vec::from_iter(expired) {
-            self.delete_streak(&name);
+            self.delete_saved_streak(&name);
         }
     }
 
@@ -582,7 +605,9 @@ impl Scheduler {
         for slot in failing.by_ref().take(self.slice) {
             let row = cx.row(*slot);
             let active = &cx.active[slot.index()];
-            if is_failing(active) && is_costly_to_lose(active.interval, active.counters.failures) {
+            if is_failing(active)
+                && takes_long_to_recount(active.interval, active.counters.failures)
+            {
                 let streak = current_streak(cx, row);
                 cx.cluster.repeat_streak(*slot, streak, member);
             }
@@ -667,7 +692,7 @@ impl Scheduler {
         let has_just_started =
             active.last_start.since(cx.members().began()) < active.interval.max(SAVE_AFTER);
         failing_for >= SAVE_AFTER
-            || is_costly_to_lose(active.interval, active.counters.failures)
+            || takes_long_to_recount(active.interval, active.counters.failures)
             || active.counters.successes > 0
             || has_just_started
             || self.is_stopping
@@ -679,7 +704,7 @@ impl Scheduler {
         let is_empty = active.counters == Counters::new(active.counters.state);
         if is_empty {
             self.streaks.save_at_shutdown.remove(&row.slot);
-            return self.delete_streak(row.name());
+            return self.delete_saved_streak(row.name());
         }
 
         // A streak that is not worth a disk commit now is saved at shutdown.
@@ -687,7 +712,7 @@ impl Scheduler {
             self.streaks.save_at_shutdown.insert(row.slot);
             // An older streak on disk may have been ended by a pass since. After a crash, its
             // failures would count again and could cause a false verdict, so delete it.
-            return self.delete_streak(row.name());
+            return self.delete_saved_streak(row.name());
         }
 
         let status = verdicts.newest_of(row, cx.cluster);
@@ -719,7 +744,7 @@ impl Scheduler {
     }
 
     /// Removes a target's streak from the disk.
-    pub(super) fn delete_streak(&mut self, name: &str) {
+    pub(super) fn delete_saved_streak(&mut self, name: &str) {
         if let Some(name) = self.streaks.saved.take(name) {
             let write = Write::Remove(Key::Status(name));
             self.effects.push_back(Effect::Write(write));
@@ -731,7 +756,7 @@ impl Scheduler {
         let saved = self.streaks.saved.iter();
         let undefined = saved.filter(|name| cx.known(name).is_none());
         for name in undefined.cloned().collect::<Vec<_>>() {
-            self.delete_streak(&name);
+            self.delete_saved_streak(&name);
         }
     }
 }

@@ -53,7 +53,7 @@ enum Wanted {
 
 impl HangingSearch {
     /// Creates a search for each interval whose watermark is late and has room for more exceptions.
-    fn searches(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
+    fn for_late_rounds(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
         let rounds = &cx.freshness.rounds;
         let mut searches = BTreeMap::new();
         let mut search_for = |wanted, late_rounds: Vec<(Duration, Stamp)>| {
@@ -80,7 +80,7 @@ impl HangingSearch {
     }
 
     /// Whether the round waits for this target, and this search is meant to find it.
-    fn includes(&self, cx: &Context<'_>, slot: Slot, active: &ActiveCheck) -> bool {
+    fn is_hanging(&self, cx: &Context<'_>, slot: Slot, active: &ActiveCheck) -> bool {
         active.stamp != self.round
             && (self.wanted == Wanted::AllUnfinished || !active.counters.is_at_rest())
             && active.counters.state != State::Paused
@@ -90,6 +90,30 @@ impl HangingSearch {
                 .exceptions(active.interval)
                 .contains(&slot)
             && is_watermarked(cx.row(slot), cx.owned(slot))
+    }
+}
+
+/// Makes the targets that a scan has found exceptions of their watermarks. A scan can span several
+/// turns, so this first drops those that have since been checked, moved or given another interval,
+/// or whose round is no longer late.
+fn except_still_hanging(
+    cx: &mut Context<'_>,
+    finished_searches: BTreeMap<Duration, HangingSearch>,
+) {
+    // These new searches collect nothing. They only tell which targets are hanging now.
+    let current_searches = HangingSearch::for_late_rounds(cx);
+    for (interval, finished) in finished_searches {
+        let Some(current) = current_searches.get(&interval) else {
+            continue;
+        };
+        let mut found = finished.slots;
+        found.retain(|&slot| {
+            let active = &cx.active[slot.index()];
+            cx.owns(slot) && active.interval == interval && current.is_hanging(cx, slot, active)
+        });
+        if !found.is_empty() {
+            cx.freshness.rounds.add_exceptions(cx.now, interval, &found);
+        }
     }
 }
 
@@ -114,18 +138,19 @@ fn with_last_check_time(cx: &Context<'_>, slot: Slot) -> Owned {
         return owned;
     };
 
-    // A settled watermark is older than the last check by about an interval, or by up to the time
-    // that a verdict takes if one is pending. The watermark does not say which, so add the longer
-    // time, lest a checked target look stale. A progress watermark waits for no verdict, and needs
-    // no such correction.
+    // A settled watermark lags behind the last check by up to `verdict_time`, because it waits for
+    // pending verdicts. Assume the full lag, so that a target that is being checked does not look
+    // stale.
     let settled = latest_watermark(cx, owned, row, Basis::Settled);
-    let by_settled = settled.map(|at| at.plus(row.definition().verdict_time()));
-    let by_progress = latest_watermark(cx, owned, row, Basis::Progress);
+    let last_check_by_settled = settled.map(|at| at.plus(row.definition().verdict_time()));
 
-    // Use the later of the two, but no time in the future. Watermarks have `Dated` times, which can
-    // also precede the start of this process.
-    if let Some(checked) = by_settled.max(by_progress) {
-        owned.carried.raise(checked.min(Dated::of(cx.now)));
+    // A progress watermark waits for no verdict, so it is used as it is.
+    let last_check_by_progress = latest_watermark(cx, owned, row, Basis::Progress);
+
+    // Use the later estimate, but no time in the future.
+    if let Some(last_check) = last_check_by_settled.max(last_check_by_progress) {
+        let carried_check_time = &mut owned.carried;
+        carried_check_time.raise(last_check.min(Dated::of(cx.now)));
     }
     owned
 }
@@ -155,9 +180,10 @@ fn latest_watermark(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> 
     in_view.max(received)
 }
 
-/// Puts a target into the checksum for its owner in `owned` and its interval, and takes it out of
-/// its previous checksum. If that changes anything, returns the new epoch. The caller must store
-/// that in the target's record if the existing watermarks are to stop covering the target.
+/// Moves a target to the checksum of its current owner and interval. `owned` names the owner.
+///
+/// Returns the new epoch if a checksum has changed. Storing that epoch in the target's [`Owned`]
+/// record makes the existing watermarks stop covering the target.
 pub(crate) fn update_checksum(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
     let row = cx.targets.rows().get(slot)?;
     let [owner_index, ..] = owned.owner_and_standbys;
@@ -165,17 +191,39 @@ pub(crate) fn update_checksum(cx: &mut Context<'_>, slot: Slot, owned: Owned) ->
     // There is one checksum for each owner and interval. A target outside all watermarks is in none.
     let checksum_key = is_watermarked(row, owned).then_some((owner_index, interval));
 
-    // A status that another node wrote is *foreign*, and the owner may not know it. Its hash is
-    // part of the checksum, so the checksums match only once the owner has the same status. The
-    // hash is 0 for any other status.
+    let status_hash = foreign_status_hash(cx, row, owner_index);
     let assignments = &mut cx.freshness.assignments;
-    let owner_name = assignments.names().get(usize::from(owner_index));
-    let ignores_foreign_by_injected_bug = Defect::WatermarkHoldsAtOnce.is_in(cx.defect);
-    let foreign_status_hash = match owner_name {
-        Some(owner) if !ignores_foreign_by_injected_bug => row.foreign_to(owner),
-        _ => 0,
-    };
-    assignments.move_to_checksum(cx.now, slot, row.name(), checksum_key, foreign_status_hash)
+    assignments.move_to_checksum(cx.now, slot, row.name(), checksum_key, status_hash)
+}
+
+/// The hash of a target's status if that is *foreign*, and otherwise 0. A status is foreign if a
+/// node other than the owner wrote it, so that the owner may not know it. The hash is part of the
+/// checksum, so the checksums match only once the owner has the same status.
+fn foreign_status_hash(cx: &Context<'_>, row: &Row, owner_index: u16) -> u64 {
+    // Tests can plant the bug that foreign statuses are ignored.
+    if Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
+        return 0;
+    }
+    let names = cx.freshness.assignments.names();
+    let owner_name = names.get(usize::from(owner_index));
+    owner_name.map_or(0, |owner| row.foreign_to(owner))
+}
+
+/// The indexes of the names of a target's new owner and first two standbys, padded with [`NOBODY`].
+fn owner_and_standby_indexes(cx: &mut Context<'_>, change: &Change) -> [u16; 3] {
+    let mut indexes = [NOBODY; 3];
+
+    // Tests can plant the bug that a target which no node can probe has no owner.
+    let no_node_can_probe = change.is_fallback;
+    if no_node_can_probe && Defect::EveryNodeYields.is_in(cx.defect) {
+        return indexes;
+    }
+
+    let new_names = &change.after;
+    for (index, name) in indexes.iter_mut().zip(new_names) {
+        *index = name_index(cx, name);
+    }
+    indexes
 }
 
 /// Takes a deleted target out of the checksum of its owner's targets.
@@ -192,41 +240,32 @@ impl Scheduler {
     /// `is_yielded_by_all` changes, the target also leaves or joins this node's round.
     pub(crate) fn assign(&mut self, cx: &mut Context<'_>, change: &Change) {
         let slot = change.slot;
-
-        // `ownership` *falls back* to nodes that cannot probe a target only if no node can.
-        let is_yielded_by_all = change.is_fallback;
-
-        // The record holds the owner and the first two standbys as indexes of their names.
-        let mut owners = [NOBODY; 3];
-        let is_ownerless_by_injected_bug =
-            is_yielded_by_all && Defect::EveryNodeYields.is_in(cx.defect);
-        if !is_ownerless_by_injected_bug {
-            for (index, name) in owners.iter_mut().zip(&change.after) {
-                *index = name_index(cx, name);
-            }
-        }
+        let no_node_can_probe = change.is_fallback;
+        let owner_and_standbys = owner_and_standby_indexes(cx, change);
 
         // A former owner's watermarks stop covering the target, so keep the check time they prove.
-        let old = cx.owned(slot);
-        let [former_owner, ..] = old.owner_and_standbys;
-        let [new_owner, ..] = owners;
-        let mut owned = if new_owner == former_owner {
-            old
+        let old_record = cx.owned(slot);
+        let [former_owner, ..] = old_record.owner_and_standbys;
+        let [new_owner, ..] = owner_and_standbys;
+        let mut new_record = if new_owner == former_owner {
+            old_record
         } else {
             with_last_check_time(cx, slot)
         };
-        owned.owner_and_standbys = owners;
-        owned.is_yielded_by_all = is_yielded_by_all;
+        new_record.owner_and_standbys = owner_and_standbys;
+        new_record.is_yielded_by_all = no_node_can_probe;
 
         // A round waits for a target only while some node can probe it.
-        if is_yielded_by_all != old.is_yielded_by_all && cx.owns(slot) {
-            self.update_place_in_round(cx, slot, owned);
+        if new_record.is_yielded_by_all != old_record.is_yielded_by_all && cx.owns(slot) {
+            self.update_place_in_round(cx, slot, new_record);
         }
 
-        if let Some(epoch) = update_checksum(cx, slot, owned) {
-            owned.epoch = epoch;
+        // If the target moves to another checksum, it gets a new epoch, so that earlier watermarks
+        // do not cover it.
+        if let Some(epoch) = update_checksum(cx, slot, new_record) {
+            new_record.epoch = epoch;
         }
-        self.effects.push_back(Effect::Owners(slot, owned));
+        self.effects.push_back(Effect::Owners(slot, new_record));
     }
 
     /// Makes this node's round agree with the `new` record of an owned target: takes the target out
@@ -297,46 +336,34 @@ impl Scheduler {
     pub(crate) fn exclude_hanging_targets(&mut self, cx: &mut Context<'_>) {
         cx.freshness.rounds.advance_idle(cx.now);
         if !self.hanging.is_running() {
-            self.hanging.begin(HangingSearch::searches(cx));
+            self.hanging.begin(HangingSearch::for_late_rounds(cx));
             self.scan_hanging(cx);
         }
     }
 
-    /// Continues the search for the targets that hold a late watermark back. Once it is complete, makes them
-    /// exceptions of that watermark, so that it can advance without them.
+    /// Continues the scan for hanging targets. Once it is complete, makes them exceptions of their
+    /// watermarks, which can then advance without them.
     pub(super) fn scan_hanging(&mut self, cx: &mut Context<'_>) {
-        // The scan visits only the owned targets of a search's interval. It collects up to one more
-        // than a watermark can list. That shows `add_exceptions` that there are too many, and it
-        // then adds none.
+        let finished_searches = self.advance_hanging_scan(cx);
+        if !finished_searches.is_empty() {
+            except_still_hanging(cx, finished_searches);
+        }
+    }
+
+    /// Visits up to `scan_max` more targets. The scan has one *search* for each interval whose
+    /// round is late, which collects that interval's hanging targets. Returns the searches if the
+    /// scan has ended with this call, and otherwise an empty map.
+    fn advance_hanging_scan(&mut self, cx: &Context<'_>) -> BTreeMap<Duration, HangingSearch> {
         let collect_if_hanging = |search: &mut HangingSearch, slot, active: &ActiveCheck| {
+            // Stop at one more than a watermark can list, so that `add_exceptions` sees the excess
+            // and adds none.
             let has_too_many = search.slots.len() > EXCEPTIONS_MAX;
-            if !has_too_many && search.includes(cx, slot, active) {
+            if !has_too_many && search.is_hanging(cx, slot, active) {
                 search.slots.push(slot);
             }
         };
-        let finished_searches = self
-            .hanging
-            .advance(cx.active, self.scan_max, collect_if_hanging);
-        if finished_searches.is_empty() {
-            return;
-        }
-
-        // The scan can span several turns, in which a round may have ended, or a target may have
-        // been checked, moved or given another interval. Test each found target again, against a
-        // search that is created from the present state of its round.
-        let current_searches = HangingSearch::searches(cx);
-        for (interval, HangingSearch { mut slots, .. }) in finished_searches {
-            let Some(search) = current_searches.get(&interval) else {
-                continue;
-            };
-            slots.retain(|&slot| {
-                let active = &cx.active[slot.index()];
-                cx.owns(slot) && active.interval == interval && search.includes(cx, slot, active)
-            });
-            if !slots.is_empty() {
-                cx.freshness.rounds.add_exceptions(cx.now, interval, &slots);
-            }
-        }
+        self.hanging
+            .advance(cx.active, self.scan_max, collect_if_hanging)
     }
 
     /// Publishes this node's watermarks to its peers. Call it once a second.
