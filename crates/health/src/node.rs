@@ -46,18 +46,19 @@ mod targets;
 mod turn;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 
-use base::{Slot, Time, Wall};
+use base::{Slot, Time, Wall, Way};
 use model::definition::is_zone_check;
 use model::outcome::Probed;
 
 use crate::alerts::incidents::Incidents;
 use crate::alerts::{self, Key};
 use crate::cluster::{
-    Answer, Cluster, Commits, Dropped, Known, Origins, Reply, Request, Responder, Section, origins,
-    status_key,
+    Answer, Batch, Cluster, Commits, Dropped, Known, Origins, Reply, Request, Responder, Section,
+    origins, status_key,
 };
 use crate::config::{ConfigSync, Items};
 use crate::context::Shared;
@@ -218,28 +219,11 @@ impl Node {
                 let reply = self.pauses.resume(cx.cluster, now, cx.targets, &selectors);
                 self.reply(request, reply);
             }
-            Input::Probed(mut probed) => {
-                // For a job, the latency is the run time that `heartbeats` has recorded. The
-                // probe's own `latency` saturates at 71 minutes, and a job may run for longer.
-                probed.latency = self.heartbeats.run_time(cx, probed.slot).or(probed.latency);
-                self.probe_finished(probed);
-            }
-            Input::Persisted(batch) => {
-                // The batch's changes may now be shown to readers, and the store learns that its records are
-                // safe.
-                self.shared.staging.persisted(batch);
-                if let Some(flush) = self.commits.persisted(batch) {
-                    self.shared.cluster.persisted(now, flush);
-                }
-            }
-            Input::Received(from, way, bytes) => {
-                cx.cluster.received(now, cx.freshness, (from, way), &bytes);
-                // The packet's own effects wait in the cluster until the turn. Any that `verdicts`
-                // and `incidents` still have from earlier calls go before them.
-                self.apply_effects();
-            }
+            Input::Probed(probed) => self.probe_finished(probed),
+            Input::Persisted(batch) => self.batch_persisted(batch),
+            Input::Received(from, way, bytes) => self.packet_received(from, way, &bytes),
             Input::Join(addresses) => cx.cluster.join(now, addresses),
-            Input::Listed(addresses) => cx.cluster.listed(now, addresses),
+            Input::Listed(resolved_peers) => cx.cluster.listed(now, resolved_peers),
             Input::Moved(address) => cx.cluster.move_to(now, address),
             Input::Drain(request) | Input::Forget(request, _) if cx.is_alone => {
                 self.reply(request, Reply::Now(Answer::NoCluster))
@@ -259,26 +243,14 @@ impl Node {
                 self.outputs.extend(effects.map(Output::from));
             }
             Input::RecentResults(query, results) => self.complete_stats(query, *results),
-            Input::Post(to, bytes) => {
-                if let Some(peer) = cx.members().living(&to) {
-                    cx.cluster.send_any_size(peer, &Section::History(bytes));
-                }
-            }
+            Input::Post(to, message) => self.send_history_message(&to, message),
             Input::ChangeNotice(request, change) => {
                 let wall = cx.wall();
                 let reply = self.notices.write(cx.cluster, (now, wall), change);
                 self.reply(request, reply);
             }
             Input::Alerting(plan) => self.configure_alerting(plan),
-            Input::Alerted(id, answer) => {
-                self.journal.answered(cx, id, &answer);
-                // A failed notification may be the first sign of a lost uplink, so request a quick
-                // test of the uplink.
-                if let alerts::Answer::Refused(_) = answer {
-                    self.tell_uplink(uplink::Input::Glance);
-                }
-                self.tell_alerts(alerts::Input::Answered(id, answer));
-            }
+            Input::Alerted(id, answer) => self.sink_answered(id, answer),
             Input::Uplink(servers) => self.tell_uplink(uplink::Input::Configured(servers)),
             Input::Subnets(subnets) => self.tell_uplink(uplink::Input::Subnets(subnets)),
             Input::Connected(dial, (address, result)) => {
@@ -299,22 +271,72 @@ impl Node {
                 self.scheduler.tick(cx, &self.verdicts);
                 self.apply_scheduler_effects();
             }
-            Input::Stop => {
-                // During a full resync from a peer (a *reset*), the store holds its writes back.
-                // Finish it now, so that they reach the disk before the process exits.
-                cx.cluster.store.finish_reset();
-                self.journal.stop(cx);
-                self.scheduler.stop(now);
-                self.tell_alerts(alerts::Input::Stopping);
-            }
+            Input::Stop => self.prepare_for_exit(),
         }
+    }
+
+    /// Handles the disk's confirmation of a batch. Its changes may now be shown to readers, and the
+    /// store learns that its records are safe.
+    fn batch_persisted(&mut self, batch: Batch) {
+        self.shared.staging.persisted(batch);
+        if let Some(flush) = self.commits.persisted(batch) {
+            self.shared.cluster.persisted(self.shared.now, flush);
+        }
+    }
+
+    /// Passes a peer's packet to the cluster, which queues its effects for the turn.
+    fn packet_received(&mut self, from: SocketAddr, way: Way, bytes: &[u8]) {
+        let cx = &mut self.shared.context();
+        cx.cluster
+            .received(cx.now, cx.freshness, (from, way), bytes);
+
+        // `verdicts` and `incidents` may have effects left from earlier calls. Apply those now, so
+        // that they precede the effects of this packet.
+        self.apply_effects();
+    }
+
+    /// Sends a message of the uptime history protocol to the member named `to`, if that is alive.
+    fn send_history_message(&mut self, to: &str, message: Vec<u8>) {
+        let cx = &mut self.shared.context();
+        if let Some(peer) = cx.members().living(to) {
+            cx.cluster.send_any_size(peer, &Section::History(message));
+        }
+    }
+
+    /// Handles the result of delivering the notification with the number `id` to its sink.
+    fn sink_answered(&mut self, id: u64, answer: alerts::Answer) {
+        let cx = &mut self.shared.context();
+        self.journal.answered(cx, id, &answer);
+
+        // A failed notification may be the first sign of a lost uplink.
+        if let alerts::Answer::Refused(_) = answer {
+            let quick_test = uplink::Input::Glance;
+            self.tell_uplink(quick_test);
+        }
+        self.tell_alerts(alerts::Input::Answered(id, answer));
+    }
+
+    /// Starts no more checks and flushes the pending writes, because the process is about to end.
+    fn prepare_for_exit(&mut self) {
+        let cx = &mut self.shared.context();
+        // During a full resync from a peer (a *reset*), the store holds its writes back. Finish it
+        // now, so that they reach the disk before the process exits.
+        cx.cluster.store.finish_reset();
+        self.journal.stop(cx);
+        self.scheduler.stop(cx.now);
+        self.tell_alerts(alerts::Input::Stopping);
     }
 
     /// Handles the result of a probe, which is either a regular check or an *extra probe*. An extra
     /// probe lets this node vote on a failure that a peer has seen, or tests the uplink.
-    fn probe_finished(&mut self, probed: Probed) {
+    fn probe_finished(&mut self, mut probed: Probed) {
         let slot = probed.slot;
         let cx = &mut self.shared.context();
+
+        // A job's latency is its run time. Take that from `heartbeats`, because a probe's timings
+        // saturate at 71 minutes (`u32` microseconds), and a job may run for longer.
+        probed.latency = self.heartbeats.run_time(cx, slot).or(probed.latency);
+
         self.scheduler.probe_ended();
 
         // `handle_extra_probe_result` consumes the result of an extra probe, which does not count
@@ -552,21 +574,26 @@ impl Node {
         let cluster_view =
             self.snapshot
                 .rebuild_if_due(cx, &self.config_sync, self.events.version());
+        let open_batch = &mut self.shared.staging.open;
+        open_batch.cluster_view = cluster_view;
+        open_batch.notices = self.notices.take_changed();
 
-        // Events are numbered by a counter. Save it in the same batch as the events, so that no
-        // number is reused after a crash.
-        let batch = &mut self.shared.staging.open;
-        if !batch.writes.is_empty() {
-            batch.writes.extend(self.events.take_counter());
+        // Save the counter that numbers the events in the same batch as the events, so that no
+        // number is reused after a crash. A batch without writes has no numbered events.
+        if !open_batch.writes.is_empty() {
+            open_batch.writes.extend(self.events.take_counter());
         }
-        batch.notices = self.notices.take_changed();
-        batch.cluster_view = cluster_view;
 
         // `staging.seal` returns nothing for a batch without writes, which need not go to the disk.
-        let version = self.shared.cluster.store.version().unwrap_or_default();
-        if let Some((batch, writes)) = self.shared.staging.seal(version) {
-            self.commits.sealed(batch);
-            self.outputs.push_back(Output::Persist { batch, writes });
+        let store_version = self.shared.cluster.store.version().unwrap_or_default();
+        if let Some((batch_number, writes)) = self.shared.staging.seal(store_version) {
+            // Remember which batch carries the store's writes, to tell the store once it is on
+            // disk.
+            self.commits.sealed(batch_number);
+            self.outputs.push_back(Output::Persist {
+                batch: batch_number,
+                writes,
+            });
         }
     }
 

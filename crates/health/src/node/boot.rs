@@ -14,8 +14,10 @@
 //! targets that one input may process. A node is *sole* if it runs alone and has never been part of
 //! a cluster.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base::Wall;
 use model::definition::phase;
 use model::{Definition, File, Source, Status, definition};
 
@@ -24,6 +26,7 @@ use super::keys::{Kind, kind_of};
 use super::saved::Saved;
 use crate::alerts;
 use crate::cluster::{Key, Record, Write, definition_key, status_key};
+use crate::history::SavedEvents;
 use crate::targets::StatusEntry;
 use crate::targets::encoding::SavedStreak;
 
@@ -34,36 +37,26 @@ impl Node {
         let mut saved = Saved::decode(records, &self.config_sync);
         // A disk without a list of members is new, or comes from a release without clusters.
         let is_first_boot = saved.members.is_none();
-        self.lifecycle.restore();
+        self.lifecycle.mark_restored();
         self.shared.is_booting = true;
         self.lifecycle.count_unreadable(saved.unreadable);
 
         self.restore_cluster(&mut saved);
 
         // On a first boot, any statuses on the disk show that the node has run standalone before.
+        // Find out since when now, because the next step consumes the saved statuses.
         let standalone_since = if is_first_boot {
             saved.oldest_status(&self.shared.cluster)
         } else {
             None
         };
 
-        // Restore the log of events, and the streaks that were saved with the statuses. `replay`
-        // hands the past events to the agent, the program around the node.
-        let stored_events = self.with_events(|events, cx| {
-            events.restore(cx, saved.log, &saved.statuses, is_first_boot)
-        });
-        for (name, (status, streak)) in saved.statuses {
-            self.restore_status(name, status, streak);
-        }
-        self.with_events(|events, cx| events.replay(cx, stored_events));
+        self.restore_events_and_statuses(saved.log, saved.statuses, is_first_boot);
 
         // Pass the store's entries to the components. This defines the targets of the API.
         self.restore_store(saved.definitions);
 
-        // Restore what is known about this node's config file: the checksums that it last
-        // published, and since when it has run standalone. If the node founds a cluster, that time
-        // counts as the cluster's creation, so that the config is not treated as brand-new.
-        self.with_config_sync(|sync, cx| sync.restore_checksums(cx, standalone_since));
+        self.restore_config_file_state(standalone_since);
 
         // Define the targets of the cluster's config revision.
         self.apply_revision();
@@ -82,6 +75,29 @@ impl Node {
         if let Some(event) = copied_disk_event {
             self.log(event);
         }
+    }
+
+    /// Restores the log of events, and each saved status with its streak. Then hands the past
+    /// events to the agent, the program around the node.
+    fn restore_events_and_statuses(
+        &mut self,
+        log: SavedEvents,
+        statuses: BTreeMap<Arc<str>, (Status, SavedStreak)>,
+        is_first_boot: bool,
+    ) {
+        let past_events =
+            self.with_events(|events, cx| events.restore(cx, log, &statuses, is_first_boot));
+        for (name, (status, streak)) in statuses {
+            self.restore_status(name, status, streak);
+        }
+        self.with_events(|events, cx| events.replay(cx, past_events));
+    }
+
+    /// Restores the checksums that this node last published for its config file, and notes since
+    /// when the node has run standalone. If it founds a cluster, that time counts as the cluster's
+    /// creation, so that its config is not treated as brand-new.
+    fn restore_config_file_state(&mut self, standalone_since: Option<Wall>) {
+        self.with_config_sync(|sync, cx| sync.restore_checksums(cx, standalone_since));
     }
 
     fn remove_record(&mut self, key: Key) {
@@ -230,7 +246,7 @@ impl Node {
     pub(super) fn end_boot(&mut self) {
         if std::mem::take(&mut self.shared.is_booting) {
             for slot in self.shared.targets.slots() {
-                self.pause_or_resume(slot);
+                self.sync_status_with_pause(slot);
             }
             self.with_scheduler(|scheduler, cx| scheduler.delete_undefined_streaks(cx));
             for (name, status) in self.orphans.end_boot(&self.shared.context()) {

@@ -234,7 +234,7 @@ impl Node {
     /// `has_targets` is whether the file has a `targets` key.
     fn file_applied(&mut self, has_targets: bool) {
         let cx = &mut self.shared.context();
-        let deleted = self.orphans.file_applied(cx, has_targets);
+        let deleted = self.orphans.delete_statuses_not_in_file(cx, has_targets);
         for (name, status) in deleted {
             self.with_events(|events, cx| events.close_outage(cx, &name, &status));
             let cx = &mut self.shared.context();
@@ -278,7 +278,7 @@ impl Node {
     fn acquired(&mut self, slot: Slot) {
         // If the target was paused or resumed, the previous owner may not have written the status
         // that says so.
-        self.pause_or_resume(slot);
+        self.sync_status_with_pause(slot);
 
         // Two nodes may have written the status concurrently, as in a partition. Only an owner
         // merges such versions (`merge_concurrent_statuses`), and the previous owner may have left

@@ -18,7 +18,7 @@ use base::{Duration, NodeId, Time};
 use super::Node;
 use super::keys::Kind;
 use crate::alerts::Key;
-use crate::cluster::{origins, reading_key};
+use crate::cluster::{Cluster, origins, reading_key};
 use crate::timing::{LEFTOVERS_KEPT, LEFTOVERS_TURN};
 
 /// How long the entries under an unknown node ID are kept. Peers remember a member that has left for a day,
@@ -52,7 +52,7 @@ enum Expiry {
 
 impl Expiry {
     /// How long the entries are kept; `None` if this sweep deletes nothing.
-    const fn kept_for(self) -> Option<Duration> {
+    const fn unless_suspended(self) -> Option<Duration> {
         match self {
             Self::After(duration) => Some(duration),
             Self::Suspended => None,
@@ -99,6 +99,24 @@ impl Node {
     /// Deletes the entries of sinks and nodes that have been gone for long enough. Call it once a second.
     pub(super) fn sweep_leftovers(&mut self) {
         let now = self.shared.now;
+        let expiry = self.leftover_expiry(LEFTOVERS_KEPT);
+        let id_expiry = self.leftover_expiry(ID_KEPT);
+
+        self.incidents
+            .sweep_sinks(&mut self.shared.context(), expiry.unless_suspended());
+
+        // Nodes are swept less often than sinks, and only in a cluster.
+        let is_node_sweep_due = now >= self.leftovers.review_at;
+        if is_node_sweep_due && !self.shared.is_alone {
+            self.leftovers.review_at = now + REVIEW_EVERY;
+            self.sweep_entries_by_node_name(expiry);
+            self.sweep_entries_by_node_id(id_expiry);
+        }
+    }
+
+    /// When this node deletes the entries that must be kept for at least `kept_for`.
+    fn leftover_expiry(&self, kept_for: Duration) -> Expiry {
+        let now = self.shared.now;
         let cluster = &self.shared.cluster;
 
         // The later a node's name sorts among the members (its rank), the longer it waits. So
@@ -107,29 +125,19 @@ impl Node {
 
         // Delete nothing while this node's knowledge may be incomplete. A node or sink that seems
         // gone may exist on the other side of a partition, or in a config that is still arriving.
-        // The time for which it has been gone keeps running meanwhile, or frequent joins would
-        // prevent the deletion for ever.
+        // That also happens briefly when a node joins. So only the deletion is suspended, and the
+        // timers keep running. Otherwise frequent joins would prevent the deletion for ever.
         let may_delete = cluster.is_informed() && self.shared.continuity.is_current(now);
-        let expiry_after = |kept_for: Duration| {
-            if may_delete {
-                Expiry::After(kept_for + delay)
-            } else {
-                Expiry::Suspended
-            }
-        };
-
-        let sinks_kept_for = expiry_after(LEFTOVERS_KEPT).kept_for();
-        self.incidents
-            .sweep_sinks(&mut self.shared.context(), sinks_kept_for);
-        if now >= self.leftovers.review_at && !self.shared.is_alone {
-            self.leftovers.review_at = now + REVIEW_EVERY;
-            self.sweep_names(expiry_after(LEFTOVERS_KEPT));
-            self.sweep_ids(expiry_after(ID_KEPT));
+        if may_delete {
+            Expiry::After(kept_for + delay)
+        } else {
+            Expiry::Suspended
         }
     }
 
-    /// Deletes what is stored under each name that no member has had for the time in `expiry`.
-    fn sweep_names(&mut self, expiry: Expiry) {
+    /// Deletes what is stored under the node names that belong to no member any more. `expiry` says
+    /// how long a name must have been gone.
+    fn sweep_entries_by_node_name(&mut self, expiry: Expiry) {
         // A node that has owned a target, or stood by for one, also has an index in `assignments`,
         // in memory. Track those names too, so that their indexes are released.
         let names = &mut self.leftovers.names;
@@ -146,8 +154,9 @@ impl Node {
         }
     }
 
-    /// Deletes what is stored under each node ID that no member has had for the time in `expiry`.
-    fn sweep_ids(&mut self, expiry: Expiry) {
+    /// Deletes what is stored under the node IDs that belong to no member any more.
+    /// `normal_expiry` says how long an ID must have been gone.
+    fn sweep_entries_by_node_id(&mut self, normal_expiry: Expiry) {
         let now = self.shared.now;
         let cluster = &mut self.shared.cluster;
         // An ID that this node does not know may belong to a dead node that its peers still
@@ -157,18 +166,26 @@ impl Node {
         let expiry = if self.incidents.has_node_incidents() {
             Expiry::Suspended
         } else {
-            expiry
+            normal_expiry
         };
 
         let is_gone = |id: &NodeId| !cluster.members().knows_id(*id);
         for id in take_expired(&mut self.leftovers.ids, now, expiry, is_gone) {
-            // Drop the node's origins in the store, the checksums of its config file, and its former IDs.
-            origins::request_retirement(cluster, now, id);
-            if cluster.store.get(&reading_key(id)).is_some() {
-                cluster.write(now, reading_key(id), None);
-            }
-            let no_former_ids = Vec::new();
-            cluster.set_former_ids(id, no_former_ids);
+            delete_leftovers_of_id(cluster, now, id);
         }
     }
+}
+
+/// Cleans up after the node `id`, which is gone: requests the retirement of its origins, deletes
+/// the checksums of its config file, and forgets which IDs it had before this one.
+fn delete_leftovers_of_id(cluster: &mut Cluster, now: Time, id: NodeId) {
+    origins::request_retirement(cluster, now, id);
+
+    let file_checksums_key = reading_key(id);
+    if cluster.store.get(&file_checksums_key).is_some() {
+        cluster.write(now, file_checksums_key, None);
+    }
+
+    // An empty list replaces the IDs that the node had before.
+    cluster.set_former_ids(id, Vec::new());
 }

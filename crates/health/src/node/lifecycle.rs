@@ -34,7 +34,7 @@ struct Leaving {
 
 impl Lifecycle {
     /// Notes that the records from the disk have arrived. Until then the node is idle.
-    pub(crate) const fn restore(&mut self) {
+    pub(crate) const fn mark_restored(&mut self) {
         self.is_restored = true;
     }
 

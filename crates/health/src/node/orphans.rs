@@ -40,17 +40,17 @@ pub(crate) struct Orphans {
     migrated: BTreeMap<Arc<str>, Status>,
     /// The number of targets that have a status, but are missing because the config file has no targets at
     /// all. Their statuses are kept. The number is always 0 on a node that has ever had peers.
-    missing_targets: usize,
+    statuses_awaiting_file: usize,
 }
 
 impl Orphans {
     pub(crate) const fn missing(&self) -> usize {
-        self.missing_targets
+        self.statuses_awaiting_file
     }
 
     /// Whether this node has yet to load a config file with targets, which may define any name.
-    const fn awaits_file(&self, cx: &Context<'_>) -> bool {
-        cx.is_booting || self.missing_targets > 0
+    const fn awaits_file_with_targets(&self, cx: &Context<'_>) -> bool {
+        cx.is_booting || self.statuses_awaiting_file > 0
     }
 
     pub(crate) fn keep_migrated(&mut self, name: Arc<str>, status: Status) {
@@ -99,31 +99,31 @@ impl Orphans {
         }
     }
 
-    /// Handles a config file on a node that never had peers. `has_targets` is whether the file has
-    /// a `targets` key. The first file that has one deletes the statuses of undefined targets at
-    /// once, because no peer can send a definition later. Returns the deleted statuses.
+    /// Deletes and returns the statuses of the targets that are undefined after a config file has
+    /// been applied. Call this only on a node that never had peers, where none can send a
+    /// definition later, and before ending the boot.
     ///
-    /// The caller then ends the boot. After that, this acts only while `missing_targets` is above
-    /// 0.
-    pub(crate) fn file_applied(
+    /// The deletion happens once per start, for the first file with a `targets` key. Until then,
+    /// the statuses are only counted.
+    pub(crate) fn delete_statuses_not_in_file(
         &mut self,
         cx: &mut Context<'_>,
-        has_targets: bool,
+        has_targets_key: bool,
     ) -> Vec<(Arc<str>, Status)> {
-        if !self.awaits_file(cx) {
+        if !self.awaits_file_with_targets(cx) {
             return Vec::new();
         }
 
         let names = self.undefined_names(cx);
-        if !has_targets {
-            // A file without targets may have been truncated by accident, so keep all statuses.
-            // Counting them makes this node wait for another file.
-            self.missing_targets = names.len();
+        if !has_targets_key {
+            // The file may have been truncated by accident, so keep all statuses. While this count
+            // is above 0, `awaits_file_with_targets` stays true, so the next file is examined too.
+            self.statuses_awaiting_file = names.len();
             return Vec::new();
         }
 
         // This ends the wait for a file, so later files delete nothing here.
-        self.missing_targets = 0;
+        self.statuses_awaiting_file = 0;
         let mut deleted = Vec::new();
         for name in names {
             // A status that this boot has migrated from an older release may not be on disk yet,
@@ -180,7 +180,7 @@ impl Orphans {
     /// Removes and returns the target names whose [`unneeded`] entries this node must now delete. Only one
     /// node of a cluster does that.
     pub(crate) fn take_expired(&mut self, cx: &Context<'_>) -> Vec<Arc<str>> {
-        if self.entries.is_empty() || self.awaits_file(cx) || !cx.cluster.may_sweep() {
+        if self.entries.is_empty() || self.awaits_file_with_targets(cx) || !cx.cluster.may_sweep() {
             return Vec::new();
         }
 

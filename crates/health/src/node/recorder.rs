@@ -18,12 +18,12 @@ use std::sync::Arc;
 use base::{Duration, Slot, Wall};
 use model::{CheckResult, Definition, Event, Reason, State};
 
-use crate::history::{Note, Seen, Terms, name_of};
+use crate::history::{Note, Seen, Terms, name_of as hash_name};
 use crate::{MemberView, Node, Row};
 
 const APDEX_THRESHOLD: Duration = Duration::from_millis(500);
 /// A margin for late results, added to a result's validity. Time without a valid result counts as unobserved.
-const LATE: Duration = Duration::from_secs(5);
+const LATENESS_MARGIN: Duration = Duration::from_secs(5);
 
 /// Collects [`Note`]s until [`Recorder::take`] is called.
 #[derive(Debug, Default)]
@@ -57,12 +57,12 @@ enum Hold {
     /// The checks show the target as up, so the time until the next check counts as up.
     Recovered,
     /// The time stays excused until a failure confirms the outage.
-    Unconfirmed,
+    AwaitsFailure,
 }
 
 impl Hold {
     /// The hold of the target in `slot`, whose latest check has just had this `result`.
-    fn after(result: CheckResult, node: &Node, slot: Slot) -> Self {
+    fn after_result(result: CheckResult, node: &Node, slot: Slot) -> Self {
         // A failure can end the hold, even if the node has not acted on it yet.
         let has_failed = matches!(result, CheckResult::Failed(_));
         if !node.is_held_after_maintenance(slot, has_failed) {
@@ -70,7 +70,7 @@ impl Hold {
         } else if node.is_up_by_own_checks(slot) {
             Self::Recovered
         } else {
-            Self::Unconfirmed
+            Self::AwaitsFailure
         }
     }
 }
@@ -80,14 +80,51 @@ const fn state_for_uptime(state: State, is_outage: bool) -> State {
     if is_outage { State::Down } else { state }
 }
 
-/// The time from which a node that takes a target over at `now` answers for its checks. If a node has yielded
-/// the target, its last check is assumed to have had no result, so the time is one interval earlier.
-fn resumed_at(node: &Node, row: &Row, now: Wall) -> Wall {
+/// The longest time between two results of a target if no check is missed.
+fn longest_wait_for_result(definition: &Definition) -> Duration {
+    definition.interval + definition.timeout + LATENESS_MARGIN
+}
+
+/// The longest response time that is satisfactory for a target's Apdex score.
+fn apdex_threshold(definition: &Definition) -> Duration {
+    // A target that is checked separately from each zone has no response times of its own.
+    if definition.is_overall() {
+        return Duration::ZERO;
+    }
+    let alerting = definition.alerting.as_deref();
+    alerting
+        .and_then(|alerting| alerting.latency)
+        .unwrap_or(APDEX_THRESHOLD)
+}
+
+/// The settings by which the history counts a target's results.
+fn terms_of(definition: &Definition) -> Terms {
+    // A result counts for uptime until the target would be reported as stale, which allows for one
+    // missed check.
+    let one_missed_check = definition.interval;
+    Terms {
+        name: hash_name(&definition.name),
+        good_for: one_missed_check + longest_wait_for_result(definition),
+        content: apdex_threshold(definition),
+    }
+}
+
+/// Whether a target is in a maintenance window or held after one, judged without a new check
+/// result.
+fn is_maintained_or_held(node: &Node, row: &Row, is_maintained: &impl Fn(&Row) -> bool) -> bool {
+    let has_new_failure = false;
+    node.is_held_after_maintenance(row.slot, has_new_failure) || is_maintained(row)
+}
+
+/// The time since which a node that takes a target over is responsible for its checks. If a node
+/// has yielded the target, its last check is assumed to have had no result, so the time goes back
+/// by one check interval.
+fn responsible_since(node: &Node, row: &Row, taken_over_at: Wall) -> Wall {
     if !node.is_yielded(row) {
-        return now;
+        return taken_over_at;
     }
     let (interval, _timeout) = row.interval_and_timeout();
-    Wall(now.0 - i64::try_from(interval.as_millis()).unwrap_or(0))
+    Wall(taken_over_at.0 - i64::try_from(interval.as_millis()).unwrap_or(0))
 }
 
 /// Whether some node has been checking the target: it has a status, and is not paused.
@@ -109,35 +146,17 @@ impl Recorder {
     /// Handles [`crate::Output::Define`]: tells the history how to count the results of the target in `slot`.
     /// `is_clustered` is whether the node may have peers, and so may gain and lose the target.
     pub fn define(&mut self, slot: Slot, definition: &Definition, is_clustered: bool) {
-        // Responses up to this time are satisfactory for the Apdex score. A target that is checked
-        // separately from each zone (`is_overall`) has no response times of its own.
-        let apdex_threshold = if definition.is_overall() {
-            Duration::ZERO
-        } else {
-            let alerting = definition.alerting.as_deref();
-            alerting
-                .and_then(|alerting| alerting.latency)
-                .unwrap_or(APDEX_THRESHOLD)
-        };
+        self.notes.push(Note::Terms(slot, terms_of(definition)));
 
-        let until_next_result = definition.interval + definition.timeout + LATE;
-        let terms = Terms {
-            name: name_of(&definition.name),
-            // A result counts for uptime until the target would be reported as stale, which allows
-            // for one missed check.
-            good_for: definition.interval + until_next_result,
-            // The longest response time that users are content with.
-            content: apdex_threshold,
-        };
-        self.notes.push(Note::Terms(slot, terms));
-
-        // After a takeover, the previous owner's state counts until this node can have a result of its own.
+        // After a takeover, the previous owner's state counts until this node can have a result of
+        // its own.
         if is_clustered {
-            self.noted_ownership.entry(slot).or_default().trusted_for = until_next_result;
+            let noted = self.noted_ownership.entry(slot).or_default();
+            noted.trusted_for = longest_wait_for_result(definition);
         }
 
-        // Have `follow_owner` look at the target. A standalone node needs that too, to note that
-        // the target's checks resume.
+        // Queue the target for `note_ownership_change`. A standalone node needs that too, to note
+        // that the target's checks resume.
         self.maybe_moved.insert(slot);
     }
 
@@ -152,7 +171,7 @@ impl Recorder {
     pub fn transition(&mut self, event: &Event) {
         let transition = event.transition;
         let to = state_for_uptime(transition.to, transition.reason == Reason::Unconfirmed);
-        let name = name_of(&event.target);
+        let name = hash_name(&event.target);
         self.notes.push(Note::StateChanged(name, transition.at, to));
         // Send the note to the history at once, because an outage that readers can see must survive a crash.
         self.is_urgent = true;
@@ -172,38 +191,54 @@ impl Recorder {
             return self.notes.push(Note::Left(slot));
         }
 
-        // After a takeover, a result can arrive before the view shows the new owner. Note the takeover first.
-        let may_have_moved = self.maybe_moved.remove(&slot);
-        let is_noted_as_not_owned = || {
-            self.noted_ownership
-                .get(&slot)
-                .is_some_and(|noted| !noted.is_owner)
-        };
-        if may_have_moved || is_noted_as_not_owned() {
-            self.follow_owner(node, slot, at, &is_maintained);
-        }
+        self.note_takeover_if_missing(node, slot, at, &is_maintained);
 
         let Some(row) = row_in_view(node, slot) else {
             return;
         };
 
-        let hold = Hold::after(result, node, slot);
+        // After a maintenance window, the view may still show the old outage. That time is excused
+        // until the checks either show the target as up, or confirm the outage with a failure.
+        let hold = Hold::after_result(result, node, slot);
         let state = if hold == Hold::Recovered {
             State::Up
         } else {
             state_for_uptime(row.state(), row.is_outage())
         };
         let is_excused =
-            hold == Hold::Unconfirmed || is_maintained(row) || row.awaits_first_heartbeat();
+            hold == Hold::AwaitsFailure || is_maintained(row) || row.awaits_first_heartbeat();
         let is_conclusive = matches!(result, CheckResult::Passed | CheckResult::Failed(_));
+        let latency_if_passed = (result == CheckResult::Passed).then_some(took);
         let seen = Seen {
             at,
             state,
-            passed: (result == CheckResult::Passed).then_some(took),
+            passed: latency_if_passed,
             counts: is_conclusive && !is_excused,
             is_excused,
         };
         self.notes.push(Note::Seen(slot, seen));
+    }
+
+    /// Notes the takeover of a target that this node owns, if the notes do not show it yet. A
+    /// result can arrive before the view shows the new owner, and must follow the takeover in the
+    /// notes.
+    fn note_takeover_if_missing(
+        &mut self,
+        node: &Node,
+        slot: Slot,
+        at: Wall,
+        is_maintained: &impl Fn(&Row) -> bool,
+    ) {
+        let was_queued = self.maybe_moved.remove(&slot);
+        if was_queued || self.is_noted_as_not_owned(slot) {
+            self.note_ownership_change(node, slot, at, is_maintained);
+        }
+    }
+
+    fn is_noted_as_not_owned(&self, slot: Slot) -> bool {
+        self.noted_ownership
+            .get(&slot)
+            .is_some_and(|noted| !noted.is_owner)
     }
 
     /// Starts or stops recording uptime for the targets that this node has gained or lost. This cannot wait
@@ -226,14 +261,14 @@ impl Recorder {
         }
 
         for slot in std::mem::take(&mut self.maybe_moved) {
-            self.follow_owner(node, slot, now, &is_maintained);
+            self.note_ownership_change(node, slot, now, &is_maintained);
         }
     }
 
     /// Tells the history that this node has gained or lost a target, unless the notes already show
     /// that. If this node is the owner, also notes that it resumes the target's checks: after a
     /// takeover in a cluster, or after a restart on a standalone node.
-    fn follow_owner(
+    fn note_ownership_change(
         &mut self,
         node: &Node,
         slot: Slot,
@@ -244,58 +279,60 @@ impl Recorder {
             return;
         };
         let is_owner = node.owns(slot);
-        // No check result is at hand here that could end a hold.
-        let has_new_failure = false;
-        let is_excused =
-            || node.is_held_after_maintenance(slot, has_new_failure) || is_maintained(row);
 
-        // Only a node in a cluster has an entry here.
-        if let Some(noted) = self.noted_ownership.get_mut(&slot) {
-            if noted.is_owner == is_owner {
-                return;
-            }
+        // Only a node in a cluster gains and loses targets, and has an entry for each.
+        let noted_in_cluster = self.noted_ownership.get_mut(&slot);
+        let is_already_noted = noted_in_cluster
+            .as_ref()
+            .is_some_and(|noted| noted.is_owner == is_owner);
+        if is_already_noted {
+            return;
+        }
+
+        if let Some(noted) = noted_in_cluster {
             noted.is_owner = is_owner;
-            let note = if is_owner && !is_excused() {
-                // A new owner has no result yet, so it counts the state that the previous one left.
-                let state = state_for_uptime(row.state(), row.is_outage());
-                Note::Trusted(slot, at, state, noted.trusted_for)
+            let starts_counting = is_owner && !is_maintained_or_held(node, row, is_maintained);
+            let note = if starts_counting {
+                // A new owner has no result yet, so it trusts the state that the previous one left.
+                let inherited_state = state_for_uptime(row.state(), row.is_outage());
+                Note::Trusted(slot, at, inherited_state, noted.trusted_for)
             } else {
-                // `Left` stops the counting. That also suits a new owner while the time is excused.
+                // Count nothing: this node has lost the target, or has gained it while its time is
+                // excused. `Left` stops the counting in both cases.
                 Note::Left(slot)
             };
             self.notes.push(note);
         }
 
-        // The owner here is either a standalone node, or has just taken the target over.
         if is_owner && was_being_checked(row) {
-            self.note_resumed_checks(node, row, at, is_excused);
+            self.note_resumed_checks(node, row, at, is_maintained);
         }
     }
 
-    /// Tells the history that this node has taken up the checks of a target at the time `at`, so
-    /// that it can account for the time since the previous check. `is_excused` returns whether the
-    /// target is in a maintenance window, or held after one.
+    /// Tells the history that this node has taken up the checks of a target, so that it can account
+    /// for the time since the previous check. Also tells it if the target goes unchecked because
+    /// one node after another yields it.
     fn note_resumed_checks(
         &mut self,
         node: &Node,
         row: &Row,
-        at: Wall,
-        is_excused: impl Fn() -> bool,
+        taken_over_at: Wall,
+        is_maintained: &impl Fn(&Row) -> bool,
     ) {
         let slot = row.slot;
+        let last_transition_at = row.since();
+        let is_excused_by_maintenance = is_maintained_or_held(node, row, is_maintained);
         self.notes.push(Note::Resumed {
             slot,
-            // This is an interval before `at` if a node has yielded the target, because the last
-            // check is then assumed to have had no result.
-            at: resumed_at(node, row, at),
-            since: row.since(),
-            // No result is expected either from a job that has yet to send its first heartbeat.
-            is_excused: is_excused() || row.awaits_first_heartbeat(),
+            at: responsible_since(node, row, taken_over_at),
+            since: last_transition_at,
+            // No result is expected from a job that has yet to send its first heartbeat.
+            is_excused: is_excused_by_maintenance || row.awaits_first_heartbeat(),
         });
 
         // If one node after another yields the target, no node owns it for long enough to notice
         // that it is not being checked. Record that now instead, unless maintenance excuses it.
-        if node.is_passed_around(row) && !is_excused() {
+        if node.is_passed_around(row) && !is_excused_by_maintenance {
             self.notes.push(Note::Unchecked(slot));
         }
     }

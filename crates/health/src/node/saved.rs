@@ -92,27 +92,29 @@ impl Saved {
             .members
             .take()
             .unwrap_or_else(|| Known::nobody(config.fresh_id));
+
+        // This node runs standalone now, but may have been in a cluster.
         if config.is_alone {
-            // This node runs standalone now, but may have been in a cluster. Keep the address that
-            // it last had (`home`). With a different address, the node would get a new ID when it
-            // rejoins its cluster. Its peers are set aside until then.
-            if let Some(home) = &known.home {
-                config.address = home.address;
+            // Keep the saved address, because a changed one would give the node a new ID below.
+            if let Some(saved_name_and_address) = &known.home {
+                config.address = saved_name_and_address.address;
             }
+            // Contact no peers, but set the known ones aside in case the node rejoins them.
             config.join.clear();
             known = known.alone();
         }
 
-        // If the saved name or address differs from the present one, the disk may be a copy of
-        // another node's. Two nodes must not share an ID, so `at_home` then switches to the fresh
-        // one, and returns the saved name and address.
-        let (known, copied_from) = known.at_home(&config.name, config.address, config.fresh_id);
+        // Switch to the fresh ID if the saved name or address differs from the present one. The
+        // disk may then be a copy of another node's, and two nodes must not share an ID.
+        // `original_node` has the saved name and address in that case, and is otherwise `None`.
+        let (known, original_node) = known.at_home(&config.name, config.address, config.fresh_id);
+        let copied_disk_event = original_node.map(|original| LogEvent::CopiedDisk {
+            name: original.name,
+            address: original.address,
+        });
+
         let cluster = Cluster::new(&config, known, std::mem::take(&mut self.store))
             .expect("the config and every record were checked");
-        let copied_disk_event = copied_from.map(|home| LogEvent::CopiedDisk {
-            name: home.name,
-            address: home.address,
-        });
         (cluster, copied_disk_event)
     }
 

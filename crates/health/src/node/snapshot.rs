@@ -185,8 +185,9 @@ impl Snapshot {
         own: Version,
     ) -> Option<Arc<ClusterView>> {
         let now = cx.now;
-        // Rebuild whenever the store has seen a new write, even one that changes nothing because it
-        // was already superseded. A client may be waiting for a view that includes that write.
+        // Rebuild whenever another of the store's writes has reached the disk, even one that
+        // changes nothing because it was already superseded. A client may be waiting for a view
+        // that includes that write.
         let growths = cx.cluster.store.growths();
         if growths != self.growths {
             self.growths = growths;

@@ -36,11 +36,18 @@ use super::input::Output;
 use super::{Node, orphans};
 use crate::cluster::{definition_key, status_key};
 use crate::schedule::{self, CheckChange, StoredStatus};
-use crate::targets::{self, Counters, Role, Row, StatusEntry, Winner};
+use crate::targets::{
+    Counters, Role, Row, StatusEntry, Winner, encode as shared_or_encoded_definition,
+};
 
 /// Where the definition in effect comes from, and whether it overrides a definition of the API.
 const fn provenance(winner: &Winner) -> (Source, bool) {
     (winner.source, winner.shadowed)
+}
+
+/// Whether there is a definition, and it selects the zones from which its target is checked.
+fn selects_zones(definition: Option<&Definition>) -> bool {
+    definition.is_some_and(|definition| definition.from.is_some())
 }
 
 impl Node {
@@ -68,51 +75,34 @@ impl Node {
         source: Source,
         definition: Option<Arc<Definition>>,
     ) {
-        // `before` and `after` are the definitions in effect. `None` means that there is no target.
-        let (slot, before, after) = self.shared.targets.define(name, source, definition);
-        match (&before, &after) {
-            (None, None) => return,
-            // Only the title that users see has changed, so the checks need not be disturbed.
-            (Some(before), Some(after)) if after.is_retitled(before) => {
-                return self.retitle(slot, after);
-            }
-            _ => {}
+        // A winner of `None` means that there is no target.
+        let (slot, old_winner, new_winner) = self.shared.targets.define(name, source, definition);
+        if old_winner.is_none() && new_winner.is_none() {
+            return;
         }
-        let old = before.as_ref().map(|winner| &*winner.definition);
-        let new = after.as_ref().map(|winner| &*winner.definition);
-
-        // Decide who cleans up while the old ownership is still known. The owner deletes a removed
-        // target's status and its other store entries. For a job, the first standby deletes both
-        // too, in case the owner has just died. Otherwise a new job of the same name would inherit
-        // the old one's heartbeats.
-        let is_standby_of_job = self.heartbeats.is_push(slot) && self.is_first_standby(slot);
-        let deletes_orphans = is_standby_of_job || self.owns(slot);
-
-        // Note for the last step whether either definition selects zones to check from (`from`).
-        let has_zones = |definition: &Definition| definition.from.is_some();
-        let involves_zones = old.is_some_and(has_zones) || new.is_some_and(has_zones);
-
-        self.heartbeats.define(slot, new);
-        self.incidents.definition_changed(slot, new);
-
-        // Any mask must be lifted, and any change of zones applied, before the row changes.
-        self.unmask_and_relocate(slot, name, old, new);
-
-        match (before, after) {
-            (None, Some(winner)) => self.add_target(slot, &winner),
-            (Some(before), Some(after)) if before.definition == after.definition => {
-                self.refresh_equal_definition(slot, &before, after)
-            }
-            (Some(before), Some(after)) => self.redefine(slot, &before, after),
-            (_, None) => self.remove_target(slot, is_standby_of_job),
+        // If only the title that users see has changed, the checks need not be disturbed.
+        if let (Some(old), Some(new)) = (&old_winner, &new_winner)
+            && new.is_retitled(old)
+        {
+            return self.retitle(slot, new);
         }
 
-        // Delete the store entries that the target no longer needs. Skip this during the boot: the current
-        // definition may come from the API, and the config file may still override it.
-        if deletes_orphans && !self.shared.is_booting {
-            self.delete_orphans(name);
-        }
-        self.track_orphans(name);
+        // Decide who cleans up before the change alters the ownership. Normally that is the owner.
+        // For a job, the first standby does it too, in case the owner has just died. Otherwise a
+        // new job of the same name would inherit the old one's heartbeats.
+        let is_job = self.heartbeats.is_push(slot);
+        let is_standby_of_job = is_job && self.is_first_standby(slot);
+        let is_responsible_for_cleanup = is_standby_of_job || self.owns(slot);
+
+        let old_definition = old_winner.as_ref().map(|winner| &*winner.definition);
+        let new_definition = new_winner.as_ref().map(|winner| &*winner.definition);
+        let involves_zones = selects_zones(old_definition) || selects_zones(new_definition);
+
+        self.heartbeats.define(slot, new_definition);
+        self.incidents.definition_changed(slot, new_definition);
+        self.prepare_row_for_change(slot, name, old_definition, new_definition);
+        self.apply_winner(slot, old_winner, new_winner, is_standby_of_job);
+        self.clean_up_orphans(name, is_responsible_for_cleanup);
 
         // With `from.each`, the target has a hidden check for each zone. Add or remove those.
         if involves_zones {
@@ -120,38 +110,68 @@ impl Node {
         }
     }
 
+    /// Adds, refreshes, redefines or removes a target whose definition in effect has changed from
+    /// `old` to `new`. At least one of the two must exist.
+    fn apply_winner(
+        &mut self,
+        slot: Slot,
+        old: Option<Winner>,
+        new: Option<Winner>,
+        is_standby_of_job: bool,
+    ) {
+        match (old, new) {
+            (None, Some(new)) => self.add_target(slot, &new),
+            (Some(old), Some(new)) if old.definition == new.definition => {
+                self.refresh_equal_definition(slot, &old, new)
+            }
+            (Some(old), Some(new)) => self.redefine(slot, &old, new),
+            (_, None) => self.remove_target(slot, is_standby_of_job),
+        }
+    }
+
+    /// Deletes the store entries that the target `name` no longer needs, if this node
+    /// `is_responsible` for that. Every node starts the expiry of those that remain, in case the
+    /// responsible node does not delete them.
+    fn clean_up_orphans(&mut self, name: &Arc<str>, is_responsible: bool) {
+        // Delete nothing during the boot: the current definition may come from the API, and the
+        // config file may still override it.
+        if is_responsible && !self.shared.is_booting {
+            self.delete_orphans(name);
+        }
+        self.track_orphans(name);
+    }
+
     /// Prepares a target's row for a change of its definition from `old` to `new`: lifts any mask,
     /// and applies a change of the zones that check the target (`from`). `old` is `None` for a new
     /// target, and `new` is `None` for one that is being removed.
-    fn unmask_and_relocate(
+    fn prepare_row_for_change(
         &mut self,
         slot: Slot,
         name: &Arc<str>,
         old: Option<&Definition>,
         new: Option<&Definition>,
     ) {
-        let old_from = old.and_then(|definition| definition.from.as_ref());
-        let new_from = new.and_then(|definition| definition.from.as_ref());
-        let have_zones_changed = old_from != new_from;
+        let old_locations = old.and_then(|definition| definition.from.as_ref());
+        let new_locations = new.and_then(|definition| definition.from.as_ref());
+        if old_locations == new_locations {
+            return self.unmask(slot);
+        }
 
+        // Tell `incidents` that only the new zones now decide when an open outage ends.
         let is_redefined = old.is_some() && new.is_some();
-        if have_zones_changed && is_redefined {
-            // From now on, only the new zones decide when an open outage ends.
+        if is_redefined {
             self.incidents.relocate(slot, name);
         }
         self.unmask(slot);
-        if !have_zones_changed {
-            return;
-        }
 
-        // Update the index of zones, and let only the nodes of the new zones own the target.
+        // Move the target to its new zones in the index of zones.
         let members = self.shared.cluster.members();
-        let zones = self
-            .shared
-            .targets
-            .relocate(members, slot, old_from, new_from);
+        let targets = &mut self.shared.targets;
+        let new_zones = targets.relocate(members, slot, old_locations, new_locations);
+
+        // A target that is being removed needs no owner.
         if new.is_some() {
-            self.restrict(slot, zones);
+            self.restrict_owners_to(slot, new_zones);
         }
     }
 
@@ -165,7 +185,7 @@ impl Node {
     }
 
     /// Whether the agent holds a prepared probe for this slot.
-    fn is_prepared(&self, slot: Slot) -> bool {
+    fn agent_has_probe(&self, slot: Slot) -> bool {
         self.shared.active[slot.index()].role != Role::None || self.verdicts.has_extra_probe(slot)
     }
 
@@ -183,13 +203,26 @@ impl Node {
         self.with_verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, slot));
     }
 
-    /// Creates the row of a new target, with any status that it already has, and has its owners computed.
+    /// Creates the row of a new target, emits the events of any status that it already has, and
+    /// assigns its owner.
     fn add_target(&mut self, slot: Slot, winner: &Winner) {
         let name = &winner.definition.name;
-        let bytes = targets::encode(&mut self.shared.cluster.store, winner);
+        let row = self.build_initial_row(slot, winner);
 
-        // Begin with the status that the boot has migrated from an older release, or else with
-        // `unknown`.
+        // While the target was undefined, the transitions of its status could not be emitted as
+        // events. Emit them now.
+        self.with_events(|events, cx| events.emit_early_transitions(cx, name, &row));
+        self.put_row(row);
+        self.assign_owner(slot, name);
+    }
+
+    /// Builds the row of a new target. Its status is the stored one, or else one that the boot has
+    /// migrated from an older release, or else `unknown`. A stored status is also reported to
+    /// `origins` and `verdicts`.
+    fn build_initial_row(&mut self, slot: Slot, winner: &Winner) -> Row {
+        let name = &winner.definition.name;
+        let bytes = shared_or_encoded_definition(&mut self.shared.cluster.store, winner);
+
         let status = self
             .orphans
             .take_migrated(name)
@@ -199,27 +232,33 @@ impl Node {
         let mut row = self.pauses.apply(new_row);
 
         // The store may already hold a status, from a peer or from before a restart.
-        let (stored, _siblings) = self.shared.cluster.held_write(name);
-        if let Some((entry, version)) = stored {
-            row = row.with_entry(self.share_status(name, &entry, version), entry.status.state);
+        let (stored_status, _concurrent_writes) = self.shared.cluster.held_write(name);
+        if let Some((entry, version)) = stored_status {
+            self.origins
+                .status_stored(&self.shared.cluster, &entry.by, version);
+            let status_bytes = self.stored_status_bytes(name, version);
+            row = row.with_entry(status_bytes, entry.status.state);
             self.verdicts.status_stored(slot, &entry);
         }
-        // While the target was undefined, the transitions of that status could not be emitted as
-        // events. Emit them now.
-        self.with_events(|events, cx| events.emit_early_transitions(cx, name, &row));
-        self.put_row(row);
+        row
+    }
 
-        // Let `ownership` choose the target's owner and standbys.
+    /// Asks `ownership` to choose a new target's owner and standbys, and tells it which nodes have
+    /// already yielded the target.
+    fn assign_owner(&mut self, slot: Slot, name: &Arc<str>) {
         let now = self.shared.now;
         let cluster = &mut self.shared.cluster;
-        let hash = ownership::KeyHash::of(name);
-        cluster.own_target(now, ownership::Input::Defined(slot, hash));
+        let mut tell_ownership = |input| cluster.own_target(now, input);
+        tell_ownership(ownership::Input::Defined(
+            slot,
+            ownership::KeyHash::of(name),
+        ));
 
-        // Yields can arrive before the definition, so pass on those that are already known.
+        // Yields can arrive before the definition. To `ownership`, a node that has yielded a target
+        // is *unable* to check it.
         for node in self.verdicts.yields().nodes(name) {
-            let has_yielded = true;
-            let input = ownership::Input::Unable(slot, Arc::clone(node), has_yielded);
-            cluster.own_target(now, input);
+            let is_unable = true;
+            tell_ownership(ownership::Input::Unable(slot, Arc::clone(node), is_unable));
         }
     }
 
@@ -231,22 +270,22 @@ impl Node {
         let new_provenance = provenance(&after);
         let has_same_provenance = provenance(before) == new_provenance;
 
-        // If the store does not hold the definition, it has no allocation for the row to share.
+        // Rewriting a definition can give it a new allocation in the store. The row must switch to
+        // that allocation, or the definition would be in memory twice.
         let store = &mut self.shared.cluster.store;
         let key = definition_key(after.source, &after.definition.name);
         if has_same_provenance && store.get(&key).is_none() {
+            // Nothing to update, because the store has no allocation that the row could share.
+            return;
+        }
+        let bytes = shared_or_encoded_definition(store, &after);
+        if has_same_provenance && self.row(slot).shares_definition(&bytes) {
+            // Nothing to update, because the row already shares the store's allocation.
             return;
         }
 
-        // `encode` returns the store's own allocation if it can. That may be a new one, and a row
-        // that still points to the old one would keep both in memory.
-        let bytes = targets::encode(store, &after);
-        let is_already_shared = self.row(slot).shares_definition(&bytes);
-        if has_same_provenance && is_already_shared {
-            return;
-        }
-
-        if self.row(slot).source != after.source && self.is_prepared(slot) {
+        let has_source_changed = self.row(slot).source != after.source;
+        if has_source_changed && self.agent_has_probe(slot) {
             // The source decides whether a probe may read secrets, so the agent prepares the probe
             // again.
             self.outputs
@@ -257,7 +296,7 @@ impl Node {
 
     /// Changes only a target's title, which its checks, votes and timers do not depend on.
     fn retitle(&mut self, slot: Slot, after: &Winner) {
-        let bytes = targets::encode(&mut self.shared.cluster.store, after);
+        let bytes = shared_or_encoded_definition(&mut self.shared.cluster.store, after);
         if let Some(real_row) = self.shared.targets.masked_mut(slot) {
             *real_row = real_row.with_definition(Arc::clone(&bytes), provenance(after));
         }
@@ -275,41 +314,61 @@ impl Node {
         let role = self.shared.active[slot.index()].role;
         self.detach_from_old_definition(slot, role);
 
-        // Build the new row, which is marked as paused if an operator's pause selects the target.
-        // Store it only after the scheduler has compared it with the old one.
-        let bytes = targets::encode(&mut self.shared.cluster.store, &after);
-        let redefined_row = self.row(slot).with_definition(bytes, provenance(&after));
-        let row = self.pauses.apply(redefined_row);
-        let new = after.definition;
-        let change = self.classify_change(&before.definition, &new);
+        let new_row = self.redefined_row(slot, &after);
+        let new_definition = after.definition;
+        let check_change = self.classify_change(&before.definition, &new_definition);
+
+        // Schedule the target again. This compares the new row with the old one, so it must come
+        // before `put_row`.
         let cx = &mut self.shared.context();
         self.scheduler
-            .redefine(cx, &self.verdicts, &row, &new, change);
+            .redefine(cx, &self.verdicts, &new_row, &new_definition, check_change);
 
-        // A paused target is not checked, so forget its inconclusive checks. Its status changes
-        // only in the last step.
-        if row.is_paused() {
+        // A paused target is not checked, so `verdicts` can forget its inconclusive checks.
+        if new_row.is_paused() {
             self.verdicts.stop_checking(slot);
         }
         // Replace the probe that the agent has prepared from the old definition.
-        if self.is_prepared(slot) {
-            self.outputs
-                .push_back(Output::Define(slot, Arc::clone(&new), after.source));
+        if self.agent_has_probe(slot) {
+            self.outputs.push_back(Output::Define(
+                slot,
+                Arc::clone(&new_definition),
+                after.source,
+            ));
         }
-        self.put_row(row);
+        self.put_row(new_row);
+        self.attach_to_new_definition(slot, role);
 
-        // With the new row in place, put the target back into its owner's checksum and round.
+        // If this node has yielded the target, a different check may no longer have the problem.
+        let are_earlier_results_obsolete = check_change == CheckChange::Changed;
+        if are_earlier_results_obsolete {
+            self.withdraw_own_yield(&new_definition.name);
+        }
+
+        // If the change has paused or resumed the target, write the status that says so.
+        self.sync_status_with_pause(slot);
+    }
+
+    /// A target's row with the definition of `winner`, marked as paused if an operator's pause
+    /// selects it.
+    fn redefined_row(&mut self, slot: Slot, winner: &Winner) -> Row {
+        let bytes = shared_or_encoded_definition(&mut self.shared.cluster.store, winner);
+        let row = self.row(slot).with_definition(bytes, provenance(winner));
+        self.pauses.apply(row)
+    }
+
+    /// Puts a redefined target back into its owner's checksum and round. The new row must be in
+    /// place. `role` is this node's role for the target.
+    fn attach_to_new_definition(&mut self, slot: Slot, role: Role) {
         self.with_scheduler(|scheduler, cx| scheduler.refresh_assignment(cx, slot));
         if role == Role::Owner {
             self.with_scheduler(|scheduler, cx| scheduler.join_round(cx, slot));
         }
-        if change == CheckChange::Changed {
-            // If this node has yielded the target, the change may have fixed the cause.
-            self.with_verdicts(|verdicts, cx| verdicts.take_back_target(cx, &new.name));
-        }
+    }
 
-        // If the change has paused or resumed the target, write the status that says so.
-        self.pause_or_resume(slot);
+    /// Withdraws this node's yield of the target `name`, if it has made one.
+    fn withdraw_own_yield(&mut self, name: &str) {
+        self.with_verdicts(|verdicts, cx| verdicts.take_back_target(cx, name));
     }
 
     /// Takes a target that is about to be redefined out of the schedule, the owner's round and any
@@ -339,24 +398,18 @@ impl Node {
         }
     }
 
-    /// Removes a target from all components, ends any outage of it, and frees its slot. Its stored
-    /// status is deleted by its owner, and by a former owner that is still handing it over. The
-    /// first standby of a job (`is_standby_of_job`) deletes it too, in case the owner has just
-    /// died: a new job of the same name must not inherit it.
+    /// Removes a target from all components, ends any outage of it, and frees its slot.
+    /// `is_standby_of_job` is whether the target is a job, and this node its first standby.
     fn remove_target(&mut self, slot: Slot, is_standby_of_job: bool) {
-        let is_prepared = self.is_prepared(slot);
+        // Read these before the removal clears them.
+        let agent_has_probe = self.agent_has_probe(slot);
         let role = self.shared.active[slot.index()].role;
+
         self.shared.staging.change(slot, None);
         let row = self.shared.targets.remove(slot);
         let name = row.shared_name();
         let status = row.status();
-
-        // End any outage in the log of events. The status may stay in the store for a while. If the
-        // target is defined again meanwhile, its transitions must not be emitted a second time.
-        self.with_events(|events, cx| events.close_outage(cx, &name, &status));
-        if self.shared.cluster.store.get(&status_key(&name)).is_some() {
-            self.events.mark_emitted(Arc::clone(&name), &status);
-        }
+        self.close_outage_of_removed(&name, &status);
 
         // The slot will be reused, so the components must forget what they hold under it.
         self.with_scheduler(|scheduler, cx| scheduler.remove(cx, &row));
@@ -366,19 +419,11 @@ impl Node {
         // The checks of a Docker container remember what they have seen of it.
         self.verdicts.forget_container(slot);
 
-        // If this node has yielded the target, withdraw the yield, which deletes its store entry.
-        self.with_verdicts(|verdicts, cx| verdicts.take_back_target(cx, &name));
+        // Clean up the store.
+        self.withdraw_own_yield(&name);
+        self.delete_status_or_leave_to_owner(&name, &status, role, is_standby_of_job);
 
-        let deletes_status = is_standby_of_job || matches!(role, Role::Owner | Role::HandingOver);
-        if deletes_status {
-            let cx = &mut self.shared.context();
-            self.journal.target_deleted(cx, &name, &status, cx.now);
-            orphans::delete_status(cx, &name);
-        } else {
-            self.await_deletion_of_status(&name, &status);
-        }
-
-        if is_prepared {
+        if agent_has_probe {
             self.outputs.push_back(Output::Undefine(slot));
         }
         // Clear the votes and the remaining state in `verdicts`. Do so even if this node is not the
@@ -387,6 +432,38 @@ impl Node {
         self.shared
             .cluster
             .own_target(self.shared.now, ownership::Input::Undefined(slot));
+    }
+
+    /// Ends any outage of a removed target in the log of events.
+    fn close_outage_of_removed(&mut self, name: &Arc<str>, status: &Status) {
+        self.with_events(|events, cx| events.close_outage(cx, name, status));
+
+        // The status may stay in the store for a while. If the target is defined again meanwhile,
+        // its transitions must not be emitted a second time.
+        if self.shared.cluster.store.get(&status_key(name)).is_some() {
+            self.events.mark_emitted(Arc::clone(name), status);
+        }
+    }
+
+    /// Deletes the stored status of a removed target, and ends any outage of it in the journal, if
+    /// this node's `role` was to own the target or to hand it over. The first standby of a job does
+    /// so too, in case the owner has just died: a new job of the same name must not inherit the
+    /// status. Any other node starts a timer, in case nobody deletes it.
+    fn delete_status_or_leave_to_owner(
+        &mut self,
+        name: &Arc<str>,
+        status: &Status,
+        role: Role,
+        is_standby_of_job: bool,
+    ) {
+        let deletes_status = is_standby_of_job || matches!(role, Role::Owner | Role::HandingOver);
+        if deletes_status {
+            let cx = &mut self.shared.context();
+            self.journal.target_deleted(cx, name, status, cx.now);
+            orphans::delete_status(cx, name);
+        } else {
+            self.await_deletion_of_status(name, status);
+        }
     }
 
     /// Starts a timer for the `status` of a removed target, in case no other node deletes it.
@@ -445,7 +522,7 @@ impl Node {
 
         // The change applies to the target's real row, so lift any mask meanwhile.
         self.unmask(slot);
-        let (stored, _siblings) = self.shared.cluster.held_write(name);
+        let (stored, _concurrent_writes) = self.shared.cluster.held_write(name);
         match stored {
             Some((entry, version)) => self.adopt_status(slot, name, &entry, version),
             None => self.reset_status(slot, name),
@@ -453,18 +530,11 @@ impl Node {
         self.update_mask(slot);
     }
 
-    /// Returns the store's bytes of a status and the offset at which it begins, so that the row can
-    /// share them instead of copying them. Also tells `origins` about the write, in case this node
-    /// made it before a restart.
-    fn share_status(
-        &mut self,
-        name: &str,
-        entry: &StatusEntry,
-        version: Version,
-    ) -> (Arc<[u8]>, usize) {
-        let cluster = &mut self.shared.cluster;
-        self.origins.status_stored(cluster, &entry.by, version);
-        cluster
+    /// Returns the store's buffer with a target's status, and the offset at which the status
+    /// begins, so that the row need not copy it. `version` must just have been read from the store.
+    fn stored_status_bytes(&mut self, name: &str, version: Version) -> (Arc<[u8]>, usize) {
+        self.shared
+            .cluster
             .store
             .share_write(&status_key(name), version)
             .expect("it was just read")
@@ -474,64 +544,92 @@ impl Node {
     /// it. Emits its new transitions as events, and updates the target's row, watermarks and
     /// counters of results. If an outage has begun or ended, has the target's dependencies checked.
     fn adopt_status(&mut self, slot: Slot, name: &Arc<str>, entry: &StatusEntry, version: Version) {
-        let (bytes, offset) = self.share_status(name, entry, version);
-        // The status is superseded if this node has written a newer one that is not on disk yet.
-        let is_superseded = self.verdicts.status_stored(slot, entry);
-        let row = self.row(slot).clone();
-        let previous = row.entry();
-        let previous_transition = row.transition();
-        let state = entry.status.state;
+        // Tell `origins` about the write, in case this node made it before a restart.
+        self.origins
+            .status_stored(&self.shared.cluster, &entry.by, version);
+        let status_bytes = self.stored_status_bytes(name, version);
 
+        // Tell `verdicts` too. It returns whether this node has since written a newer status, which
+        // is not on disk yet.
+        let is_superseded = self.verdicts.status_stored(slot, entry);
+
+        let previous = self.row(slot).entry();
+        let is_first = self.row(slot).transition() == 0;
         let has_new_status = previous.status != entry.status;
         let has_new_status_or_votes = has_new_status || previous.votes != entry.votes;
+        self.emit_events_and_update_row(slot, name, entry, status_bytes, has_new_status_or_votes);
+
+        if has_new_status {
+            self.update_checksum_and_watermarks(slot, entry, version);
+        } else {
+            // Even an equal status may have a new writer, which changes the checksum.
+            self.update_checksum(slot);
+        }
+
+        // Make the counters of check results agree with the stored state.
+        let stored = StoredStatus {
+            state: entry.status.state,
+            is_superseded,
+            is_first,
+        };
+        self.with_scheduler(|scheduler, cx| scheduler.status_stored(cx, slot, stored));
+
+        // If an outage has begun or ended, a dependency may be the cause, so check those early.
+        if entry.status.is_outage() != previous.status.is_outage() {
+            let cx = &mut self.shared.context();
+            self.scheduler.check_dependencies(cx, &self.verdicts, slot);
+        }
+
+        if self.owns(slot) {
+            self.reconcile_status_as_owner(slot);
+        }
+    }
+
+    /// Emits the new transitions of the stored status `entry` as events, and points the target's
+    /// row at `status_bytes`, the store's buffer and offset of that entry.
+    fn emit_events_and_update_row(
+        &mut self,
+        slot: Slot,
+        name: &Arc<str>,
+        entry: &StatusEntry,
+        status_bytes: (Arc<[u8]>, usize),
+        has_new_status_or_votes: bool,
+    ) {
+        let row = self.row(slot).clone();
         if has_new_status_or_votes {
+            let previous_transition = row.transition();
             self.with_events(|events, _| {
                 events.emit_transitions(name, entry, |transition| {
                     transition.number > previous_transition
                 })
             });
         }
-        // Update the row also if the store has rewritten an equal status into a new allocation. Switching the
-        // row to the new allocation frees the old one.
-        if has_new_status_or_votes || !row.shares_entry(&bytes) {
-            self.put_row(row.with_entry((bytes, offset), state));
-        }
 
-        // The checksum depends on which node has written the status, so both branches update it. A
-        // new status may also be unknown to the owner, whose watermarks must not vouch for it then.
-        if has_new_status {
-            self.update_checksum_and_coverage(slot, entry, version);
-        } else {
-            self.update_checksum(slot);
+        // Update the row also if the store has rewritten an equal status into a new allocation.
+        // Switching the row to the new allocation frees the old one.
+        let (buffer, _offset) = &status_bytes;
+        if has_new_status_or_votes || !row.shares_entry(buffer) {
+            self.put_row(row.with_entry(status_bytes, entry.status.state));
         }
+    }
 
-        // Make the counters of check results agree with the stored state.
-        let stored = StoredStatus {
-            state,
-            is_superseded,
-            is_first: previous_transition == 0,
-        };
-        self.with_scheduler(|scheduler, cx| scheduler.status_stored(cx, slot, stored));
-
-        // If an outage has begun or ended, the same may be true of the target's dependencies.
-        if entry.status.is_outage() != previous.status.is_outage() {
-            let cx = &mut self.shared.context();
-            self.scheduler.check_dependencies(cx, &self.verdicts, slot);
-        }
-
-        // The owner also merges concurrently written statuses (`merge_concurrent_statuses`), and
-        // corrects a status that disagrees with a pause.
-        if self.owns(slot) {
-            self.scheduler.update_failing(&self.shared.active, slot);
-            self.with_verdicts(|verdicts, cx| verdicts.merge_concurrent_statuses(cx, slot));
-            self.pause_or_resume(slot);
-        }
+    /// Does the owner's part after a target's status was stored: notes whether the target is
+    /// failing, merges concurrently written statuses, and corrects one that disagrees with a pause.
+    fn reconcile_status_as_owner(&mut self, slot: Slot) {
+        self.scheduler.update_failing(&self.shared.active, slot);
+        self.with_verdicts(|verdicts, cx| verdicts.merge_concurrent_statuses(cx, slot));
+        self.sync_status_with_pause(slot);
     }
 
     /// Updates a target's part of the checksum for its new status. If the owner may not know that
     /// status, its earlier checks do not prove that the status is fresh. Its watermarks then stop
     /// covering the target until it has checked the target again.
-    fn update_checksum_and_coverage(&mut self, slot: Slot, entry: &StatusEntry, version: Version) {
+    fn update_checksum_and_watermarks(
+        &mut self,
+        slot: Slot,
+        entry: &StatusEntry,
+        version: Version,
+    ) {
         let is_excluded = self.with_scheduler(|scheduler, cx| {
             scheduler.exclude_from_watermarks(cx, slot, entry, version.origin)
         });
@@ -568,7 +666,7 @@ impl Node {
             // Any votes being collected are about the deleted status.
             self.with_verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
             // If the target is paused, its status must say so again.
-            self.pause_or_resume(slot);
+            self.sync_status_with_pause(slot);
         }
     }
 
@@ -610,31 +708,39 @@ impl Node {
     /// target that has been paused, or `unknown` for one that has been resumed. Writes no state if
     /// the status already agrees, or if this node may not write it.
     ///
-    /// The owner calls this again once the status is stored. If that is `paused`, it then deletes
-    /// the target's warnings.
-    pub(super) fn pause_or_resume(&mut self, slot: Slot) {
+    /// Also deletes the target's warnings if its stored status is already `paused`. A pause thus
+    /// takes two calls: one writes the status, and the owner makes another once it is stored.
+    pub(super) fn sync_status_with_pause(&mut self, slot: Slot) {
         let row = self.row(slot);
-        // Do nothing during the boot, or while the row lacks the latest pause change. In the second case,
-        // `apply_pauses` updates the row later in this turn.
-        if self.shared.is_booting || !self.pauses.is_applied(row) {
+        if self.shared.is_booting {
+            return;
+        }
+        if !self.pauses.is_applied(row) {
+            // The row lacks the latest pause or resume. `apply_pauses` updates it later in this
+            // turn.
             return;
         }
 
         let should_be_paused = row.is_paused();
         let status_is_paused = row.state() == State::Paused;
-
-        // If a paused target kept its warnings, resuming it would notify them again before any
-        // check. This goes by the stored status, so it does not happen in the call that writes
-        // `paused`, but in a later one.
-        let has_warnings = || self.incidents.warnings().contains_key(row.name());
-        if status_is_paused && has_warnings() && self.owns(slot) {
-            self.with_incidents(|incidents, cx| incidents.store_warnings(cx, slot, &[]));
+        if status_is_paused {
+            self.delete_warnings_if_owner(slot);
         }
 
         match (should_be_paused, status_is_paused) {
             (true, false) => self.declare_without_reason(slot, State::Paused),
             (false, true) => self.declare_without_reason(slot, State::Unknown),
             (true, true) | (false, false) => {}
+        }
+    }
+
+    /// Deletes a paused target's warnings, if this node owns it. If they stayed, resuming the
+    /// target would notify them again before any check.
+    fn delete_warnings_if_owner(&mut self, slot: Slot) {
+        let name = self.row(slot).name();
+        let has_warnings = self.incidents.warnings().contains_key(name);
+        if has_warnings && self.owns(slot) {
+            self.with_incidents(|incidents, cx| incidents.store_warnings(cx, slot, &[]));
         }
     }
 

@@ -321,32 +321,12 @@ impl Node {
         // End the vote rounds whose only possible voter is gone, as in a two-node cluster.
         self.with_verdicts(Verdicts::decide_alone);
 
-        // Write this node's list of origins to the store. A peer accepts a watermark only once it
-        // has the writes that the owner made before it. So it will have this list, which it needs
-        // to find the owner's writes from before a restart.
-        self.origins
-            .publish(&mut self.shared.cluster, now, self.config.release);
+        self.publish_to_peers();
+        self.review_watermarks_and_flush_log();
 
-        // Tell the peers which notification sinks this node can send to, and whether it is
-        // *isolated*: no target responds to it, although the peers reach them.
-        self.incidents
-            .publish_sinks_and_isolation(&mut self.shared.context(), self.verdicts.uplink());
-        self.apply_effects();
-        self.with_scheduler(Scheduler::publish_watermarks);
-
-        // Log how many targets have moved and how many log lines were suppressed in the past
-        // second, and then any owners whose watermarks are late.
-        let has_alert = |node: &str| self.incidents.is_node_out(node);
-        let watermark_events = self
-            .verdicts
-            .review_watermarks(&self.shared.context(), has_alert);
-        for event in self.log_limiter.flush().chain(watermark_events) {
-            self.outputs.push_back(Output::Log(Box::new(event)));
-        }
-
-        // Take back the targets whose yields have expired. Yield targets on behalf of the members
-        // whose older release cannot run their probes.
+        // Take back the targets whose yields have expired.
         self.with_verdicts(Verdicts::expire_yields);
+        // Yield targets on behalf of the members whose older release cannot run their probes.
         self.with_verdicts(Verdicts::yield_for_older);
 
         // Clean up after the nodes that are gone, and after the IDs that nodes no longer use.
@@ -358,6 +338,38 @@ impl Node {
         // have changed.
         self.with_config_sync(ConfigSync::update_cluster_identity);
         self.save_members();
+    }
+
+    /// Tells the peers about this node's origins, notification sinks, isolation and watermarks.
+    fn publish_to_peers(&mut self) {
+        // Publish the list of origins before the watermarks below. A peer accepts a watermark only
+        // once it has this node's earlier writes. It then also has the list, which it needs to find
+        // this node's writes from before a restart.
+        let now = self.shared.now;
+        self.origins
+            .publish(&mut self.shared.cluster, now, self.config.release);
+
+        // Publish which notification sinks this node can send to, and whether it is *isolated*: no
+        // target responds to it, although the peers reach them.
+        self.incidents
+            .publish_sinks_and_isolation(&mut self.shared.context(), self.verdicts.uplink());
+        self.apply_effects();
+
+        // Publish how fresh the statuses of this node's targets are.
+        self.with_scheduler(Scheduler::publish_watermarks);
+    }
+
+    /// Works out whose watermarks are late. Logs how many targets have moved and how many log lines
+    /// were suppressed in the past second, and then the findings about the watermarks.
+    fn review_watermarks_and_flush_log(&mut self) {
+        // A node is *out* if it has an incident, or if a sink may have been notified of one.
+        let has_alert = |node: &str| self.incidents.is_node_out(node);
+        let watermark_events = self
+            .verdicts
+            .review_watermarks(&self.shared.context(), has_alert);
+        for event in self.log_limiter.flush().chain(watermark_events) {
+            self.outputs.push_back(Output::Log(Box::new(event)));
+        }
     }
 
     fn save_members(&mut self) {
@@ -382,23 +394,16 @@ impl Node {
     fn apply_cluster_effect(&mut self, effect: Effect) {
         let cx = &mut self.shared.context();
         match effect {
-            Effect::Persist(flush, records) => {
-                let writes = self.commits.flush(flush, records);
-                self.shared.staging.open.writes.extend(writes);
-            }
-            Effect::Owners(change) => self.owners_changed(&change),
+            // The store.
+            Effect::Persist(flush_id, records) => self.add_flush_to_batch(flush_id, records),
             Effect::Stored(key) => self.key_stored(&key),
             Effect::Confirmed(version) => self.write_confirmed(version),
+
+            // Messages from peers.
             Effect::VoteRequest(from, request) => {
                 self.with_verdicts(|verdicts, cx| verdicts.vote_requested(cx, from, request))
             }
             Effect::VoteReply(from, reply) => self.verdicts.vote_received(cx.now, from, reply),
-            // The member may have restarted and lost this node's watermarks and streaks, so send them again.
-            Effect::Usable(member) => {
-                cx.freshness.repeat(cx.cluster, member);
-                self.scheduler.repeat_streaks(member);
-            }
-            Effect::Gone(member) => cx.freshness.watermarks.forget(member),
             Effect::Pong(from) => self.peer_responded(from),
             Effect::Streak(streak) => self.streak_received(streak),
             Effect::StatsRequest(from, request) => {
@@ -409,34 +414,65 @@ impl Node {
                 let effects = self.stats.receive(cx, from, &response);
                 self.outputs.extend(effects.map(Output::from));
             }
-            Effect::History(from, bytes) => {
-                let sender = cx.members().name_of(from);
-                self.outputs.push_back(Output::Posted(sender, bytes));
-            }
+            Effect::History(from, message) => self.pass_history_message_to_agent(from, message),
+            // A newer watermark was accepted, which readers must see.
+            Effect::Watermarks => self.snapshot.invalidate(),
+
+            // The members, and which targets they own.
+            Effect::Members => self.members_changed(),
+            Effect::Owners(change) => self.owners_changed(&change),
+            Effect::Suspect(name, is_suspect) => self.set_suspect(&name, is_suspect),
+            Effect::Usable(member) => self.member_became_available(member),
             // A live member now has this name, so its earlier yields apply again.
             Effect::Seated(name) => {
                 self.with_verdicts(|verdicts, cx| verdicts.member_returned(cx, &name))
             }
-            Effect::Suspect(name, is_suspect) => self.set_suspect(&name, is_suspect),
-            Effect::Members => self.members_changed(),
-            Effect::FirstSync => self.first_sync_advanced(),
-            Effect::Watermarks => self.snapshot.invalidate(),
-            Effect::Ready => self.became_ready(),
-            // An operator or a timeout has removed a member for good. One node is enough to clean
-            // up after it: the one whose name sorts first.
-            Effect::Forgotten(id, name) if cx.cluster.is_first() => {
-                origins::request_retirement(cx.cluster, cx.now, id);
-                self.delete_yields_and_gaps_of(&name);
-            }
-            Effect::Forgotten(..) => {}
+            // The membership protocol no longer knows this ID.
+            Effect::Gone(id) => cx.freshness.watermarks.forget(id),
+            Effect::Forgotten(id, name) => self.member_removed_for_good(id, &name),
             // A member has been dead for so long that it is no longer listed. The incident about
             // its absence must stay open nevertheless.
             Effect::Dropped(name) => {
                 self.with_incidents(|incidents, cx| incidents.keep_absence(cx, &name))
             }
+
+            // This node itself.
+            Effect::FirstSync => self.first_sync_advanced(),
+            Effect::Ready => self.became_ready(),
+            // The live node at the address `at` has the same name, so this node must exit.
             Effect::Refused(name, at) => self.outputs.push_back(Output::Refused { name, at }),
             Effect::Left => self.outputs.push_back(Output::Left),
             Effect::Log(event) => self.log(event),
+        }
+    }
+
+    /// Adds the records of one of the store's flushes to the open batch, as writes for the disk.
+    fn add_flush_to_batch(&mut self, flush_id: store::FlushId, records: Vec<store::Record>) {
+        let writes = self.commits.flush(flush_id, records);
+        self.shared.staging.open.writes.extend(writes);
+    }
+
+    /// Hands a peer's message of the uptime history protocol to the agent, the program around the
+    /// node.
+    fn pass_history_message_to_agent(&mut self, from: NodeId, message: Vec<u8>) {
+        let sender = self.shared.members().name_of(from);
+        self.outputs.push_back(Output::Posted(sender, message));
+    }
+
+    /// Sends this node's watermarks and streaks again to a member that is alive and accepts
+    /// targets, because it may have lost them in a restart.
+    fn member_became_available(&mut self, member: NodeId) {
+        let cx = &mut self.shared.context();
+        cx.freshness.repeat(cx.cluster, member);
+        self.scheduler.repeat_streaks(member);
+    }
+
+    /// Cleans up after a member that an operator or a timeout has removed for good. One node is
+    /// enough for that: the one whose name sorts first.
+    fn member_removed_for_good(&mut self, id: NodeId, name: &str) {
+        if self.shared.cluster.is_first() {
+            origins::request_retirement(&mut self.shared.cluster, self.shared.now, id);
+            self.delete_yields_and_gaps_of(name);
         }
     }
 
@@ -608,21 +644,19 @@ impl Node {
         // The list of members shows how many targets each owns.
         self.snapshot.invalidate_members();
         let slot = change.slot;
+        // Read this before `assign` overwrites it.
         let was_yielded_by_all = self.shared.staging.owned(slot).is_yielded_by_all;
-        // `ownership` *falls back* to nodes that have yielded a target only if all nodes have.
-        let is_yielded_by_all = change.is_fallback;
 
-        // This only records the new owner and standbys. This node keeps its role until the last
-        // step.
+        // Record the new owner and standbys. This node's role for the target changes only in
+        // `update_role` below.
         self.with_scheduler(|scheduler, cx| scheduler.assign(cx, change));
-        if !self.shared.targets.is_live(slot) {
+        let target_exists = self.shared.targets.is_live(slot);
+        if !target_exists {
             return;
         }
 
-        // If this node or all nodes cannot probe the target, then whether it has a gap depends on
-        // who owns it. `touch` has its incident evaluated again.
-        let is_inconclusive_here = || self.verdicts.yields().cause(slot).is_some();
-        if was_yielded_by_all || is_yielded_by_all || is_inconclusive_here() {
+        if self.does_gap_depend_on_owner(change, was_yielded_by_all) {
+            // Queue the target's incident for another evaluation.
             self.incidents.touch(slot);
         }
         // A target is shown as `unknown` (masked) while none of the zones that may check it has a
@@ -636,10 +670,21 @@ impl Node {
         // so that they continue to count the results.
         schedule::pass_on_streak(cx, slot);
 
-        // `lapse_after` returns `None` if the change cannot affect this node's role.
-        if let Some(lapse) = self.scheduler.lapse_after(cx, &self.verdicts, change) {
+        // Most changes cannot affect this node's role. For the others, work out the lapse too.
+        let lapse_if_role_is_affected = self.scheduler.lapse_after(cx, &self.verdicts, change);
+        if let Some(lapse) = lapse_if_role_is_affected {
             self.update_role(slot, Some(lapse));
         }
+    }
+
+    /// Whether a `change` of a target's owners may open or close a gap. That is so if all nodes
+    /// have yielded the target, before or after the change, or if this node's last check of it had
+    /// no result.
+    fn does_gap_depend_on_owner(&self, change: &Change, was_yielded_by_all: bool) -> bool {
+        // `ownership` *falls back* to nodes that have yielded a target only if all nodes have.
+        let is_yielded_by_all = change.is_fallback;
+        let had_no_result_here = || self.verdicts.yields().cause(change.slot).is_some();
+        was_yielded_by_all || is_yielded_by_all || had_no_result_here()
     }
 
     /// Starts or stops checking a target, as its present owner and standbys require. A node takes
@@ -731,21 +776,22 @@ impl Node {
             self.update_absences();
             self.with_incidents(Incidents::update_senders);
         }
-        self.turn_incidents();
+        self.examine_targets_and_send_alerts();
 
-        // `turn_incidents` sends no alert while the holds have changes left to process. But it can
-        // cause such changes itself, whenever it opens or closes a gap. If that happened in every
-        // turn, no alert would ever be sent. So process the changes now, and try again.
-        if self.incidents.awaits_holds() {
+        // No alert is sent while the holds have targets left to examine, and the call above gives
+        // them another whenever a gap opens or closes. If that happened in every turn, no alert
+        // would ever be sent. So let the holds catch up now, and try once more.
+        let are_alerts_blocked_by_holds = self.incidents.awaits_holds();
+        if are_alerts_blocked_by_holds {
             let reviews_all_holds = false;
             self.update_holds(reviews_all_holds);
-            self.turn_incidents();
+            self.examine_targets_and_send_alerts();
         }
     }
 
     /// Evaluates the incidents of the targets that have changed. If none is left over and the holds
     /// are up to date, also lets the alerts decide which notifications to send.
-    fn turn_incidents(&mut self) {
+    fn examine_targets_and_send_alerts(&mut self) {
         let is_any_failing = |cx: &Context<'_>| self.scheduler.is_any_failing(cx);
         self.incidents.turn(
             &mut self.shared.context(),
@@ -756,9 +802,25 @@ impl Node {
         self.apply_effects();
     }
 
-    /// Tells `verdicts` and `incidents` who is absent: the members that are suspected of being dead, the
-    /// owners whose watermarks are late, and the zones without a live node.
+    /// Tells `verdicts` which owners are late, and `incidents` which members, owners and zones are
+    /// absent.
     fn update_absences(&mut self) {
+        let attendance = self.attendance();
+
+        // While an owner is late, `verdicts` repeatedly asks `incidents` to examine all targets for
+        // gaps. It pauses between two such reviews, so it must know whether one is still running.
+        let late_owners = &attendance.late;
+        let is_reviewing = self.incidents.is_reviewing_all();
+        self.with_verdicts(|verdicts, cx| verdicts.set_late_owners(cx, late_owners, is_reviewing));
+
+        self.incidents
+            .update_absences(&mut self.shared.context(), &self.verdicts, &attendance);
+        self.apply_effects();
+    }
+
+    /// The members that are suspected of being dead, the owners whose watermarks are late, and the
+    /// zones with and without a live node.
+    fn attendance(&self) -> Attendance {
         let cluster = &self.shared.cluster;
         let targets = &self.shared.targets;
         let mut attendance = Attendance {
@@ -774,15 +836,6 @@ impl Node {
         if Defect::LostZoneIsSilent.is_in(self.shared.defect) {
             attendance.lost_zones.clear();
         }
-
-        // The targets of a late owner may have gaps, so `verdicts` has all targets reviewed from
-        // time to time. It must know whether the previous review is still running.
-        let is_reviewing = self.incidents.is_reviewing_all();
-        self.with_verdicts(|verdicts, cx| {
-            verdicts.set_late_owners(cx, &attendance.late, is_reviewing)
-        });
-        self.incidents
-            .update_absences(&mut self.shared.context(), &self.verdicts, &attendance);
-        self.apply_effects();
+        attendance
     }
 }

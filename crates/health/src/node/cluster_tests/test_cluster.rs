@@ -32,8 +32,7 @@ impl world::Node for Process {
     fn call(&mut self, _: Time, _: Reply) {}
 
     fn persisted(&mut self, now: Time, transaction: u64) {
-        self.0
-            .handle(now, Input::Persisted(crate::Batch(transaction)));
+        self.0.handle(now, Input::Persisted(Batch(transaction)));
     }
 
     fn tick(&mut self, now: Time) {

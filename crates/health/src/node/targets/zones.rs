@@ -26,7 +26,7 @@ impl Node {
     /// Lets only the nodes in `zones` check a target, or all nodes if that is `None`. This node
     /// stops checking it if it is in another zone, and any vote about it is abandoned. Call this
     /// before the row changes.
-    pub(super) fn restrict(&mut self, slot: Slot, zones: Option<Zones>) {
+    pub(super) fn restrict_owners_to(&mut self, slot: Slot, zones: Option<Zones>) {
         let zones = zones.filter(|_| !Defect::OtherZonesCheck.is_in(self.shared.defect));
         if !self.shared.members().is_eligible(zones.as_ref()) && self.shared.targets.is_live(slot) {
             self.with_scheduler(|scheduler, cx| scheduler.stop_checking(cx, slot));
@@ -130,7 +130,7 @@ impl Node {
             .next_to_define(&mut self.shared.cluster.slice)
         {
             let all_zones = self.shared.targets.all_zones(self.shared.cluster.members());
-            self.restrict(slot, Some(all_zones));
+            self.restrict_owners_to(slot, Some(all_zones));
             self.define_zone_checks(slot);
         }
 
