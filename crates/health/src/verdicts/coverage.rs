@@ -37,7 +37,7 @@ use crate::timing::{PEER_TIMEOUT, RESTART, REVIEW_LATE_EVERY, REVIEW_PER_TARGET}
 #[derive(Debug, Default)]
 pub(super) struct LateReview {
     /// The names of the owners that were long overdue when it was requested.
-    owners: Vec<Arc<str>>,
+    long_overdue: Vec<Arc<str>>,
     is_running: bool,
     /// When it was last known to be running, which is where the pause before the next one begins.
     pause_began_at: Time,
@@ -47,7 +47,7 @@ impl LateReview {
     /// Records whether the alerts are still busy with a review. No alert is sent during one, so the
     /// pause must not begin before this review has ended. A slow node would otherwise begin each
     /// review before it has finished the last.
-    fn record_progress(&mut self, now: Time, is_any_review_running: bool) {
+    fn postpone_pause_while_running(&mut self, now: Time, is_any_review_running: bool) {
         if !is_any_review_running {
             self.is_running = false;
         } else if self.is_running {
@@ -86,7 +86,7 @@ fn pause_between_reviews(cx: &Context<'_>, has_same_owners: bool) -> Duration {
 }
 
 impl Verdicts {
-    /// Records which `owners` are overdue (late) now, and requests a review if that may have
+    /// Records which `owners` have overdue watermarks, and requests a review if that may have
     /// changed any gap. No event tells when a target of such an owner becomes stale, so the review
     /// is repeated for as long as an owner stays overdue.
     ///
@@ -101,21 +101,28 @@ impl Verdicts {
         for name in owners {
             self.overdue_since.entry(Arc::clone(name)).or_insert(cx.now);
         }
-        self.late_review.record_progress(cx.now, is_reviewing);
+        self.late_review
+            .postpone_pause_while_running(cx.now, is_reviewing);
 
         // An owner that is only briefly overdue may be restarting, and causes no gap. If none is
         // long overdue, and none was at the last review, no gap has begun or ended.
         let long_overdue = self.long_overdue_owners(cx);
-        let has_same_owners = long_overdue == self.late_review.owners;
-        if has_same_owners && long_overdue.is_empty() {
+        if long_overdue.is_empty() && self.late_review.long_overdue.is_empty() {
             return;
         }
+        self.request_review_if_due(cx, long_overdue);
+    }
 
+    /// Requests a review of all gaps, unless the last one that late owners caused is too recent. No
+    /// alert is sent during a review, so reviews need a pause between them.
+    fn request_review_if_due(&mut self, cx: &Context<'_>, long_overdue: Vec<Arc<str>>) {
+        let has_same_owners = long_overdue == self.late_review.long_overdue;
         let paused_for = cx.now.since(self.late_review.pause_began_at);
         if paused_for >= pause_between_reviews(cx, has_same_owners) {
             self.late_review = LateReview {
-                owners: long_overdue,
+                long_overdue,
                 is_running: true,
+                // This is moved forward for as long as the review runs.
                 pause_began_at: cx.now,
             };
             self.effects.push_back(Effect::AllGapsChanged);
@@ -136,7 +143,7 @@ impl Verdicts {
     /// Whether the target is stale and its owner's watermarks have been overdue for at least `RESTART`.
     fn is_stale_at_overdue_owner(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let is_owner = |node: &Arc<str>| cx.cluster.ownership.is_owner(slot, node);
-        if !self.late_review.owners.iter().any(is_owner) {
+        if !self.late_review.long_overdue.iter().any(is_owner) {
             return false;
         }
 
@@ -205,26 +212,30 @@ impl Verdicts {
     pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let mut cause = self.original_gap_cause(cx, slot)?;
 
-        // The cause may name one lost path, such as "no response from" a private network. If the
-        // whole uplink has proved to be lost since then, the alert should say that instead.
-        let describes_lost_path = cause.is_lost_path() && cause.detail.is_some();
-        if describes_lost_path && self.uplink.is_offline() {
+        // The cause's detail may blame a single path, such as a private network that does not
+        // respond. If the whole uplink has since proved to be lost, blame that instead.
+        let names_what_is_silent = cause.is_lost_path() && cause.detail.is_some();
+        if names_what_is_silent && self.uplink.is_offline() {
             let no_particular_path = None;
             let loss = self.uplink.describe_loss(slot, no_particular_path);
             cause.reason = loss.reason.into();
             cause.detail = loss.detail;
         }
 
-        // The owner may have seen failures before its results stopped. No verdict came of them, so
-        // the user has been without one since the first failure.
-        if let Some(failing_for) = self.reported_failure(cx, slot) {
+        // The owner may have seen failures before its results stopped. They led to no verdict, so
+        // date the gap from the first of them.
+        if let Some(failing_for) = self.failing_for_according_to_owner(cx, slot) {
             cause.without_result_for = cause.without_result_for.max(failing_for);
         }
         Some(cause)
     }
 
     /// Returns how long a target has been failing, according to the peer that owns the target.
-    pub(super) fn reported_failure(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
+    pub(super) fn failing_for_according_to_owner(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+    ) -> Option<Duration> {
         let &(reported_at, lasted) = self.failing_elsewhere.get(&slot)?;
         let (interval, _) = cx.row(slot).interval_and_timeout();
 
@@ -237,7 +248,7 @@ impl Verdicts {
     /// Why no node gets results for a target, judging by its zones, its inconclusive checks and
     /// yields, and its owner's watermarks. `None` if it has results, or is paused and needs none.
     ///
-    /// The cause is as it was first found. [`Self::gap_cause`] adds what has been learned since.
+    /// [`Self::gap_cause`] adds a later loss of the uplink, and failures that the owner reported.
     fn original_gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let row = cx.row(slot);
         if row.is_paused() || Defect::LostZoneIsSilent.is_in(cx.defect) {
@@ -259,25 +270,28 @@ impl Verdicts {
             return self.gap_cause_in_all_zones(cx, row, zone_checks);
         }
 
-        // `cause_here` is set if this node's own last check of the target was inconclusive. That is
-        // a gap only if this node is the owner, or if every node has yielded the target.
-        let cause_here = self.yields.cause(slot).cloned();
-        let cause = if cx.is_yielded_by_all(slot) {
-            Some(cause_here.unwrap_or_else(|| self.cause_of_yields(cx, slot)))
-        } else if cx.owns(slot) {
-            cause_here
-        } else {
-            self.gap_cause_of_peer_target(cx, slot)
-        };
+        let cause = self.gap_cause_at_current_owner(cx, slot);
 
-        // In a *relay*, one owner after another yields the target. A long relay is a gap even if
-        // the present owner has not tried yet, so `None` then becomes the cause of the first yield.
-        // A `Some` keeps its reason, and its `without_result_for` is raised to cover the relay.
+        // If one owner after another has yielded the target (a *relay*), their time without a
+        // result counts too. That can make a gap before the current owner has even tried.
         self.yields.cause_with_relay(cx.now, slot, cause)
     }
 
-    /// The cause of the gap of a target with `each`. Returns `None` as soon as one zone has useful
-    /// results.
+    /// Why a target's current owner delivers no results, or `None` if nothing suggests that.
+    fn gap_cause_at_current_owner(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
+        let own_inconclusive_cause = self.yields.cause(slot).cloned();
+        if cx.is_yielded_by_all(slot) {
+            // Prefer what this node has seen to the cause that is stored with the yields.
+            Some(own_inconclusive_cause.unwrap_or_else(|| self.cause_of_yields(cx, slot)))
+        } else if cx.owns(slot) {
+            own_inconclusive_cause
+        } else {
+            self.gap_cause_of_peer_target(cx, slot)
+        }
+    }
+
+    /// The cause of the gap of a target with `each`, or `None` if some zone has results that do not
+    /// contradict an overall `up`.
     fn gap_cause_in_all_zones(
         &self,
         cx: &Context<'_>,
@@ -285,17 +299,18 @@ impl Verdicts {
         zone_checks: &[Slot],
     ) -> Option<Cause> {
         let is_up = row.state() == State::Up;
-        let sees_outage = |check: Slot| cx.row(check).is_outage() && !cx.is_masked(check);
+        // The outage of a masked zone is out of date, and so contradicts nothing.
+        let contradicts_up =
+            |check: Slot| is_up && cx.row(check).is_outage() && !cx.is_masked(check);
 
         let mut causes = Vec::new();
         for &check in zone_checks {
-            // The target may be `up` overall while this zone sees it fail. That `up` rests on the
-            // other zones. If they all have gaps, nothing confirms it, whatever results this zone
-            // has.
-            if is_up && sees_outage(check) {
+            // Skip a zone that sees an outage while the target is `up` overall. Its results do not
+            // support that `up`, so they must not hide that all other zones have gaps.
+            if contradicts_up(check) {
                 continue;
             }
-            // A zone without a gap has results, so the target has no gap either.
+            // `?` returns `None` if this zone has results, because the target then has no gap.
             let cause = self.gap_cause(cx, check)?;
             causes.push(cause);
         }
@@ -372,23 +387,21 @@ impl Verdicts {
         outage_began: Wall,
     ) -> Option<Reason> {
         let checks = self.overalls.zone_checks(slot).iter();
-        let mut zones = checks.map(|&check| cx.unmasked_row(check));
+        let mut zone_rows = checks.map(|&check| cx.unmasked_row(check));
 
-        // The first failing zone stands for all: it gives the reason, and only its failure is
-        // compared with the start of the outage.
-        let failing_zone = zones.clone().find(|zone| zone.is_outage())?;
-        let original_failure_continues = failing_zone.since() <= outage_began;
+        // If several zones fail, only the first is considered.
+        let failing_zone = zone_rows.clone().find(|zone| zone.is_outage())?;
 
+        // A zone that has turned `up` during the outage shows a real recovery. The exception is a
+        // new zone that was `up` from the start, while the failure that began the outage goes on.
         let has_recovered = |zone: &Row| {
-            // A zone that still has its first status is new, and has never seen the failure. Its
-            // `up` is no recovery while the original failure continues.
-            let is_new_zone = zone.transition() == 1;
-            if is_new_zone && original_failure_continues {
-                return false;
-            }
-            zone.state() == State::Up && zone.since() >= outage_began
+            let came_up_during_outage = zone.state() == State::Up && zone.since() >= outage_began;
+            let has_first_status = zone.transition() == 1;
+            let original_failure_continues = failing_zone.since() <= outage_began;
+            let is_merely_new = has_first_status && original_failure_continues;
+            came_up_during_outage && !is_merely_new
         };
-        if zones.any(has_recovered) {
+        if zone_rows.any(has_recovered) {
             return None;
         }
         Some(failing_zone.status().reason)

@@ -101,7 +101,7 @@ impl Verdicts {
         // The dependency is already failing, here or on the peer that owns it.
         let active = &cx.active[slot.index()];
         let is_failing_here = active.has_failures() || active.counters.state == model::State::Down;
-        if is_failing_here || self.reported_failure(cx, slot).is_some() {
+        if is_failing_here || self.failing_for_according_to_owner(cx, slot).is_some() {
             return true;
         }
 

@@ -54,12 +54,18 @@ struct Excuse {
 
 impl Excuse {
     /// This node cannot judge the target, but another node may be able to.
-    fn unable(detail: Arc<str>) -> Self {
+    fn node_cannot_check(detail: Arc<str>) -> Self {
         Self {
             reason: InconclusiveReason::Unable,
             detail,
         }
     }
+}
+
+/// Whether a check never left this machine. Such a check has no `path`. Neither has one whose
+/// address is unknown, so the probe must also have reported that it was local, or an address.
+fn has_stayed_on_machine(probed: &Probed, path: Option<PathId>) -> bool {
+    path.is_none() && (probed.local || probed.address.is_some())
 }
 
 /// Whether a failed check has waited too long for the test of its path.
@@ -70,8 +76,6 @@ fn has_expired(now: Time, attempt: &Attempt, probed: &Probed) -> bool {
 /// Classifies a failure by how this node's own network could have caused it. Returns `None` if the
 /// network cannot be to blame: the check has not failed, has not left this machine, or has failed
 /// because of the target's own response.
-///
-/// `path` is `None` in two cases: the check has stayed on this machine, or its address is unknown.
 fn symptom_of(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Option<Symptom> {
     let CheckResult::Failed(reason) = result else {
         return None;
@@ -83,22 +87,19 @@ fn symptom_of(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Opt
     if transit.is_forwarded {
         return Some(Symptom::Unknown);
     }
-    // The check has stayed on this machine if the probe says so (`local`), or if it has an address
-    // that is on no path, which must be one of this machine's own.
-    let has_stayed_on_machine = path.is_none() && (probed.local || probed.address.is_some());
-    if has_stayed_on_machine {
+    if has_stayed_on_machine(probed, path) {
         return None;
     }
     // The proxy is unreachable or refuses this node, so no host behind it can respond.
     if failed_at_proxy(probed) {
         return Some(Symptom::Silence);
     }
-    // The name servers are reachable, because the resolver reports this reason only after they have
-    // answered for another name. Only packet loss could be to blame.
+    // The resolver reports `NameServer` only after the servers have answered for another name. They
+    // are reachable, so only packet loss could be to blame.
     if reason == Reason::NameServer {
         return Some(Symptom::Stall);
     }
-    // The other case without a path: the address is unknown, as with a plugin.
+    // The address is unknown, as with a plugin, so the path is too.
     let Some(path) = path else {
         return Some(Symptom::Unknown);
     };
@@ -106,7 +107,8 @@ fn symptom_of(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Opt
     // A quick TCP handshake shows that the target was reachable when the check began. Behind a
     // proxy, the handshake is the proxy's and shows nothing about the target.
     let is_proxied = transit.proxy.is_some();
-    let has_reached_target = !is_proxied && transit.handshake.is_some_and(|took| took <= PROMPT);
+    let had_quick_handshake = transit.handshake.is_some_and(|took| took <= PROMPT);
+    let has_reached_target = !is_proxied && had_quick_handshake;
     match reason {
         // The target has responded at first, and then stopped.
         Reason::Timeout(_) if has_reached_target => Some(Symptom::Stall),
@@ -177,25 +179,87 @@ fn has_room_for_test(timeout: Duration) -> bool {
 
 /// The earliest time at which a test may have started and still prove the path of a failed check.
 /// An older test does not show that the path worked when the check failed.
-fn proof_needed_since(cx: &Context<'_>, probed: &Probed) -> Time {
+fn earliest_valid_test_start(cx: &Context<'_>, probed: &Probed) -> Time {
     let active = &cx.active[probed.slot.index()];
-    let has_timed_out = is_timeout(probed.result);
-    // If a target goes down at its first failure, `check_started` schedules a test that runs early
-    // in the check, provided that the timeout is long enough.
-    let may_have_early_test = active.rule.fall == 1 && has_room_for_test(probed.timeout);
+    let check_start = active.last_start;
 
-    if has_timed_out && may_have_early_test {
-        // The network may have failed after the early test, and have caused this one timeout, which
-        // suffices for a `down`. So require a new test.
-        cx.now
-    } else if !has_timed_out && active.has_failures() {
-        // The previous check has failed too, and may have started a test. Accept any test since
-        // that check, so that this failure need not wait for another.
-        active.last_start - active.interval
+    if is_timeout(probed.result) {
+        // One timeout suffices for a `down` if `fall` is 1. The test that `check_started` schedules
+        // early in such a check does not count, because the network may have failed just after it.
+        let may_have_early_test = active.rule.fall == 1 && has_room_for_test(probed.timeout);
+        // For any other timeout, a test since the start of the check will do.
+        return if may_have_early_test {
+            cx.now
+        } else {
+            check_start
+        };
+    }
+
+    // A failure without a timeout, such as a refusal, usually comes at once, before a test can run.
+    // If an earlier failure may have started one, accept that instead of waiting for another.
+    let previous_check_start = || check_start - active.interval;
+    if active.has_failures() {
+        previous_check_start()
     } else {
-        // Usually, any test since the start of the check will do. With a higher `fall`, a loss that
-        // begins after that test cannot have caused the earlier failures that a `down` needs.
-        active.last_start
+        check_start
+    }
+}
+
+/// The result that the agent is told, which does not affect the status. A failure that waits for
+/// its proof is reported as a failure, and one whose proof is missing or outdated as inconclusive.
+fn reported_result(result: CheckResult, proof: Proof) -> CheckResult {
+    match proof {
+        Proof::Given | Proof::Pending => result,
+        Proof::Outdated | Proof::Missing => {
+            CheckResult::Inconclusive(InconclusiveReason::NothingAnswers)
+        }
+    }
+}
+
+/// Whether the usual pause of a second between two tests is too long for a failed check.
+fn is_test_urgent(active: &ActiveCheck, result: CheckResult, is_decisive: bool) -> bool {
+    // The target could fail `fall` times during the pause, and the test would miss a loss that has
+    // ended by then.
+    let is_checked_several_times_a_second = active.interval < RETRANSMISSION;
+    // A refusal comes at once, perhaps right after a test, so the pause would delay the verdict.
+    let is_quick_and_decisive = is_decisive && !is_timeout(result);
+    is_checked_several_times_a_second || is_quick_and_decisive
+}
+
+/// Counts how often in a row a target has responded while the witnesses of its path were silent. A
+/// few such responses show that the target does not depend on the witnesses, so that their silence
+/// no longer makes its failures inconclusive.
+fn count_response_in_silence(active: &mut ActiveCheck, are_witnesses_silent: bool) {
+    if !are_witnesses_silent {
+        active.responses_in_silence = 0;
+    } else if is_first_check_of_period(active) {
+        // Count at most one response per half `RECHECK`. Otherwise a frequently checked target
+        // would seem independent before the silent witnesses have even been tried again.
+        active.responses_in_silence = active.responses_in_silence.saturating_add(1);
+    }
+}
+
+/// The vote for an extra probe: its `result`, or an abstention if that says nothing about the
+/// target. Unlike a regular check, a timeout waits for no test, because the peer that wants the
+/// vote has proven its own path.
+fn vote_for(
+    probed: &Probed,
+    result: CheckResult,
+    symptom: Option<Symptom>,
+    uplink: &uplink::Uplink,
+) -> CheckResult {
+    let may_be_own_timeout = is_timeout(result) && symptom.is_some();
+    if failed_at_proxy(probed) {
+        // The probe has not reached the target.
+        CheckResult::Inconclusive(InconclusiveReason::Unable)
+    } else if result == CheckResult::Passed && probed.transit.is_address_stale {
+        // The last known address has responded, but the name does not resolve.
+        CheckResult::Inconclusive(InconclusiveReason::NameServer)
+    } else if may_be_own_timeout && uplink.is_contradicted() {
+        // Peers keep reaching the targets that time out here, so this timeout means nothing.
+        CheckResult::Inconclusive(InconclusiveReason::NothingAnswers)
+    } else {
+        result
     }
 }
 
@@ -299,24 +363,24 @@ impl Verdicts {
     /// Counts the result of a regular check towards the target's status, and reports it as
     /// [`Effect::Judged`].
     ///
-    /// A failure that this node's network may have caused needs a proof of its path. Depending on
-    /// that proof, the failure counts, counts as inconclusive, is discarded, or waits in `unproven`
-    /// for a test.
+    /// A failure that this node's network may have caused needs a proof of its path. The failure
+    /// then counts (`Given`), counts as inconclusive (`Missing`), is discarded and checked again
+    /// (`Outdated`), or waits in `unproven` for a test (`Pending`).
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
         let slot = probed.slot;
         // A failure is inconclusive from the start if this process stalled for most of the timeout.
-        let result = streak::evaluate(&probed);
+        let probe_result = streak::evaluate(&probed);
 
         // Find the route of the check: its path, and the host on that path.
         let active = &mut cx.active[slot.index()];
         let route = self.uplink.route(cx.now, &probed, active.interval);
         active.path = path_of(route);
 
-        let proof = match symptom_of(&probed, result, active.path) {
+        let path_proof = match symptom_of(&probed, probe_result, active.path) {
             Some(symptom) => self.seek_proof(cx, &probed, route, symptom),
             // This node's network cannot be to blame, so there is nothing to prove.
             None => {
-                self.record_response(cx, &probed, route, result);
+                self.record_response(cx, &probed, route, probe_result);
                 Proof::Given
             }
         };
@@ -324,16 +388,10 @@ impl Verdicts {
         // Two things override the proof. With the setting `ignore_uplink`, a failure counts anyway.
         // An `Excuse`, such as an unreachable proxy, makes the result inconclusive and replaces its
         // detail.
-        let (result, proof) = self.apply_overrides(cx, &mut probed, result, proof);
+        let (result, proof) = self.apply_overrides(cx, &mut probed, probe_result, path_proof);
 
-        // Tell the agent at once how the check is judged, even if the proof is pending.
-        let judged = match proof {
-            Proof::Given | Proof::Pending => result,
-            Proof::Outdated | Proof::Missing => {
-                CheckResult::Inconclusive(InconclusiveReason::NothingAnswers)
-            }
-        };
-        self.effects.push_back(Effect::Judged(slot, judged));
+        self.effects
+            .push_back(Effect::Judged(slot, reported_result(result, proof)));
 
         // `seek_proof` has put a pending failure into `unproven`, where it waits for its test. Any
         // other result is applied now, and supersedes an earlier failure that still waits there.
@@ -429,11 +487,11 @@ impl Verdicts {
 
         // A target may fail only from other nodes, such as those on another continent.
         let detail = self.outage_elsewhere(cx, probed.slot);
-        detail.map(Excuse::unable)
+        detail.map(Excuse::node_cannot_check)
     }
 
-    /// Returns why a failure says nothing about its target, whatever the other hosts on its path
-    /// do. Returns `None` if there is no such reason.
+    /// Returns why a failure is inconclusive without any test of its path: the proxy has failed, or
+    /// this node has no route to the target. Returns `None` otherwise.
     fn excuse_for_failure(
         &self,
         cx: &Context<'_>,
@@ -441,14 +499,15 @@ impl Verdicts {
         reason: Reason,
     ) -> Option<Excuse> {
         if failed_at_proxy(probed) {
-            return describe_proxy_failure(probed, reason).map(Excuse::unable);
+            return describe_proxy_failure(probed, reason).map(Excuse::node_cannot_check);
         }
 
-        // Peers reach the targets on a foreign path, but none of those has ever responded to this
-        // node. The path probably belongs to another site.
-        let path = self.uplink.get(cx.active[probed.slot.index()].path);
+        // A path is *foreign* if peers reach targets on it, but no host on it has ever responded to
+        // this node. It probably belongs to another site, so a timeout says nothing.
+        let path_id = cx.active[probed.slot.index()].path;
+        let path = self.uplink.get(path_id);
         let has_no_route = reason.is_timeout() && path.is_some_and(Path::is_foreign);
-        has_no_route.then(|| Excuse::unable(NO_ROUTE.into()))
+        has_no_route.then(|| Excuse::node_cannot_check(NO_ROUTE.into()))
     }
 
     /// Tells the uplink that a target has responded to a check, which shows that the target's path
@@ -470,23 +529,15 @@ impl Verdicts {
 
         // Remember a slow target, so that `check_started` does not test the path during each of its checks.
         let active = &mut cx.active[probed.slot.index()];
-        if probed
+        let is_slow = probed
             .latency
-            .is_some_and(|latency| latency > RETRANSMISSION)
-        {
+            .is_some_and(|latency| latency > RETRANSMISSION);
+        if is_slow {
             active.was_slow = true;
         }
 
-        // A target that keeps responding while the witnesses are silent does not depend on them.
-        // After a few such responses in a row, the uplink stops excusing the target's failures with
-        // their silence. Count at most one response per period. Otherwise a frequently checked
-        // target would reach that number before the witnesses have been tried again.
         let are_witnesses_silent = self.uplink.seems_silent(active.path);
-        if !are_witnesses_silent {
-            active.responses_in_silence = 0;
-        } else if is_first_check_of_period(active) {
-            active.responses_in_silence = active.responses_in_silence.saturating_add(1);
-        }
+        count_response_in_silence(active, are_witnesses_silent);
 
         if let Some(route) = route {
             self.uplink.responded(probed.slot, route, active.last_start);
@@ -508,7 +559,7 @@ impl Verdicts {
         symptom: Symptom,
     ) -> Proof {
         let slot = probed.slot;
-        let tested_since = proof_needed_since(cx, probed);
+        let earliest_test_start = earliest_valid_test_start(cx, probed);
         let active = &mut cx.active[slot.index()];
         let attempt = Attempt {
             slot,
@@ -516,12 +567,10 @@ impl Verdicts {
             symptom,
             state: active.counters.state,
             started: active.last_start,
-            since: tested_since,
+            since: earliest_test_start,
         };
 
-        // `evaluate` records the failure, and judges it by what the uplink already knows. It resets
-        // `responses_in_silence` if that is too low to show that the target is independent of the
-        // witnesses, or if the path is lossy.
+        // Record the failure, and judge it by what the uplink already knows.
         let proof = self
             .uplink
             .evaluate(cx.now, &attempt, &mut active.responses_in_silence);
@@ -532,21 +581,16 @@ impl Verdicts {
             return proof;
         }
 
-        // The counters do not include this failure yet, so it is the next one for them. A failure
-        // that needs its proof at once for another reason is treated as decisive too.
+        // The counters do not include this failure yet.
         let active = &cx.active[slot.index()];
-        let is_decisive = goes_down_after(active, 1) || self.needs_proof_at_once(cx, slot);
+        let goes_down_now = goes_down_after(active, 1);
+        let goes_down_at_next_failure = goes_down_after(active, 2);
+        let is_decisive = goes_down_now || self.needs_proof_at_once(cx, slot);
 
         // Isolated timeouts are common, so only a decisive failure and the one before it trigger a
         // test.
-        if is_decisive || goes_down_after(active, 2) {
-            // Tests are usually a second apart, which is too slow in two cases. A target that is
-            // checked more often could fail `fall` times in between, and the test would miss a loss
-            // that has ended by then. And a decisive failure without a timeout, such as a refusal,
-            // may come right after a test, so that the pause would delay the verdict.
-            let is_checked_often = active.interval < RETRANSMISSION;
-            let is_quick_and_decisive = is_decisive && !is_timeout(probed.result);
-            let is_urgent = is_checked_often || is_quick_and_decisive;
+        if is_decisive || goes_down_at_next_failure {
+            let is_urgent = is_test_urgent(active, probed.result, is_decisive);
             self.request_test_with_urgency(cx.now, path_of(route), is_urgent);
         }
 
@@ -554,6 +598,7 @@ impl Verdicts {
         // never waits.
         let must_wait = is_decisive && active.role != Role::ActiveStandby;
         if !must_wait {
+            // Count the failure without a proof, because it changes no status.
             return Proof::Given;
         }
         self.unproven
@@ -581,8 +626,8 @@ impl Verdicts {
     /// it. An inconclusive vote is an abstention. The uplink learns whether the target has
     /// responded, and a pass is remembered to date the target's next outage.
     ///
-    /// Unlike a regular check, a timeout waits for no test, because the peer that wants the vote
-    /// has proven its own path. This node abstains only if it knows that its result means nothing.
+    /// `result` is `probed.result`, except that a failure is inconclusive if this node was stalled
+    /// for most of the timeout.
     pub(super) fn judge_extra_probe(
         &mut self,
         cx: &mut Context<'_>,
@@ -605,20 +650,7 @@ impl Verdicts {
         };
         self.report_extra_probe(cx.now, probed, tested_route, symptom);
 
-        let may_be_own_network = symptom.is_some();
-        let may_be_own_timeout = is_timeout(result) && may_be_own_network;
-        if failed_at_proxy(probed) {
-            // The probe has not reached the target.
-            CheckResult::Inconclusive(InconclusiveReason::Unable)
-        } else if result == CheckResult::Passed && probed.transit.is_address_stale {
-            // The last known address has responded, but the name does not resolve.
-            CheckResult::Inconclusive(InconclusiveReason::NameServer)
-        } else if may_be_own_timeout && self.uplink.is_contradicted() {
-            // Peers keep reaching the targets that time out here, so this timeout means nothing.
-            CheckResult::Inconclusive(InconclusiveReason::NothingAnswers)
-        } else {
-            result
-        }
+        vote_for(probed, result, symptom, &self.uplink)
     }
 
     /// Tells the uplink what an extra probe has shown about its route. `tested_route` is `None` if
@@ -819,19 +851,21 @@ impl Verdicts {
         }
     }
 
-    /// Evaluates the failures that wait for a test of their path again, because a test has finished. Applies
+    /// Called when a test of a path has finished. Judges each failure in `unproven` again, applies
     /// those that are now decided, and requests another test for the rest.
     fn reevaluate_unproven(&mut self, cx: &mut Context<'_>) {
         let mut tests_needed = BTreeSet::new();
         for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
             let (attempt, _) = self.unproven[&slot];
-            // `evaluate` may reset this count, as in `seek_proof`.
-            let responses = &mut cx.active[slot.index()].responses_in_silence;
-            let proof = self.uplink.evaluate(cx.now, &attempt, responses);
+            // A target that has often responded while the witnesses were silent does not depend on
+            // them, so their silence does not excuse its failure. `evaluate` resets that count if
+            // it is too low to show this, or if the path is lossy.
+            let responses_in_silence = &mut cx.active[slot.index()].responses_in_silence;
+            let proof = self.uplink.evaluate(cx.now, &attempt, responses_in_silence);
 
             if proof == Proof::Pending {
-                // A refusal takes no time, so the usual pause between two tests would be most of
-                // the wait for the verdict.
+                // An urgent test shortens the usual pause between two tests. A refused check fails
+                // at once, so that pause would be most of the delay of its verdict.
                 let is_urgent = attempt.symptom == Symptom::Refusal;
                 tests_needed.insert((path_of(attempt.route), is_urgent));
             } else if let Some((_attempt, probed)) = self.unproven.remove(&slot) {

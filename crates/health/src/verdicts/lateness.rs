@@ -13,8 +13,6 @@
 //! A watermark's [`Basis`] says what it promises: `Settled` that the checks have left no verdict
 //! pending, and `Progress` only that they had results.
 
-use std::collections::BTreeMap;
-
 use base::{Duration, NodeId, Time};
 
 use super::Verdicts;
@@ -71,8 +69,15 @@ impl Verdicts {
             }
 
             // This node could check nothing while it slept, so it is excused when it wakes.
-            let is_excused_now = is_own && has_just_woken;
-            let excused_at = self.update_excuse(now, key, is_excused_now, &excused_before);
+            let excused_at = if is_own && has_just_woken {
+                Some(now)
+            } else {
+                excused_before.get(&key).copied()
+            };
+            // Each review rebuilds the table of excuses, so an earlier one is entered again too.
+            if let Some(at) = excused_at {
+                self.excused_watermarks.insert(key, at);
+            }
 
             // The log shows the real age, but only a part of it may be held against the owner.
             let age = watermark.at.age(now);
@@ -101,24 +106,6 @@ impl Verdicts {
             }
         }
         events
-    }
-
-    /// Records and returns when the owner of the watermark `key` was last excused, if ever. That is
-    /// `now`, or else the time in `excused_before`.
-    fn update_excuse(
-        &mut self,
-        now: Time,
-        key: (NodeId, Duration),
-        is_excused_now: bool,
-        excused_before: &BTreeMap<(NodeId, Duration), Time>,
-    ) -> Option<Time> {
-        let excused_at = if is_excused_now {
-            now
-        } else {
-            *excused_before.get(&key)?
-        };
-        self.excused_watermarks.insert(key, excused_at);
-        Some(excused_at)
     }
 }
 

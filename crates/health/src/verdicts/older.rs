@@ -24,7 +24,8 @@ use crate::context::Context;
 /// Scanning a million targets takes 20 s, with 10 ms of work in each second.
 const SCAN_MAX: usize = 50_000;
 
-/// The members that lack the protocol version `wire`, if this node is the one that yields on their behalf.
+/// The members that lack the version `wire`. Only one node writes their yields: the first by name
+/// among those that have the version. On every other node, the list is empty.
 fn members_to_yield_for(cx: &Context<'_>, wire: u8) -> Vec<Arc<str>> {
     if cx.cluster.is_first_since(wire) {
         cx.members().older_than(wire)
@@ -42,13 +43,11 @@ impl Verdicts {
             return;
         }
 
-        // For each wire version, the first member by name that has it writes the yields of those
-        // that lack it. The index here is a version, and the value lists the members that lack it
-        // if this node is that writer. Otherwise the list is empty.
-        let yield_for_by_version: Vec<_> = (0..=WIRE)
+        // Indexed by wire version: the members that lack it, and whose yields this node must write.
+        let members_lacking_version: Vec<_> = (0..=WIRE)
             .map(|wire| members_to_yield_for(cx, wire))
             .collect();
-        let is_left_to_other_nodes = yield_for_by_version.iter().all(Vec::is_empty);
+        let is_left_to_other_nodes = members_lacking_version.iter().all(Vec::is_empty);
         if is_left_to_other_nodes {
             return;
         }
@@ -60,13 +59,13 @@ impl Verdicts {
             let Some(needed_version) = probe_wire_version(row.probe_tag()) else {
                 continue;
             };
-            let Some(older_members) = yield_for_by_version.get(usize::from(needed_version)) else {
+            let Some(older_members) = members_lacking_version.get(usize::from(needed_version))
+            else {
                 continue;
             };
 
             for node in older_members {
                 if !self.yields.has_yielded(node, row.name()) {
-                    // The store calls a yield "unable".
                     let yield_key = unable_key(node, row.name());
                     let empty_cause = Vec::new();
                     cx.cluster.write(cx.now, yield_key, Some(empty_cause));

@@ -17,7 +17,7 @@
 //!
 //! A [`Time`] is on this process's own clock, and a [`Wall`] is a date in milliseconds.
 
-use base::{Slot, Time, Wall};
+use base::{Duration, Slot, Time, Wall};
 use model::alerting::after;
 use model::outcome::Probed;
 use model::{CheckResult, Onset, State, Status};
@@ -128,47 +128,59 @@ impl Verdicts {
     }
 }
 
-/// Estimates the onset of a target that has just failed on this node, and has no onset from an earlier
-/// failure. `previous_due` is when the scheduled check before this one was due, and `is_yielded` is whether
-/// any node has yielded the target.
-///
-/// If another node or process may have made that previous check, it is assumed to have passed. In doubt, an
-/// outage thus looks too recent to share an earlier outage's notification, which costs a second notification
-/// instead of a missing one.
+/// Estimates when a target that has just failed here last passed and first failed. Used if no onset
+/// is recorded for its streak yet. `previous_due` is when the scheduled check before this one was
+/// due, and `is_yielded` is whether any node has yielded the target.
 fn estimate_onset(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: bool) -> Onset {
-    let row = cx.row(slot);
     let active = &cx.active[slot.index()];
 
-    // This check is not counted yet, but the counters may hold earlier failures that have no onset:
-    //
-    // - They are from before a takeover or a restart.
-    // - Or they have led to an unconfirmed outage, and their onset has moved into its status.
-    //
-    // Their times are unknown here, so assume that they were one interval apart.
-    let interval_millis = i64::try_from(active.interval.as_millis()).expect("at most a day");
-    let streak_millis = interval_millis * i64::from(active.counters.failures);
-    let failed_at = Wall(cx.clock.wall(active.last_start).0 - streak_millis);
+    // The counters do not include this check yet, but may hold failures from before a takeover, a
+    // restart or an unconfirmed outage. Their times are unknown, so assume one per interval.
+    let this_check_start = cx.clock.wall(active.last_start);
+    let failed_at = intervals_before(
+        this_check_start,
+        active.counters.failures.into(),
+        active.interval,
+    );
 
-    let due_before_streak = Wall(previous_due.0 - streak_millis);
-    let passed_at = match active.last_passed() {
-        // This node knows of a pass, so there is no need to count back over the streak. If another
-        // node may have seen a later one, assume the latest possible, which is `previous_due`.
-        Some(passed_here) => last_pass_on_any_node(cx, passed_here, previous_due),
-        // The target is new or resumed, and has never passed. A pass would have marked it as up.
-        None if row.state() == State::Unknown => row.since(),
-        // The target was yielded, so at least one check before the streak was no pass either.
-        // Assume that it was only one, which gives the most recent pass that is possible.
-        None if is_yielded => Wall(due_before_streak.0 - interval_millis),
-        // Assume that the check before the streak has passed, on another node or before a restart.
-        None => due_before_streak,
-    };
+    // The last pass cannot precede the target's current state.
+    let state_began = cx.row(slot).since();
+    let passed_at = estimate_last_pass(cx, slot, previous_due, is_yielded).max(state_began);
 
     Onset {
-        // The last pass cannot precede the target's current state.
-        passed_at: passed_at.max(row.since()),
+        passed_at,
         failed_at,
         address: None,
     }
+}
+
+/// The latest time at which a failing target may have passed, on any node. The parameters are as in
+/// [`estimate_onset`].
+///
+/// Erring late is safe: the outage may then get a notification of its own. Erring early could hide
+/// it in the notification of an older outage.
+fn estimate_last_pass(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: bool) -> Wall {
+    let row = cx.row(slot);
+    let active = &cx.active[slot.index()];
+    let earlier_failures = active.counters.failures.into();
+    let due_before_streak = intervals_before(previous_due, earlier_failures, active.interval);
+
+    match active.last_passed() {
+        // The target has passed here, and another node may have seen a later pass.
+        Some(passed_here) => last_pass_on_any_node(cx, passed_here, previous_due),
+        // The target is new or resumed, and has never passed. A pass would have marked it as up.
+        None if row.state() == State::Unknown => row.since(),
+        // A check that was no pass has caused the yield. Assume that the one before it has passed.
+        None if is_yielded => intervals_before(due_before_streak, 1, active.interval),
+        // Assume that the check before the streak has passed, on another node or before a restart.
+        None => due_before_streak,
+    }
+}
+
+/// The date that lies `count` times `interval` before `date`.
+fn intervals_before(date: Wall, count: i64, interval: Duration) -> Wall {
+    let interval_millis = i64::try_from(interval.as_millis()).expect("at most a day");
+    Wall(date.0 - interval_millis * count)
 }
 
 /// The time of a target's last pass, given that it last passed on this node at `passed_here`. If

@@ -167,7 +167,7 @@ impl Overalls {
 
 /// Returns how long `condition` has held for a slot without interruption. `timers` remembers since
 /// when: the entry is added when the condition first holds, and removed when it does not.
-fn update_timer(
+fn track_duration_of(
     timers: &mut BTreeMap<Slot, Time>,
     slot: Slot,
     now: Time,
@@ -289,8 +289,10 @@ impl Verdicts {
 
     /// Evaluates the overall status of a target with per-zone checks (`each`) when its check is due.
     pub(crate) fn check_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) {
-        let has_written = self.evaluate_overall(cx, slot, warnings);
-        if has_written {
+        let version_before = cx.cluster.store.version();
+        let was_evaluated = self.evaluate_overall(cx, slot, warnings);
+        let has_written_status = cx.cluster.store.version() != version_before;
+        if was_evaluated && (has_written_status || self.has_queued_warnings()) {
             // The evaluation has written too late for the write to be sent while this input is
             // handled, so it would wait for the next input. Schedule a second evaluation, only to
             // make the node run again at once and send the write.
@@ -298,12 +300,18 @@ impl Verdicts {
         }
     }
 
-    /// Evaluates a target, if this node owns it, has loaded its config, and the target is not
-    /// paused. Otherwise only forgets the target's timers, and a paused target also loses its
-    /// warning about a partial outage.
+    /// Whether a write of warnings is queued. It may be another target's, which at worst costs
+    /// [`Self::check_overall`] a needless evaluation.
+    fn has_queued_warnings(&self) -> bool {
+        let writes_warnings = |effect: &Effect| matches!(effect, Effect::Warnings(..));
+        self.effects.iter().any(writes_warnings)
+    }
+
+    /// Updates a target's overall status and warnings, and returns whether it was evaluated.
     ///
-    /// Returns whether the target was evaluated and a write may now be waiting to be sent, so that
-    /// the caller can make the node run again.
+    /// Only the owner evaluates a target, once it has loaded its config. A paused target is not
+    /// evaluated, and loses its warning about a partial outage. The timers of a target that is not
+    /// evaluated are forgotten.
     fn evaluate_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) -> bool {
         let Some(overall) = self.overalls.by_target.get(&slot) else {
             self.overalls.forget_timers(slot);
@@ -319,14 +327,8 @@ impl Verdicts {
             return false;
         }
 
-        let version_before = cx.cluster.store.version();
         self.combine_zones(cx, slot, overall.settings, warnings);
-
-        // A status goes to the store directly, whereas warnings are written through an effect. An
-        // earlier effect in the queue may match too, which at worst costs a needless evaluation.
-        let has_written_status = cx.cluster.store.version() != version_before;
-        let writes_warnings = |effect: &Effect| matches!(effect, Effect::Warnings(..));
-        has_written_status || self.effects.iter().any(writes_warnings)
+        true
     }
 
     /// Derives a target's overall status and warnings from its per-zone checks, and writes what has
@@ -345,7 +347,7 @@ impl Verdicts {
         let unreported_for = self.unreported_for(cx, slot, warnings).unwrap_or_default();
         let zones: Vec<ZoneState<'_>> = zone_rows
             .iter()
-            .map(|check| self.zone_state(cx, check, settings, unreported_for))
+            .map(|check| self.update_zone_state(cx, check, settings, unreported_for))
             .collect();
 
         // Usually every zone is up and the status says so already, which leaves no status to write.
@@ -386,7 +388,7 @@ impl Verdicts {
     /// Returns what a per-zone check sees, and how far that can be trusted. Also updates the timer
     /// that measures how long the zone has had no fresh data. `unreported_for` is how long an
     /// outage in any zone has gone unreported.
-    fn zone_state<'a>(
+    fn update_zone_state<'a>(
         &mut self,
         cx: &Context<'_>,
         check: &'a Row,
@@ -394,23 +396,19 @@ impl Verdicts {
         unreported_for: Duration,
     ) -> ZoneState<'a> {
         // While a zone has no live node, its check is *masked*: shown as `unknown`. The rules need
-        // the state that the zone last saw, which is in the real row behind the mask.
-        let real_row = cx.row_behind_mask(check.slot).unwrap_or(check);
-        let state = real_row.state();
-        let status_unless_up = (state != State::Up).then(|| real_row.status());
-        let reason = status_unless_up
+        // the state that the zone last saw, which is in the row behind the mask.
+        let last_seen_row = cx.row_behind_mask(check.slot).unwrap_or(check);
+        let state = last_seen_row.state();
+        // A zone that is up has no reason or trace to report.
+        let failure_status = (state != State::Up).then(|| last_seen_row.status());
+        let reason = failure_status
             .as_ref()
             .map_or(Reason::None, |status| status.reason);
-        let trace_id = status_unless_up.as_ref().and_then(trace_id_of);
+        let trace_id = failure_status.as_ref().and_then(trace_id_of);
 
-        // The data is fresh if the zone has a verdict, a recent check, and no gap. The last two
-        // are about the present, so they use `check` as it is shown: a masked check has a gap.
-        // Recency is judged "remotely", by the watermarks of the check's owner. A node without
-        // peers has no watermarks and needs none, because it runs every check itself.
         let has_verdict = matches!(state, State::Up | State::Down) || reason == Reason::Unconfirmed;
-        let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, cx.now, || cx.wall());
-        let is_fresh = has_verdict && is_recent && self.gap_cause(cx, check.slot).is_none();
-        let stale_for = update_timer(
+        let is_fresh = has_verdict && self.has_current_results(cx, check);
+        let stale_for = track_duration_of(
             &mut self.overalls.stale_since,
             check.slot,
             cx.now,
@@ -434,6 +432,14 @@ impl Verdicts {
         }
     }
 
+    /// Whether a per-zone check is still being run: its owner's watermarks are recent, and it has
+    /// no gap. A masked check has a gap. A node without peers needs no watermarks, because it runs
+    /// every check itself.
+    fn has_current_results(&self, cx: &Context<'_>, check: &Row) -> bool {
+        let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, cx.now, || cx.wall());
+        is_recent && self.gap_cause(cx, check.slot).is_none()
+    }
+
     /// Writes a new overall status if the zones call for one, except that a new `down` may first be
     /// delayed for a few seconds.
     ///
@@ -454,7 +460,7 @@ impl Verdicts {
         // Update the timer before any return, so that it stops when the target is no longer going
         // down.
         let is_going_down = matches!(wanted, Some((State::Down, _))) && !current.is_outage();
-        let delayed_for = update_timer(
+        let delayed_for = track_duration_of(
             &mut self.overalls.down_delayed_since,
             slot,
             cx.now,
@@ -514,16 +520,16 @@ impl Verdicts {
     ) {
         let Why { reason, detail } = why;
 
-        // The state `unknown` is an outage if its reason is `Unconfirmed`, and otherwise is none. A
-        // new reason may therefore begin or end an outage, which takes a transition.
+        // A *transition* is a change of state. A new reason for `unknown` is one too, because it
+        // may begin or end an outage: `unknown` is an outage only with the reason `Unconfirmed`.
         let has_new_reason = reason != current.reason;
         let is_transition = state != current.state || (state == State::Unknown && has_new_reason);
         if is_transition {
             return self.declare(cx, slot, state, reason, detail);
         }
 
-        // Do not count a mere change of the reason or detail as a transition, so that it causes no event and
-        // loses against a concurrent change of state.
+        // Any other change only *amends* the status. That causes no event, and keeps the count of
+        // transitions, so that another node's concurrent transition takes precedence over it.
         let detail = detail.map(Into::into);
         if has_new_reason || detail != current.detail {
             let amended = Status {
@@ -562,38 +568,53 @@ impl Verdicts {
         } else {
             settings.down_if
         };
-        let has_lost_zone = zones.iter().any(|zone| zone.data == Data::Missing);
 
         match decided_state(down_if, zones) {
             None => status_while_undecided(down_if, zones, status),
-            Some(State::Down) => {
-                // If the healthy zones of a partial outage are lost, only failing zones remain.
-                // Nothing has got worse, so the target stays up until a further zone goes down.
-                let has_only_lost_healthy_zones = has_lost_zone
-                    && status.state == State::Up
-                    && self.is_partial_outage_unchanged(cx, slot, warnings);
-                if has_only_lost_healthy_zones {
-                    Some(UP)
-                } else {
-                    reason_of_outage(zones).map(|reason| (State::Down, reason))
-                }
-            }
-            // The zones with fresh data say `up`, but there are two cases in which that is no
-            // recovery.
-            Some(_) => {
-                // The failing zones are lost, so that only healthy ones remain.
-                if status.is_outage() && has_lost_zone && lost_zones_keep_outage(down_if, zones) {
-                    return None;
-                }
-                // A previous owner may have written `down` for a failure that has yet to reach this
-                // node.
-                let is_down = status.state == State::Down;
-                if is_down && self.may_zone_failure_be_in_transit(cx, slot, status.since, zones) {
-                    return None;
-                }
+            Some(State::Down)
+                if self.is_down_only_by_losing_healthy_zones(cx, slot, zones, status, warnings) =>
+            {
                 Some(UP)
             }
+            Some(State::Down) => reason_of_outage(zones).map(|reason| (State::Down, reason)),
+            Some(_up) if self.is_recovery_doubtful(cx, slot, down_if, zones, status) => None,
+            Some(_up) => Some(UP),
         }
+    }
+
+    /// Whether the zones say `down` only because the healthy zones of a partial outage were lost.
+    /// Nothing has got worse then, so the target stays up until a further zone goes down.
+    fn is_down_only_by_losing_healthy_zones(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        zones: &[ZoneState<'_>],
+        status: &Status,
+        warnings: &Warnings,
+    ) -> bool {
+        has_lost_zone(zones)
+            && status.state == State::Up
+            && self.is_partial_outage_unchanged(cx, slot, warnings)
+    }
+
+    /// Whether the zones with fresh data may say `up` although nothing has recovered: either the
+    /// failing zones are lost, or a previous owner has written `down` for a failure of which this
+    /// node has yet to learn.
+    fn is_recovery_doubtful(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        down_if: DownIf,
+        zones: &[ZoneState<'_>],
+        status: &Status,
+    ) -> bool {
+        let are_failing_zones_lost =
+            status.is_outage() && has_lost_zone(zones) && lost_zones_keep_outage(down_if, zones);
+        if are_failing_zones_lost {
+            return true;
+        }
+        status.state == State::Down
+            && self.may_zone_failure_be_in_transit(cx, slot, status.since, zones)
     }
 
     /// Whether a partial outage has been reported, and no further zone has gone down since.
@@ -641,6 +662,10 @@ impl Verdicts {
     }
 }
 
+fn has_lost_zone(zones: &[ZoneState<'_>]) -> bool {
+    zones.iter().any(|zone| zone.data == Data::Missing)
+}
+
 /// Whether the overall status should still wait for a zone that has had no fresh data for
 /// `stale_for`. `unreported_for` is how long an outage in any zone has gone unreported.
 fn is_zone_awaited(
@@ -681,14 +706,14 @@ fn status_while_undecided(
     let is_unconfirmed_somewhere = zones.iter().any(ZoneState::is_unconfirmed);
 
     if is_up_somewhere {
-        // An unconfirmed outage ends once no zone has one any more, and the zones with fresh data
-        // do not amount to `down` either.
-        let seems_down = state_by_fresh_zones(down_if, zones) == Some(State::Down);
-        let is_supported = seems_down || is_unconfirmed_somewhere;
-        let ends_outage = status.is_unconfirmed() && !is_supported;
+        // Some zone sees the target up. That ends an unconfirmed outage, unless another zone still
+        // has one, or the zones with fresh data add up to `down`.
+        let are_fresh_zones_down = state_by_fresh_zones(down_if, zones) == Some(State::Down);
+        let have_zones_cleared = !is_unconfirmed_somewhere && !are_fresh_zones_down;
+        let ends_outage = status.is_unconfirmed() && have_zones_cleared;
         ends_outage.then_some(UP)
     } else {
-        // No zone sees the target up, so one zone's unconfirmed outage is that of the whole target.
+        // No zone sees the target up, so an unconfirmed outage in any zone counts for all.
         let begins_outage = is_unconfirmed_somewhere && !status.is_outage();
         begins_outage.then_some((State::Unknown, Reason::Unconfirmed))
     }

@@ -42,10 +42,36 @@ fn count_in_streak(active: &mut ActiveCheck, passed: bool) -> Option<State> {
     new_state
 }
 
+/// Undoes a verdict that a standby may not write. The counters include a state, which counting has
+/// changed to `new_state`; this restores the old one. The streak stays, so that one more such
+/// result repeats the verdict, in case this node becomes the owner.
+fn withhold_verdict(active: &mut ActiveCheck, counters_before: Counters, new_state: State) {
+    active.counters = if new_state == State::Down {
+        counters_before.with_deciding_failure(active.rule)
+    } else {
+        counters_before
+    };
+}
+
+/// Counts a target's settled check in the current *check round*, which is one sweep over this
+/// node's targets of one interval. The settled watermark advances when all have been counted.
+fn count_in_check_round(cx: &mut Context<'_>, slot: Slot) {
+    // `stamp` is the round in which the target was last counted, so that it counts once in each.
+    let active = &mut cx.active[slot.index()];
+    let check_rounds = &mut cx.freshness.rounds;
+    active.stamp = check_rounds.rested(
+        cx.now,
+        slot,
+        active.interval,
+        active.last_start,
+        active.stamp,
+    );
+}
+
 impl Verdicts {
-    /// Counts the final result of a check, once it is known whether this node's own network is to
-    /// blame. A pass or a failure may change the target's state. Most inconclusive results begin or
-    /// continue a gap.
+    /// Counts the final result of a check. The caller has already made it inconclusive if this
+    /// node's own network is to blame. A pass or a failure may change the target's state. Most
+    /// inconclusive results begin or continue a gap.
     pub(super) fn apply_result(
         &mut self,
         cx: &mut Context<'_>,
@@ -65,26 +91,18 @@ impl Verdicts {
         match result {
             CheckResult::Passed => self.count_pass(cx, slot, detail),
             CheckResult::Failed(reason) => self.count_failure(cx, slot, Why { reason, detail }),
-            // A container that is being started or replaced keeps its state. The daemon has
-            // responded, so there is no gap. If the target is up, a pass has just that effect. In
-            // any other state, a pass would count towards a recovery.
             CheckResult::Inconclusive(InconclusiveReason::Starting) => {
-                if cx.active[slot.index()].counters.state == State::Up {
-                    self.count_pass(cx, slot, detail);
-                } else {
-                    self.wait_for_container(cx, slot);
-                }
+                self.handle_starting_container(cx, slot, detail)
             }
-            // A job may have sent its heartbeat while no node was listening.
+            // A push target has no heartbeat yet, but may have sent it while no node was listening.
+            // That is neither a failure nor a new gap.
             CheckResult::Inconclusive(InconclusiveReason::Waiting) => {
                 self.wait_for_heartbeat(cx, slot)
             }
             CheckResult::Inconclusive(inconclusive) => {
-                // An inconclusive check usually leaves the status alone. But two kinds of cause can
-                // last for days, so they may replace the outdated status with `unknown`. The first
-                // is one that only a config change removes.
+                // The status usually stays. But `unknown` may replace it if the cause can last for
+                // days: one that only a config change removes, or a silent domain registry.
                 self.declare_gap_if_permanent(cx, slot, inconclusive);
-                // The second is a domain registry that does not answer.
                 if inconclusive.is_about_registry() {
                     self.handle_silent_registry(cx, slot, inconclusive, detail.clone());
                 }
@@ -93,79 +111,90 @@ impl Verdicts {
         }
     }
 
+    /// Keeps the state of a container that is being started or replaced, and ends any gap, because
+    /// its daemon has responded.
+    fn handle_starting_container(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        detail: Option<Arc<str>>,
+    ) {
+        // A pass keeps an `up` target up, but would count towards the recovery of any other.
+        if cx.active[slot.index()].counters.state == State::Up {
+            self.count_pass(cx, slot, detail);
+        } else {
+            self.wait_for_container(cx, slot);
+        }
+    }
+
     /// Counts a passing check towards the `rise` rule, and acts if that makes the target up. The
     /// pass may also end the target's gap or this node's yield, and advance the watermarks.
     fn count_pass(&mut self, cx: &mut Context<'_>, slot: Slot, detail: Option<Arc<str>>) {
         let active = &mut cx.active[slot.index()];
         active.has_passed = true;
-        // Remember the time of the pass. If the target fails later, it bounds when that began.
+        // Record the time of this pass, because a later outage cannot have begun before it.
         active.passed_or_settled.raise(Dated::of(active.last_start));
 
-        // Only a node that has seen a target fail may end its outage, because the target may be
-        // failing only from other nodes. So `has_failed` stays set for all the passes of a
-        // recovery, and is cleared by the first pass after it.
+        // Forget an earlier failure only once the recovery is complete. Until then this node needs
+        // the flag, because only a node that has seen the target fail may end its outage.
         let was_already_up = active.counters.state == State::Up;
         if was_already_up {
             active.has_failed = false;
         }
 
-        let before = active.counters;
+        let counters_before = active.counters;
         let passed = true;
         let new_state = count_in_streak(active, passed);
-        self.end_gap_or_take_back(cx, slot, CheckResult::Passed, new_state);
+        self.note_conclusive_result(cx, slot, CheckResult::Passed, new_state);
+        self.reset_new_reason_count(slot);
 
-        // A target that is down gets a new reason, such as "refused" instead of "timeout", only
-        // after several such failures in a row. A pass restarts that count. The map is nearly
-        // always empty, and testing that is cheaper than a removal.
+        let reason = Reason::None;
+        self.act_on_counted_result(cx, slot, counters_before, new_state, Why { reason, detail });
+    }
+
+    /// Restarts the count of failures in a row after which a target that is down gets a new reason,
+    /// such as "refused" instead of "timeout".
+    fn reset_new_reason_count(&mut self, slot: Slot) {
+        // The map is nearly always empty, and testing that is cheaper than a removal.
         if !self.new_reasons.is_empty() {
             self.new_reasons.remove(&slot);
         }
-
-        let reason = Reason::None;
-        self.act_on_counted_result(cx, slot, before, new_state, Why { reason, detail });
     }
 
     /// Counts a failed check towards the `fall` rule, and acts if that makes the target down. The
     /// failure may also end the target's gap or this node's yield, and advance the watermarks.
     ///
     /// If the target is down already, the failure may instead change the reason of its outage, for
-    /// example from "timeout" to "refused".
+    /// example from "timeout" to "refused". A failure during an outage is also reported as
+    /// [`Effect::StillFailing`].
     fn count_failure(&mut self, cx: &mut Context<'_>, slot: Slot, why: Why) {
         let active = &mut cx.active[slot.index()];
+        // Only a node that has seen the target fail may later end its outage.
         active.has_failed = true;
 
-        let before = active.counters;
+        let counters_before = active.counters;
         let passed = false;
         let new_state = count_in_streak(active, passed);
-        self.end_gap_or_take_back(cx, slot, CheckResult::Failed(why.reason), new_state);
+        self.note_conclusive_result(cx, slot, CheckResult::Failed(why.reason), new_state);
 
-        // The alert about the outage may be on hold until a further check has failed.
+        // An alert about the outage may be waiting for one more failure, so report this one.
         if cx.row(slot).is_outage() {
             self.effects.push_back(Effect::StillFailing(slot));
         }
 
-        // `count_new_reason` counts nothing and returns false unless the target is down already.
-        if new_state.is_none() {
-            let must_change_reason = self.count_new_reason(cx, slot, why.reason);
-            if must_change_reason {
-                return self.declare_new_reason(cx, slot, why.reason, why.detail);
-            }
+        // A target that is down already keeps its state, but may now fail for a new reason.
+        let must_change_reason = new_state.is_none() && self.count_new_reason(cx, slot, why.reason);
+        if must_change_reason {
+            self.declare_new_reason(cx, slot, why.reason, why.detail);
+        } else {
+            self.act_on_counted_result(cx, slot, counters_before, new_state, why);
         }
-        self.act_on_counted_result(cx, slot, before, new_state, why);
     }
 
-    /// Acts on the evidence that this node can check a target, after a pass or a failure has been
-    /// counted. There are three cases:
-    ///
-    /// - The result confirms the status or makes the target up, or the target has an outage. The
-    ///   gap ends, and a yielded target is taken back if [`Self::end_yield_if_able`] allows that.
-    /// - It is any other pass, or this node's second verdict as a standby. The target is taken back
-    ///   on the same condition, but the gap stays.
-    /// - It is any other failure. The gap stays, or its alert would be resolved before the alert
-    ///   about the outage is raised.
-    ///
-    /// `new_state` is the state that the result calls for, or `None` if the state stays.
-    fn end_gap_or_take_back(
+    /// A pass or a failure shows that this node can check the target. Ends the target's gap and
+    /// takes a yielded target back, each as soon as that is safe. `new_state` is the state that the
+    /// result calls for, or `None` if the state stays.
+    fn note_conclusive_result(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
@@ -175,16 +204,21 @@ impl Verdicts {
         // A standby must not take the target back at its first verdict. That would interrupt the
         // owner, which may be about to reach the same verdict. So the first one is only recorded.
         let is_standby_verdict = new_state.is_some() && !cx.owns(slot);
-        let mut is_second_standby_verdict = false;
-        if is_standby_verdict {
-            is_second_standby_verdict = self.yields.record_standby_verdict(slot);
-        }
+        let is_repeated_standby_verdict =
+            is_standby_verdict && self.yields.record_standby_verdict_and_is_repeat(slot);
 
+        // The gap ends only once the status can take its place. Ending it during a streak of
+        // failures would resolve the gap's alert before the outage's alert is raised.
         let goes_up = new_state == Some(State::Up);
         let confirms_status = cx.active[slot.index()].confirms_status;
-        if confirms_status || goes_up || cx.row(slot).is_outage() {
+        let is_status_meaningful = confirms_status || goes_up || cx.row(slot).is_outage();
+        let has_shown_ability = result == CheckResult::Passed || is_repeated_standby_verdict;
+
+        if is_status_meaningful {
+            // This includes `end_yield_if_able`.
             self.end_gap(cx, slot);
-        } else if result == CheckResult::Passed || is_second_standby_verdict {
+        } else if has_shown_ability {
+            // The gap stays, but this node can evidently check the target.
             self.end_yield_if_able(cx, slot);
         }
     }
@@ -254,13 +288,26 @@ impl Verdicts {
         self.declare(cx, slot, State::Unknown, Reason::None, detail);
     }
 
-    /// Handles the check of a `domain` target to which the domain's registry has given no answer:
-    /// replaces an outdated `up` with `unknown`, and includes the check in this node's watermark.
-    /// Does neither if the `up` is outdated but this node is disconnected.
+    /// Whether a target's status is `up` although its registry no longer confirms that.
+    fn has_outdated_up(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        inconclusive: InconclusiveReason,
+    ) -> bool {
+        // Requests to a registry are rate-limited, so they queue up after every restart and
+        // takeover. That is no reason to doubt an `up` until the wait has lasted a whole interval.
+        let is_briefly_queued = inconclusive == InconclusiveReason::RegistryQueued
+            && self.yields.inconclusive_for(cx.now, slot) < cx.active[slot.index()].interval;
+        !is_briefly_queued && self.newest_status(cx, slot).state == State::Up
+    }
+
+    /// Handles a check of a `domain` target that its registry has not answered.
     ///
-    /// The fault is the registry's. If the watermark stopped, the peers would consider this node's
-    /// other targets stale, and report the node as down. But a watermark claims that the stored
-    /// status is fresh, so it must not cover an `up` that nothing confirms.
+    /// The fault is the registry's, so the check normally still advances this node's watermark.
+    /// Otherwise the peers would consider this node's other targets stale, and report the node as
+    /// down. A watermark claims that the stored status is fresh, so an `up` that nothing confirms
+    /// is first replaced with `unknown`.
     fn handle_silent_registry(
         &mut self,
         cx: &mut Context<'_>,
@@ -268,17 +315,12 @@ impl Verdicts {
         inconclusive: InconclusiveReason,
         detail: Option<Arc<str>>,
     ) {
-        // Requests to a registry wait for their turn after every restart and takeover. That is no
-        // reason to doubt an `up`, unless the wait has lasted for a whole interval.
-        let is_briefly_queued = inconclusive == InconclusiveReason::RegistryQueued
-            && self.yields.inconclusive_for(cx.now, slot) < cx.active[slot.index()].interval;
-        let has_outdated_up = !is_briefly_queued && self.newest_status(cx, slot).state == State::Up;
-
-        if has_outdated_up {
+        if self.has_outdated_up(cx, slot, inconclusive) {
             // A disconnected node must not overwrite the status of a target that others can check.
             // The outdated `up` then stays, so the watermark must not advance either.
             let has_peers = cx.members().others() > 0;
-            if has_peers && !is_in_contact(cx) {
+            let is_disconnected = has_peers && !is_in_contact(cx);
+            if is_disconnected {
                 return;
             }
 
@@ -292,32 +334,28 @@ impl Verdicts {
     }
 
     /// Acts on a pass or a failure that has just been counted, as far as this node's role allows,
-    /// and then advances the watermarks. `before` holds the counters before the result. `new_state`
-    /// is the state that they now call for, or `None` if it stays.
+    /// and then advances the watermarks. `new_state` is the state that the result calls for, or
+    /// `None` if it stays. `why` describes the result, for the status and the vote round.
     fn act_on_counted_result(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
-        before: Counters,
+        counters_before: Counters,
         new_state: Option<State>,
         why: Why,
     ) {
         let active = &mut cx.active[slot.index()];
         match active.role {
             Role::None => {}
-            // Counting has already moved the counters to the new state. A standby never writes a
-            // status, so that must be undone. For a `down`, `with_deciding_failure` keeps the old
-            // state with a full streak of failures, so that one more failure suffices if this node
-            // becomes the owner.
-            Role::ActiveStandby => match new_state {
-                Some(State::Down) => active.counters = before.with_deciding_failure(active.rule),
-                Some(_) => active.counters = before,
-                None => {}
-            },
+            Role::ActiveStandby => {
+                if let Some(state) = new_state {
+                    withhold_verdict(active, counters_before, state);
+                }
+            }
             // A former owner finishes its verdicts while it hands the target over.
             Role::Owner | Role::HandingOver => match new_state {
-                Some(state) => self.change_state(cx, slot, before, state, why),
-                None => self.update_votes_and_streak(cx, slot, before, why),
+                Some(state) => self.change_state(cx, slot, counters_before, state, why),
+                None => self.update_votes_and_streak(cx, slot, counters_before, why),
             },
         }
 
@@ -325,12 +363,12 @@ impl Verdicts {
     }
 
     /// Writes the new `state` that a target's counters call for, or first requests the votes that a `down`
-    /// needs. `before` holds the counters before the last result.
+    /// needs.
     fn change_state(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
-        before: Counters,
+        counters_before: Counters,
         state: State,
         why: Why,
     ) {
@@ -339,7 +377,7 @@ impl Verdicts {
             // before the votes are in. `with_deciding_failure` returns the old state with a full
             // streak of failures.
             let active = &mut cx.active[slot.index()];
-            active.counters = before.with_deciding_failure(active.rule);
+            active.counters = counters_before.with_deciding_failure(active.rule);
             self.effects.push_back(Effect::CountersChanged(slot));
             self.request_votes(cx, slot, why);
         } else {
@@ -350,18 +388,18 @@ impl Verdicts {
     }
 
     /// Acts, as the owner, on a result that calls for no new state: opens or closes a vote round if needed,
-    /// and has the changed streak saved. `before` holds the counters before the result.
+    /// and has the changed streak saved.
     fn update_votes_and_streak(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
-        before: Counters,
+        counters_before: Counters,
         why: Why,
     ) {
         // A *lone* `down` is one that a node of a two-node cluster has declared without the other.
         // If the target still fails when both nodes are alive again, put that `down` to a vote.
         if why.is_failure() && self.can_review_lone_down(cx, slot) {
-            self.store_counters_if_changed(cx, slot, before);
+            self.store_counters_if_changed(cx, slot, counters_before);
             return self.request_votes(cx, slot, why);
         }
 
@@ -372,63 +410,60 @@ impl Verdicts {
             self.drop_vote_round(slot);
             self.clear_contested(cx, slot);
         }
-        self.store_counters_if_changed(cx, slot, before);
+        self.store_counters_if_changed(cx, slot, counters_before);
     }
 
-    fn store_counters_if_changed(&mut self, cx: &Context<'_>, slot: Slot, before: Counters) {
-        if cx.active[slot.index()].counters != before {
+    fn store_counters_if_changed(
+        &mut self,
+        cx: &Context<'_>,
+        slot: Slot,
+        counters_before: Counters,
+    ) {
+        if cx.active[slot.index()].counters != counters_before {
             self.effects.push_back(Effect::CountersChanged(slot));
         }
     }
 
-    /// Includes a target's last check in this node's watermarks. There are two kinds:
+    /// Records a target's last check for this node's watermarks. There are two kinds:
     ///
-    /// - The *progress* watermark says only that the checks are running. Every call counts for it.
-    /// - The *settled* watermark also says that the stored statuses are fresh. A call counts for it
-    ///   only if no verdict is pending.
+    /// - The *progress* watermark says only that the checks are running. Every call counts for it,
+    ///   unless the target's verdict is stuck.
+    /// - The *settled* watermark also says that the stored statuses are fresh. A check is settled
+    ///   if this node [can vouch for](Self::can_vouch_for) the status.
     pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        // The progress watermark is derived from the `checked` times of all targets.
+        // The progress watermark is derived from the time at which each target was last checked.
         let active = &mut cx.active[slot.index()];
-        active.checked.raise(Dated::of(active.last_start));
+        let check_start = active.last_start;
+        active.checked.raise(Dated::of(check_start));
 
-        if !self.can_vouch_for(cx, slot) {
-            return;
+        let is_settled = self.can_vouch_for(cx, slot);
+        if is_settled {
+            count_in_check_round(cx, slot);
+            // Note that the verdict is not stuck. It counts as stuck if an `up` target goes too
+            // long without a pass or a settled check.
+            let active = &mut cx.active[slot.index()];
+            active.passed_or_settled.raise(Dated::of(check_start));
         }
-
-        // The settled watermark advances once every target with this interval has had a settled
-        // check. One such sweep over the targets is a *check round*, unrelated to vote rounds.
-        // Report this target as settled (`rested`), and remember in which round it was counted, so
-        // that it counts only once in each.
-        let active = &mut cx.active[slot.index()];
-        let began = active.last_start;
-        let last_counted_round = active.stamp;
-        let check_rounds = &mut cx.freshness.rounds;
-        active.stamp =
-            check_rounds.rested(cx.now, slot, active.interval, began, last_counted_round);
-
-        // The progress watermark reads this time too. It stops for an `up` target that has gone too
-        // long without a pass or a settled check, because the verdict must be stuck.
-        active.passed_or_settled.raise(Dated::of(began));
     }
 
     /// Whether this node may tell its peers that the stored status of a target is fresh. It must own the
     /// target and get results for it, and no new status may be on its way.
     fn can_vouch_for(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let active = &cx.active[slot.index()];
+        let is_owner = cx.active[slot.index()].role == Role::Owner;
+        let gets_results = || !cx.is_yielded_by_all(slot);
+        // Another node's newer status has yet to reach this node's disk.
+        let is_newer_status_coming = || self.awaited_statuses.contains(&slot);
+        is_owner && gets_results() && self.is_streak_decided(cx, slot) && !is_newer_status_coming()
+    }
 
-        // A failure that too few voters have confirmed leaves the streak open. No verdict is pending despite
-        // that streak, because the state `unknown` has already been written.
-        let is_unconfirmed =
-            active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot);
-        let is_settled = active.counters.is_at_rest()
-            || is_unconfirmed
-            || Defect::WatermarkIgnoresPending.is_in(cx.defect);
-        if !is_settled {
-            return false;
-        }
-
-        let is_able_owner = active.role == Role::Owner && !cx.is_yielded_by_all(slot);
-        // The status is not fresh while another node's newer one has yet to reach this node's disk.
-        is_able_owner && !self.awaited_statuses.contains(&slot)
+    /// Whether a target has no streak that awaits its verdict. The streak of an unconfirmed outage
+    /// stays open, but its verdict, `unknown`, has been written.
+    fn is_streak_decided(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        let counters = &cx.active[slot.index()].counters;
+        let counters_say_unknown = counters.state == State::Unknown;
+        let has_unconfirmed_outage = counters_say_unknown && self.is_unconfirmed(cx, slot);
+        counters.is_at_rest()
+            || has_unconfirmed_outage
+            || Defect::WatermarkIgnoresPending.is_in(cx.defect)
     }
 }

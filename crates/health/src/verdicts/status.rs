@@ -146,7 +146,8 @@ impl Verdicts {
     }
 
     /// Writes a status and its `votes` to the store as they are, and remembers the status until it
-    /// is on disk. If it begins, amends or ends an outage, it is also reported to the journal.
+    /// is on disk. If it begins, amends or ends an outage, it is also reported to the journal. The
+    /// outage of a concurrent status that it replaces is ended there too.
     pub(crate) fn write_entry(
         &mut self,
         cx: &mut Context<'_>,
@@ -165,19 +166,18 @@ impl Verdicts {
 
         // A target's first status has no predecessor, and so ends no outage.
         let follows_outage = || status.transition > 1 && self.newest_status(cx, slot).is_outage();
-        let is_about_outage = status.is_outage() || follows_outage();
+        let is_reported_to_journal = status.is_outage() || follows_outage();
 
-        // The write also replaces any concurrent status, which may have begun an outage. If this
-        // status is about an outage too, the journal gets it below, and merges what different
-        // writers report about one outage. Otherwise the journal would hear nothing, and show the
-        // concurrent outage as open for ever.
-        if !is_about_outage {
-            self.end_replaced_outages(cx, slot, &status);
+        // The write replaces any concurrent status, whose outage must not stay open in the journal.
+        // If this status is reported below, the journal merges the two. Otherwise end that outage
+        // here, while the store still has the concurrent status.
+        if !is_reported_to_journal {
+            self.end_concurrent_outages_in_journal(cx, slot, &status);
         }
 
         self.unstored.insert(slot, status);
         cx.cluster.write(cx.now, key, Some(entry.encode()));
-        if is_about_outage {
+        if is_reported_to_journal {
             self.effects
                 .push_back(Effect::Outage(slot, Box::new(entry)));
         }
@@ -205,7 +205,7 @@ impl Verdicts {
 
         // A losing status may have begun an outage in the journal, which nothing else would end.
         if !winner.status.is_outage() {
-            self.end_replaced_outages(cx, slot, &winner.status);
+            self.end_concurrent_outages_in_journal(cx, slot, &winner.status);
         }
 
         self.unstored.insert(slot, winner.status.clone());
@@ -223,7 +223,7 @@ impl Verdicts {
 
     /// Tells the journal that the outages in the stored statuses are over, because `next`, which is
     /// no outage, is about to replace these statuses. Writes nothing to the store.
-    fn end_replaced_outages(&mut self, cx: &Context<'_>, slot: Slot, next: &Status) {
+    fn end_concurrent_outages_in_journal(&mut self, cx: &Context<'_>, slot: Slot, next: &Status) {
         for mut replaced in cx.cluster.held_statuses(cx.row(slot).name()) {
             // If `next` has itself ended an outage since this one began, the journal has had an
             // end.

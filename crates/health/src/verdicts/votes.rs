@@ -80,9 +80,9 @@ fn request_for(cx: &Context<'_>, vote_round: &VoteRound) -> VoteRequest {
 struct Panel {
     /// The voters, in the order in which they were chosen.
     voters: Vec<NodeId>,
-    /// See [`VoteRound::voters_wanted`].
+    /// The number of voters from which the majority is computed, even if fewer are alive.
     voters_wanted: usize,
-    /// See [`VoteRound::is_minority`].
+    /// Whether at least half of the electorate is dead, so that the round cannot decide `Down`.
     is_minority: bool,
 }
 
@@ -100,9 +100,11 @@ impl Panel {
 
         // The target's setting `confirm` is the number of voters, as far as the cluster has other members.
         // Dead members count here, so losing voters does not lower the number of votes needed.
-        let all_members = members.quorum_in(electorate);
-        let voters_wanted = usize::from(definition.confirm).min(all_members.others());
+        let quorum = members.quorum_in(electorate);
+        let (member_count, peer_count) = (quorum.members(), quorum.others());
+        let voters_wanted = usize::from(definition.confirm).min(peer_count);
 
+        // `ownership` lists only the live members.
         let live_members: Vec<ownership::Member> = cluster
             .ownership
             .members()
@@ -110,10 +112,11 @@ impl Panel {
             .cloned()
             .collect();
         let own_name = &members.name;
+        let id_of = |name| members.living(name);
         let mut voters: Vec<NodeId> = ownership::order(&definition.name, &live_members)
             .into_iter()
             .filter(|member| member.name != *own_name)
-            .filter_map(|member| members.living(&member.name))
+            .filter_map(|member| id_of(&member.name))
             .collect();
 
         // Move unresponsive members to the end. The sort is stable, so both groups stay in ownership order.
@@ -123,7 +126,7 @@ impl Panel {
         Self {
             voters,
             voters_wanted,
-            is_minority: live_members.len() * 2 <= all_members.members(),
+            is_minority: live_members.len() * 2 <= member_count,
         }
     }
 }
@@ -249,9 +252,8 @@ impl Verdicts {
     /// `PING_EVERY`. A quorum needs a packet from a majority of the members since the target's
     /// first failure, and the reply to a ping is such a packet.
     pub(crate) fn ping_silent_members(&mut self, cluster: &mut Cluster, now: Time) {
-        // This is the latest of the running rounds' first failures, so a packet after it serves
-        // all.
-        let Some(since) = self.vote_rounds.quorum_needed_since() else {
+        // A packet that arrives after the newest round's first failure counts for older rounds too.
+        let Some(newest_first_failure) = self.vote_rounds.quorum_needed_since() else {
             return;
         };
         if now < self.ping_at {
@@ -259,20 +261,20 @@ impl Verdicts {
         }
         self.ping_at = now + PING_EVERY;
 
-        // An electorate awaits its quorum only once a round in it has enough votes. The whole
-        // cluster is always included, so that its quorum is ready by the time the votes arrive.
+        // Ping for each electorate in which a round has its votes and lacks only the quorum. Always
+        // ping for the whole cluster too, so that its quorum is ready when the votes arrive.
         let whole_cluster = None;
-        let mut silent = BTreeSet::new();
-        for zones in self
+        let electorates = self
             .vote_rounds
             .electorates_awaiting_quorum()
-            .chain([whole_cluster])
-        {
-            let quorum = cluster.members().quorum_in(zones);
-            // The member counts that voters report belong to single rounds. The pings serve all
-            // rounds, so they go by this node's own count.
-            if !quorum.is_met(since, NO_REPORTED_MEMBERS) {
-                silent.extend(quorum.silent(since));
+            .chain([whole_cluster]);
+        let mut silent = BTreeSet::new();
+        for electorate in electorates {
+            let quorum = cluster.members().quorum_in(electorate);
+            let is_met_by_own_member_count =
+                quorum.is_met(newest_first_failure, NO_REPORTED_MEMBERS);
+            if !is_met_by_own_member_count {
+                silent.extend(quorum.silent(newest_first_failure));
             }
         }
 
@@ -305,27 +307,32 @@ impl Verdicts {
             return;
         }
 
-        let decided = self
-            .vote_rounds
-            .decide(now, |zones, since, reported_members| {
-                let quorum = cluster.members().quorum_in(zones);
-                quorum.is_met(since, reported_members)
-            });
+        // Voters report how many members they know, in case this node has lost its disk and knows
+        // too few.
+        let has_quorum = |zones: Option<&Zones>, failing_since, reported_member_count| {
+            let quorum = cluster.members().quorum_in(zones);
+            quorum.is_met(failing_since, reported_member_count)
+        };
+        let decided = self.vote_rounds.decide(now, has_quorum);
 
-        // A request may have been lost, so each undecided round repeats it once before its deadline.
-        let reminded = self.vote_rounds.take_reminders(now);
-        for vote_round in reminded {
-            self.repeat_request(cx, &vote_round);
-        }
+        // This follows `decide`, so that the rounds that have just been decided send no reminder.
+        self.send_due_reminders(cx);
 
         for (vote_round, decision) in decided {
             // An unconfirmed round asks for its missing votes again at the target's next failure.
-            // With a long interval, that may be minutes away, so ask now.
-            let interval = cx.active[vote_round.slot.index()].interval;
-            if decision == Decision::Unconfirmed && interval > RETRY_AFTER {
+            // If that is far off, ask now.
+            let is_next_check_far_off = cx.active[vote_round.slot.index()].interval > RETRY_AFTER;
+            if decision == Decision::Unconfirmed && is_next_check_far_off {
                 self.repeat_request(cx, &vote_round);
             }
             self.act_on_decision(cx, &vote_round, decision);
+        }
+    }
+
+    /// Repeats the request of each undecided round once before its deadline, in case it was lost.
+    fn send_due_reminders(&mut self, cx: &mut Context<'_>) {
+        for vote_round in self.vote_rounds.take_rounds_due_for_reminder(cx.now) {
+            self.repeat_request(cx, &vote_round);
         }
     }
 
@@ -380,31 +387,27 @@ impl Verdicts {
     ) {
         let slot = vote_round.slot;
 
-        // Another owner may have confirmed the outage during this round. Do not replace its `down`.
-        // No other is needed, so also forget the lost rounds and any failure that awaits a test.
+        // Another owner may have confirmed the outage during this round. `unknown` must not replace
+        // its `down`, and this node can drop all that it has gathered for a `down` of its own.
         if decision == Decision::Unconfirmed && self.has_confirmed_down(cx, slot) {
-            return self.drop_vote_round(slot);
+            self.drop_vote_round(slot);
+            return;
         }
 
         // The decision may change if the round reviews a `down` that one node has declared alone,
         // or if passes refute the failure without a majority.
-        let decision = self.adjust_decision(cx, vote_round, decision);
+        let decision = self.apply_exceptions_to_majority(cx, vote_round, decision);
 
         // A timeout may be the fault of this node's own network, which the votes can reveal.
-        if vote_round.reason.is_timeout() {
-            if decision == Decision::Outvoted {
-                self.record_outvoted_timeout(cx, slot);
-            } else if decision == Decision::Unconfirmed
-                && self.was_outvoted_since(vote_round.opened)
-            {
-                // Since this round was opened, peers have reached another target that timed out
-                // here. So this node's network is probably broken, and the votes are missing only
-                // because its many requests have overloaded the voters. `unknown` would be a false
-                // alert, so let the next node check the target instead. Nothing is decided, so only
-                // the round is closed, and the count of lost rounds stays.
-                self.vote_rounds.close(slot);
-                return self.yield_target(cx, slot, YieldReason::Outvoted);
-            }
+        if decision == Decision::Outvoted && vote_round.reason.is_timeout() {
+            self.record_outvoted_timeout(cx, slot);
+        }
+        if decision == Decision::Unconfirmed && self.distrusts_own_timeout(vote_round) {
+            // `unknown` would be a false alert, so let the next node check the target. Nothing is
+            // decided, so the count of rounds in which this node was outvoted stays.
+            self.vote_rounds.close(slot);
+            self.yield_target(cx, slot, YieldReason::Outvoted);
+            return;
         }
 
         let votes = self.votes_of(cx, vote_round, decision);
@@ -432,8 +435,15 @@ impl Verdicts {
         is_confirmed && !self.is_writing(slot)
     }
 
+    /// Whether a round is about a timeout that is probably the fault of this node's network: since
+    /// the round opened, peers have reached another target that timed out here. The votes are then
+    /// missing only because this node's many requests overload the voters.
+    fn distrusts_own_timeout(&self, vote_round: &VoteRound) -> bool {
+        vote_round.reason.is_timeout() && self.was_any_timeout_outvoted_since(vote_round.opened)
+    }
+
     /// Whether this node has lost a vote round about any target's timeout after `since`.
-    fn was_outvoted_since(&self, since: Time) -> bool {
+    fn was_any_timeout_outvoted_since(&self, since: Time) -> bool {
         self.outvoted_at.is_some_and(|at| at > since)
     }
 
@@ -477,11 +487,12 @@ impl Verdicts {
     /// Returns the decision to act on. Apart from a [`Defect`], it differs from the round's own
     /// `decision` in two cases:
     ///
-    /// - The round reviews a `down` that one node of a two-node cluster has declared alone.
+    /// - The round reviews a `down` that one node of a two-node cluster has declared alone. That
+    ///   `down` stands unless the peer has seen a pass.
     /// - The round is unconfirmed, but has passes that refute the failure without a majority. For a
     ///   timeout, they must outnumber the voters' failures. For a missed heartbeat, one suffices.
     ///   The round then counts as outvoted, and is closed here instead of waiting for late votes.
-    fn adjust_decision(
+    fn apply_exceptions_to_majority(
         &mut self,
         cx: &mut Context<'_>,
         vote_round: &VoteRound,
@@ -493,18 +504,11 @@ impl Verdicts {
         }
 
         if self.is_down_on_one_vote(cx, slot) {
-            return match decision {
-                // The peer has seen a pass. `Outvoted` would keep the current state, which is the
-                // disputed `down`. `Unconfirmed` replaces it with `unknown`.
-                Decision::Outvoted => Decision::Unconfirmed,
-                Decision::Unconfirmed if vote_round.has_any_pass() => Decision::Unconfirmed,
-                // The peer has not seen a pass, so the `down` stands.
-                Decision::Unconfirmed => Decision::Alone,
-                Decision::Down | Decision::Alone => decision,
-            };
+            return decision_on_lone_down(vote_round, decision);
         }
 
         if decision == Decision::Unconfirmed && is_refuted_without_majority(vote_round) {
+            // Late votes are no longer needed.
             self.vote_rounds.close(slot);
             return Decision::Outvoted;
         }
@@ -615,6 +619,21 @@ impl Verdicts {
         if must_yield {
             self.yield_target(cx, slot, YieldReason::Outvoted);
         }
+    }
+}
+
+/// The decision of a round that reviews a `down` which one node has declared alone. If the peer has
+/// seen a pass, the target becomes `unknown`. If the peer has given no result, the `down` stands.
+fn decision_on_lone_down(vote_round: &VoteRound, decision: Decision) -> Decision {
+    // These two decisions are chosen for the state that they write. `Outvoted` would write none,
+    // and so keep the disputed `down`.
+    let write_unknown = Decision::Unconfirmed;
+    let keep_down = Decision::Alone;
+    match decision {
+        Decision::Outvoted => write_unknown,
+        Decision::Unconfirmed if vote_round.has_any_pass() => write_unknown,
+        Decision::Unconfirmed => keep_down,
+        Decision::Down | Decision::Alone => decision,
     }
 }
 

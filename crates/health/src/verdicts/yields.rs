@@ -23,6 +23,7 @@
 //! that it has: `fall` failures in a row make a target down. A *registry* is the server that a
 //! `domain` target asks for its expiry date.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -73,8 +74,8 @@ struct Relay {
     /// The time of the first yield, and its cause.
     began: Time,
     cause: Cause,
-    /// The time at which tracking ends. Each further yield of the target postpones this time.
-    until: Time,
+    /// Each further yield of the target postpones this time.
+    expires_at: Time,
     /// Whether the target had been without a result for long enough to have a gap, as of the latest yield.
     is_gap: bool,
 }
@@ -174,6 +175,19 @@ impl Yields {
             .any(|(_, cause)| cause.is_lost_path())
     }
 
+    /// Stores the `cause` of a target's latest inconclusive check, and returns the time of the
+    /// first such check in a row.
+    fn remember_inconclusive(&mut self, now: Time, slot: Slot, mut cause: Cause) -> Time {
+        let mut first_at = now;
+        if let Some((since, previous_cause)) = self.inconclusive.get(&slot) {
+            first_at = *since;
+            // This is the time without a result before the first check, so it does not grow.
+            cause.without_result_for = previous_cause.without_result_for;
+        }
+        self.inconclusive.insert(slot, (first_at, cause));
+        first_at
+    }
+
     /// Forgets the inconclusive checks of a target, with the retry that the first of them has
     /// scheduled and any verdict as a standby. Returns whether there were any such checks. The
     /// target's yields stay.
@@ -187,7 +201,7 @@ impl Yields {
     }
 
     /// Records that this node, as a standby, has reached a verdict. Returns whether it had done so before.
-    pub(super) fn record_standby_verdict(&mut self, slot: Slot) -> bool {
+    pub(super) fn record_standby_verdict_and_is_repeat(&mut self, slot: Slot) -> bool {
         !self.standby_verdicts.insert(slot)
     }
 
@@ -207,7 +221,7 @@ impl Yields {
     }
 
     /// Adopts a yield that the store has under this node's name, unless this node already knows it.
-    fn inherit_own(&mut self, now: Time, target: &Arc<str>) {
+    fn adopt_own_yield(&mut self, now: Time, target: &Arc<str>) {
         let inherited = Yield {
             until: now + PASSED_OVER_FOR,
             why: YieldReason::Inherited,
@@ -245,19 +259,18 @@ fn next_registry_retry(now: Time, slot: Slot) -> Time {
 }
 
 /// Encodes the cause of a yield for the store. Older releases write an empty value and never read it.
-/// `cause.without_result_for` is omitted unless this node `had_results`, and so knows when they
-/// stopped.
-fn encode_cause(cause: &Cause, had_results: bool) -> Vec<u8> {
+/// `cause.without_result_for` is included only if this node `knows_gap_start`.
+fn encode_cause(cause: &Cause, knows_gap_start: bool) -> Vec<u8> {
     let mut w = Writer::new();
     w.bytes(cause.reason.description().as_bytes());
     w.bytes(cause.detail.as_deref().unwrap_or_default().as_bytes());
-    if had_results {
+    if knows_gap_start {
         w.number(cause.without_result_for.as_secs());
     }
     w.finish()
 }
 
-/// Decodes the cause of a yield, and its delay if [`encode_cause`] has included one.
+/// Decodes the cause of a yield, and its time without a result if [`encode_cause`] included that.
 fn decode_cause(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
     let mut r = Reader::new(bytes);
     let reason = model::alerting::AlertReason::of_stored_gap(r.text().ok()?);
@@ -266,8 +279,11 @@ fn decode_cause(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
         .number()
         .ok()
         .and_then(|number| u32::try_from(number).ok());
-    let delay = seconds.map(|seconds| Duration::from_secs(seconds.into()));
-    Some((Cause::new(reason, detail.map(Arc::from)), delay))
+    let without_result_for = seconds.map(|seconds| Duration::from_secs(seconds.into()));
+    Some((
+        Cause::new(reason, detail.map(Arc::from)),
+        without_result_for,
+    ))
 }
 
 /// Tells `ownership` whether `node` has yielded a target. It then chooses the target's owner again,
@@ -288,22 +304,27 @@ impl Verdicts {
         target: &Arc<str>,
         key: &[u8],
     ) {
-        let has_yielded = cx.cluster.store.get(key).is_some();
-        let is_new_yield = if has_yielded {
-            self.yields.add_yielder(target, node)
+        let is_added = cx.cluster.store.get(key).is_some();
+        if is_added {
+            self.yield_added(cx, node, target, key);
         } else {
-            self.yields.remove_yielder(target, node);
-            false
-        };
+            self.yield_removed(cx, node, target);
+        }
+    }
 
-        // Peers can also write and delete this node's yields, so update the local copy from the
-        // store.
+    /// Records that `node` has yielded `target`, begins or continues the target's [`Relay`], and
+    /// has its owner chosen again.
+    fn yield_added(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: &Arc<str>,
+        target: &Arc<str>,
+        key: &[u8],
+    ) {
+        let is_new_yield = self.yields.add_yielder(target, node);
+        // A peer may have written the yield on this node's behalf.
         if *node == cx.members().name {
-            if has_yielded {
-                self.yields.inherit_own(cx.now, target);
-            } else {
-                self.yields.own.remove(target);
-            }
+            self.yields.adopt_own_yield(cx.now, target);
         }
 
         // A yield can arrive before the target's definition. It is then applied when the target is
@@ -312,62 +333,80 @@ impl Verdicts {
             return;
         };
 
-        // Only a yield that has a cause is part of a relay. One for lost votes, for example, has
-        // none.
+        // Only a node that gets no results stores the cause of a gap with its yield. Any other
+        // yield, as by a node that was outvoted, is not part of a relay.
         if is_new_yield
-            && let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode_cause)
+            && let Some((gap_cause, without_result_for)) =
+                cx.cluster.store.get(key).and_then(decode_cause)
         {
-            self.add_yield_to_relay(cx, slot, cause, delay);
-        }
-        if !has_yielded {
-            // The node probably has a result again, so the target is no longer being passed on.
-            let had_relay = self.yields.end_relay(slot);
-            if had_relay {
-                self.effects.push_back(Effect::GapChanged(slot));
-            }
+            self.add_yield_to_relay(cx, slot, gap_cause, without_result_for);
         }
 
+        let has_yielded = true;
+        update_ownership(cx, slot, node, has_yielded);
+    }
+
+    /// Records that `node` has taken `target` back, ends the target's [`Relay`], and has its owner
+    /// chosen again.
+    fn yield_removed(&mut self, cx: &mut Context<'_>, node: &Arc<str>, target: &Arc<str>) {
+        self.yields.remove_yielder(target, node);
+        // A peer may have deleted this node's yield.
+        if *node == cx.members().name {
+            self.yields.own.remove(target);
+        }
+
+        let Some(slot) = cx.slot_of(target) else {
+            return;
+        };
+
+        // The node probably has a result again, so the target is no longer being passed on.
+        let had_relay = self.yields.end_relay(slot);
+        if had_relay {
+            self.effects.push_back(Effect::GapChanged(slot));
+        }
+
+        let has_yielded = false;
         update_ownership(cx, slot, node, has_yielded);
     }
 
     /// Begins or continues a target's [`Relay`] with a new yield, and updates whether it amounts to
     /// a gap.
     ///
-    /// `delay` is how long the yielding node had been without a result. It is `None` if that node
-    /// has never had one, so that it cannot tell when the results stopped. Such a yield can
-    /// continue a relay, but not begin one.
+    /// `without_result_for` is how long the yielding node had been without a result, or `None` if
+    /// it has never had one. The decoded `cause` lacks that time, so a new relay adds it.
     fn add_yield_to_relay(
         &mut self,
         cx: &Context<'_>,
         slot: Slot,
         cause: Cause,
-        delay: Option<Duration>,
+        without_result_for: Option<Duration>,
     ) {
         let now = cx.now;
-        let relays = &mut self.yields.relays;
-        if let Some(delay) = delay {
-            relays.entry(slot).or_insert(Relay {
+        // The next owner needs time to check the target and to yield it too.
+        let definition = cx.row(slot).definition();
+        let next_yield_due = now + PASS_ON_MAX + definition.timeout;
+
+        let relay = match (self.yields.relays.entry(slot), without_result_for) {
+            (Entry::Occupied(entry), _) => entry.into_mut(),
+            (Entry::Vacant(entry), Some(without_result_for)) => entry.insert(Relay {
                 began: now,
                 cause: Cause {
-                    without_result_for: delay,
+                    without_result_for,
                     ..cause
                 },
-                until: now,
+                expires_at: next_yield_due,
                 is_gap: false,
-            });
-        }
-        let Some(relay) = relays.get_mut(&slot) else {
-            return;
+            }),
+            // The yielding node cannot tell when the results stopped, so it cannot begin a relay.
+            (Entry::Vacant(_), None) => return,
         };
-
-        // Keep the relay until the next owner has had the time to check the target and to yield it too.
-        let definition = cx.row(slot).definition();
-        relay.until = now + PASS_ON_MAX + definition.timeout;
+        relay.expires_at = next_yield_due;
 
         // Even a target that is simply failing has no verdict until `fall` checks have failed. The
         // relay amounts to a gap only once it has lasted clearly longer than that.
         let verdict_time = definition.interval * u32::from(definition.rule.fall - 1);
-        relay.is_gap = relay.without_result_for(now) > verdict_time + RELAY_MAX;
+        let gap_threshold = verdict_time + RELAY_MAX;
+        relay.is_gap = relay.without_result_for(now) > gap_threshold;
         self.effects.push_back(Effect::GapChanged(slot));
     }
 
@@ -413,44 +452,56 @@ impl Verdicts {
     /// Handles a check that has neither passed nor failed, so that it does not confirm the status:
     ///
     /// 1. If the network is lost, forgets the failures before it and any vote on them.
-    /// 2. Records the cause for the target's gap, and may schedule an early retry.
+    /// 2. May schedule an early retry, and records the cause for the target's gap.
     /// 3. Yields the target if another node may be able to get a result.
     pub(super) fn count_inconclusive(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
-        inconclusive: InconclusiveReason,
+        reason: InconclusiveReason,
         detail: Option<Arc<str>>,
     ) {
-        let cause = self.cause_of_inconclusive(cx, slot, inconclusive, detail);
+        let gap_cause = self.cause_of_inconclusive(cx, slot, reason, detail);
 
         let active = &mut cx.active[slot.index()];
         active.confirms_status = false;
-        let is_network_lost = inconclusive == InconclusiveReason::NothingAnswers;
+        let is_network_lost = reason == InconclusiveReason::NothingAnswers;
         if is_network_lost && active.has_failures() {
-            // The loss of the network may have caused the earlier failures too, so they must not
-            // make the target `down`. `CountersReset` is not sent to the standbys, unless the
-            // streak has been saved to disk. So they usually keep their copy of it, and the next
-            // owner's check shows whether the failures were real.
-            active.counters = Counters::new(active.counters.state);
-            self.effects.push_back(Effect::CountersReset(slot));
-            self.vote_rounds.close(slot);
+            self.discard_streak(cx, slot);
         }
 
-        // If a domain's registry has not answered, ask again sooner than a long interval would.
-        // Those retries are timed in whole seconds, so a fraction does not make an interval long.
-        let has_long_interval = active.interval.as_secs() > REGISTRY_RETRY.as_secs();
-        if inconclusive.is_about_registry() && has_long_interval {
-            self.yields
-                .retry_at(next_registry_retry(cx.now, slot), slot);
+        if reason.is_about_registry() {
+            self.schedule_registry_retry(cx, slot);
         }
-
-        let first_inconclusive_at = self.record_inconclusive(cx, slot, cause);
-        let lasted = cx.now.since(first_inconclusive_at);
+        let first_inconclusive_at = self.record_inconclusive(cx, slot, gap_cause);
+        let inconclusive_for = cx.now.since(first_inconclusive_at);
 
         // A yield is useless while no peer would learn of it.
-        if self.calls_for_yield(cx, slot, inconclusive, lasted) && is_in_contact(cx) {
+        if self.calls_for_yield(cx, slot, reason, inconclusive_for) && is_in_contact(cx) {
             self.yield_target(cx, slot, YieldReason::CannotProbe);
+        }
+    }
+
+    /// Forgets this node's failures of a target and any vote on them, because the loss of its
+    /// network may have caused them.
+    ///
+    /// Peers that hold a copy of the streak are not told, unless it has been saved to disk. So they
+    /// usually keep it, and the next owner's check shows whether the failures were real.
+    fn discard_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let active = &mut cx.active[slot.index()];
+        active.counters = Counters::new(active.counters.state);
+        self.effects.push_back(Effect::CountersReset(slot));
+        self.vote_rounds.close(slot);
+    }
+
+    /// Schedules another request to a domain's registry, if the target's interval is longer than
+    /// `REGISTRY_RETRY`.
+    fn schedule_registry_retry(&mut self, cx: &Context<'_>, slot: Slot) {
+        // Compare whole seconds, because the retries are scheduled in whole seconds.
+        let interval = cx.active[slot.index()].interval;
+        if interval.as_secs() > REGISTRY_RETRY.as_secs() {
+            self.yields
+                .retry_at(next_registry_retry(cx.now, slot), slot);
         }
     }
 
@@ -479,31 +530,26 @@ impl Verdicts {
         cause
     }
 
-    /// Remembers why a target has no result, and returns the time of its first inconclusive check
-    /// in a row. If this check is the first, also has the target's gap examined and may schedule an
-    /// early retry. In any case, forgets a verdict that this node has reached as a standby.
-    fn record_inconclusive(&mut self, cx: &Context<'_>, slot: Slot, mut cause: Cause) -> Time {
-        let since = if let Some((since, previous)) = self.yields.inconclusive.get(&slot) {
-            // `without_result_for` covers only the time before the first inconclusive check, so
-            // later checks do not change it.
-            cause.without_result_for = previous.without_result_for;
-            *since
-        } else {
-            // This is the first such check, so a gap may begin. Try again soon, unless the next check is
-            // near.
-            self.effects.push_back(Effect::GapChanged(slot));
-            if cx.active[slot.index()].interval > RETRY_AFTER * 2 {
-                self.yields.retry_at(cx.now + RETRY_AFTER, slot);
-            }
-            cx.now
-        };
-
-        self.yields.inconclusive.insert(slot, (since, cause));
+    /// Records an inconclusive check. Returns the time of the first of the target's inconclusive
+    /// checks in a row.
+    fn record_inconclusive(&mut self, cx: &Context<'_>, slot: Slot, cause: Cause) -> Time {
+        let is_first_in_a_row = !self.yields.inconclusive.contains_key(&slot);
+        if is_first_in_a_row {
+            self.handle_first_inconclusive(cx, slot);
+        }
 
         // A verdict that this node has reached as a standby no longer shows that it can check the
         // target.
         self.yields.standby_verdicts.remove(&slot);
-        since
+        self.yields.remember_inconclusive(cx.now, slot, cause)
+    }
+
+    /// Reports that a gap may begin, and schedules an early retry unless the next check is near.
+    fn handle_first_inconclusive(&mut self, cx: &Context<'_>, slot: Slot) {
+        self.effects.push_back(Effect::GapChanged(slot));
+        if cx.active[slot.index()].interval > RETRY_AFTER * 2 {
+            self.yields.retry_at(cx.now + RETRY_AFTER, slot);
+        }
     }
 
     /// Whether another node should try a target whose checks here have been inconclusive for `lasted`.
@@ -565,7 +611,7 @@ impl Verdicts {
         let expired = self
             .yields
             .relays
-            .extract_if(.., |_, relay| relay.until <= now);
+            .extract_if(.., |_, relay| relay.expires_at <= now);
         self.effects
             .extend(expired.map(|(slot, _)| Effect::GapChanged(slot)));
     }
@@ -617,8 +663,9 @@ impl Verdicts {
         }
     }
 
-    /// Yields a target to the next node for `PASSED_OVER_FOR`, by writing a yield with its cause to
-    /// the store. Does nothing if this node has no peers, or has yielded the target already.
+    /// Yields a target to the next node, by writing a yield to the store. The yield expires after
+    /// `PASSED_OVER_FOR`. Does nothing if this node has no peers, or has yielded the target
+    /// already.
     pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: YieldReason) {
         // Any peer suffices, even one in another zone. Such a peer cannot take the target over, but it may
         // send the alerts, and the yield informs it of the gap.
@@ -628,23 +675,25 @@ impl Verdicts {
             return;
         }
 
-        // The store calls a yield "unable".
         let yield_key = unable_key(&cx.members().name, &name);
         let until = cx.now + PASSED_OVER_FOR;
         self.yields.own.insert(name, Yield { until, why });
 
-        let value = match self.yields.cause(slot) {
-            Some(cause) => {
-                // The peers date the gap by how long this node has been without a result. It knows
-                // that only if a check here has ever passed or left no verdict pending. Failures
-                // that have led to no verdict count as time without a result.
-                let had_results = cx.active[slot.index()].passed_or_settled.get().is_some();
-                encode_cause(cause, had_results)
-            }
-            // No inconclusive check has caused the yield, as when this node was outvoted.
-            None => Vec::new(),
-        };
+        let value = self.encoded_gap_cause(cx, slot);
         cx.cluster.write(cx.now, yield_key, Some(value));
+    }
+
+    /// The stored value of a yield: the cause of the target's inconclusive checks, or nothing if
+    /// there were none, as when this node was outvoted.
+    fn encoded_gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Vec<u8> {
+        let Some(cause) = self.yields.cause(slot) else {
+            return Vec::new();
+        };
+        // The peers date the gap by how long this node has been without a result. It knows that
+        // only if it has ever had one. Failures that still await a verdict do not count as results.
+        let last_result_at = cx.active[slot.index()].passed_or_settled.get();
+        let knows_gap_start = last_result_at.is_some();
+        encode_cause(cause, knows_gap_start)
     }
 
     /// Takes a yielded target back, for example because its definition has changed.

@@ -22,7 +22,7 @@ use model::State;
 use model::alerting::{Condition, Kind, Warning};
 
 use super::rules::{Data, ZoneState, decided_state, state_by_fresh_zones};
-use super::{Settings, update_timer};
+use super::{Settings, track_duration_of};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::Row;
@@ -40,7 +40,7 @@ impl Verdicts {
         zones: &[ZoneState<'_>],
         warnings: &Warnings,
     ) {
-        let partial = self.update_partial_warning(cx, slot, settings, zones, warnings);
+        let partial = self.decide_partial_warning(cx, slot, settings, zones, warnings);
         // Usually no target has any warning, so there is nothing to copy or to end.
         if partial.is_none() && warnings.is_empty() {
             return;
@@ -68,7 +68,7 @@ impl Verdicts {
     /// Returns the warning that a target should have about a partial outage, if any: the stored one
     /// while it applies, or else a new one. Also updates the timer of the partial outage, and
     /// schedules another evaluation if the result may change with time alone.
-    fn update_partial_warning(
+    fn decide_partial_warning(
         &mut self,
         cx: &Context<'_>,
         slot: Slot,
@@ -82,30 +82,23 @@ impl Verdicts {
             .any(|zone| zone.sees_now(State::Down) || zone.is_unconfirmed());
         let is_partial =
             is_up && is_failing_somewhere && !self.may_be_full_outage(cx, slot, settings, zones);
-        let partial_for = update_timer(&mut self.overalls.partial_since, slot, cx.now, is_partial);
+        let partial_duration =
+            track_duration_of(&mut self.overalls.partial_since, slot, cx.now, is_partial);
 
-        let still_applies = |warning| {
-            if is_up {
-                self.may_partial_outage_continue(cx, slot, warning, zones)
-            } else {
-                // The warning stays while the whole target is `down` or `unknown`, since ending it
-                // then would look like a recovery.
-                true
-            }
-        };
-        let stored = stored_warnings(warnings, cx.row(slot));
-        let warning = match warning_of_kind(stored, Kind::Condition(Condition::Partial)) {
-            Some(warning) if still_applies(warning) => Some(warning.clone()),
-            _ if is_partial && self.is_lasting_partial(cx, slot, settings, partial_for) => {
-                Some(Warning::Partial(cx.wall()))
-            }
-            _ => None,
-        };
+        // The stored warning always stays while the whole target is `down` or `unknown`, since
+        // ending it then would look like a recovery.
+        let kept = stored_partial_warning(warnings, cx.row(slot))
+            .filter(|stored| !is_up || self.may_partial_outage_continue(cx, slot, stored, zones));
+        let warning = kept.cloned().or_else(|| {
+            let is_due =
+                is_partial && self.is_lasting_partial(cx, slot, settings, partial_duration);
+            is_due.then(|| Warning::Partial(cx.wall()))
+        });
 
-        // Time alone can begin or end the warning, so evaluate the target again in a second. It
-        // begins once the partial outage has lasted. If no zone is seen to fail, it may be kept
-        // only by a wait that expires: for a zone's data, or for a failure to reach this node.
+        // The warning begins once the partial outage has lasted long enough.
         let may_begin_with_time = is_partial && warning.is_none();
+        // If no zone fails, the warning may remain only because this node awaits a zone's data or
+        // status. That wait expires.
         let may_end_with_time = warning.is_some() && !is_failing_somewhere;
         if may_begin_with_time || may_end_with_time {
             self.overalls.due_next_second.insert(slot);
@@ -171,10 +164,9 @@ impl Verdicts {
             .cloned()
     }
 
-    /// Whether the overall state seems undecided only because this node has just started: it has no
-    /// watermark yet from a zone that is up, and no zone has a gap. The first watermark can take
-    /// two intervals to arrive, and until then the zone's data is not fresh although nothing is
-    /// wrong with the zone.
+    /// Whether the overall state is undecided only because this node has just started, and has yet
+    /// to receive the first watermark of a healthy zone. Until then, the zone's data is not fresh
+    /// although nothing is wrong with the zone.
     fn awaits_only_watermarks(
         &self,
         cx: &Context<'_>,
@@ -182,10 +174,10 @@ impl Verdicts {
         settings: Settings,
         zones: &[ZoneState<'_>],
     ) -> bool {
-        // `verdict_time` is how long a zone's data is awaited, which exceeds two intervals.
-        let has_just_started =
-            cx.continuity.running_for(cx.now) < settings.verdict_time(cx.row(slot));
-        // One such zone suffices. Zones that are lost or fresh keep no decision waiting.
+        // The first watermark takes up to two intervals, and `verdict_time` is longer than that.
+        let first_watermark_due_within = settings.verdict_time(cx.row(slot));
+        let has_just_started = cx.continuity.running_for(cx.now) < first_watermark_due_within;
+        // Some zone was up at its last result, and this node still waits for its data.
         let awaits_healthy_zone = zones
             .iter()
             .any(|zone| zone.state == State::Up && zone.data == Data::Awaited);
@@ -223,37 +215,58 @@ impl Verdicts {
         settings: Settings,
         observed_for: Duration,
     ) -> bool {
-        let (interval, timeout) = cx.row(slot).interval_and_timeout();
+        self.have_other_zones_had_time_to_fail(cx, slot, observed_for)
+            && self.have_all_zones_had_time_to_recover(cx, slot, settings, observed_for)
+            && !Defect::PartialIsSilent.is_in(cx.defect)
+    }
 
-        // At the start of a full outage, the other zones need time to fail too. The time so far is
-        // measured in two ways, and the longer one counts: `observed_for` restarts when the owner
-        // changes, whereas `stored_age` restarts when a further zone goes down.
+    /// Whether a partial outage is too old to be the start of a full one, in which the zones fail
+    /// one after another.
+    fn have_other_zones_had_time_to_fail(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        observed_for: Duration,
+    ) -> bool {
+        // The longer of two measures counts: `observed_for` restarts when the owner changes,
+        // whereas `stored_age` restarts when a further zone goes down.
         let stored_age = self.zone_outage_age(cx, slot).unwrap_or_default();
-        let partial_for = observed_for.max(stored_age);
-        let have_others_had_time_to_fail = partial_for >= failure_time(interval, timeout);
+        let (interval, timeout) = cx.row(slot).interval_and_timeout();
+        observed_for.max(stored_age) >= failure_time(interval, timeout)
+    }
 
-        // At the end of a full outage, the target turns `up` before the last zones have recovered,
-        // so they need time too. A target's first status follows no outage.
+    /// Whether a partial outage cannot be the end of a full one, in which the target turns `up`
+    /// before the last zones have recovered.
+    fn have_all_zones_had_time_to_recover(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        settings: Settings,
+        observed_for: Duration,
+    ) -> bool {
+        // `transition` numbers a target's statuses. The first one follows no outage.
         let status = self.newest_status(cx, slot);
         let is_first_status = status.transition <= 1;
-        // The writer's clock may run ahead. `abs_diff` makes a far future time count as old, so
-        // that it does not hold the warning back. A partial outage is observed only while the
-        // target is up, so the target has been up for at least `observed_for`, whatever that clock
-        // says.
-        let status_age = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
-        let up_for = status_age.max(observed_for);
-        let have_all_had_time_to_recover =
-            is_first_status || up_for >= recovery_time(settings, interval, timeout);
 
-        have_others_had_time_to_fail
-            && have_all_had_time_to_recover
-            && !Defect::PartialIsSilent.is_in(cx.defect)
+        // `since` comes from the clock of the node that wrote the status. `abs_diff` makes a time
+        // far in the future count as old, so that it cannot hold the warning back.
+        let status_age = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
+        // A partial outage is observed only while the target is up.
+        let up_for = status_age.max(observed_for);
+
+        let (interval, timeout) = cx.row(slot).interval_and_timeout();
+        is_first_status || up_for >= recovery_time(settings, interval, timeout)
     }
 }
 
 /// The warnings that are stored for a target.
 fn stored_warnings<'a>(warnings: &'a Warnings, row: &Row) -> &'a [Warning] {
     warnings.get(row.name()).map_or(&[], |stored| stored)
+}
+
+fn stored_partial_warning<'a>(warnings: &'a Warnings, row: &Row) -> Option<&'a Warning> {
+    let stored = stored_warnings(warnings, row);
+    warning_of_kind(stored, Kind::Condition(Condition::Partial))
 }
 
 fn warning_of_kind(warnings: &[Warning], kind: Kind) -> Option<&Warning> {

@@ -277,7 +277,8 @@ impl VoteRounds {
 
     /// Returns the ids of the rounds whose decision may have changed, and clears `changed`. They
     /// are the rounds that are new or have a new vote, those whose timer is due, and those that
-    /// have gained their quorum. `is_quorate` is as in [`Self::decide`].
+    /// have gained their quorum. `is_quorate(zones, since, reported_member_count)` says whether a
+    /// majority in `zones` has sent a packet after `since`.
     fn take_candidates(
         &mut self,
         now: Time,
@@ -291,13 +292,14 @@ impl VoteRounds {
         // A quorum needs packets sent after a round's first failure, and the rounds are sorted by
         // that time. Once one round lacks a quorum, all later rounds do too, so stop there.
         //
-        // A round's voters may have reported more members than this node knows. That is ignored
-        // here, because it would break the order. It can only make a quorum harder to reach, so no
-        // round is missed, and `VoteRound::decision` applies it to each candidate.
+        // Each vote also says how many members the voter knows, and a higher count raises the
+        // quorum of that round. `NO_REPORTED_MEMBERS` gives all rounds the same, lowest quorum, so
+        // that stopping early is valid. This may select too many rounds but never too few, and
+        // `VoteRound::decision` checks each against its real quorum.
         for (zones, rounds) in &self.awaiting_quorum {
-            let quorate = rounds
-                .iter()
-                .take_while(|(since, _)| is_quorate(zones.as_ref(), *since, NO_REPORTED_MEMBERS));
+            let quorate = rounds.iter().take_while(|(failing_since, _)| {
+                is_quorate(zones.as_ref(), *failing_since, NO_REPORTED_MEMBERS)
+            });
             candidates.extend(quorate.map(|(_, id)| *id));
         }
         candidates
@@ -309,7 +311,7 @@ impl VoteRounds {
 
     /// Returns the rounds whose vote requests the caller must repeat now. A round is returned once, after a
     /// third of its time, and its timer then moves on to its deadline.
-    pub(crate) fn take_reminders(&mut self, now: Time) -> Vec<VoteRound> {
+    pub(crate) fn take_rounds_due_for_reminder(&mut self, now: Time) -> Vec<VoteRound> {
         let mut reminded = Vec::new();
         let due = self.timers.iter().take_while(|(due, _)| *due <= now);
         for (at, id) in due.copied().collect::<Vec<_>>() {
@@ -544,7 +546,11 @@ mod tests {
             vote_round.until = Time(vote_round.opened.0 + span);
             vote_rounds.open(vote_round);
             let due = vote_rounds.deadline().unwrap();
-            assert_eq!(vote_rounds.take_reminders(due).len(), 1, "{span} us");
+            assert_eq!(
+                vote_rounds.take_rounds_due_for_reminder(due).len(),
+                1,
+                "{span} us"
+            );
         }
     }
 
