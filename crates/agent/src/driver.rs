@@ -199,13 +199,13 @@ impl Driver {
     pub fn run(mut self, messages: &Receiver<Message>) -> Option<ExitReason> {
         // The length of a turn sets the time budget of the next batch of messages, so that long
         // turns cannot crowd out the messages.
-        let mut turn_time = Duration::ZERO;
+        let mut last_turn_time = Duration::ZERO;
         loop {
-            let flow = self.handle_messages(messages, turn_time);
+            let flow = self.handle_messages(messages, last_turn_time);
 
             let began = self.handle.clock().now();
             self.turn();
-            turn_time = self.handle.clock().now().since(began);
+            last_turn_time = self.handle.clock().now().since(began);
 
             // A peer rejects this node if another running node has its cluster address.
             if let Some(by) = self.transport.as_ref().and_then(Transport::rejected_by) {
@@ -222,28 +222,31 @@ impl Driver {
     }
 
     /// Sleeps until a message arrives or work is due, and then handles a batch of messages.
-    /// `turn_time` is the duration of the previous [`Self::turn`].
-    fn handle_messages(&mut self, messages: &Receiver<Message>, turn_time: Duration) -> Flow {
-        self.urgent.idle();
+    fn handle_messages(&mut self, messages: &Receiver<Message>, last_turn_time: Duration) -> Flow {
+        // The cluster thread acknowledges pings itself only while the driver is busy.
+        self.urgent.mark_driver_idle();
         let first = messages.recv_timeout(self.sleep_time());
 
-        // A node that is short of CPU time has long turns. Messages get as much time, or bulk work
-        // would crowd out the check results and votes.
-        let batch_end = self.handle.clock().now() + turn_time.clamp(BATCH_TIME, BATCH_TIME_MAX);
+        // Give messages as much time as the last turn took. Otherwise, on a node that is short of
+        // CPU time, the bulk work in the turns would crowd out check results and votes.
+        let batch_time = last_turn_time.clamp(BATCH_TIME, BATCH_TIME_MAX);
+        let batch_end = self.handle.clock().now() + batch_time;
+        let is_long_batch = batch_time > BATCH_TIME;
+
         let mut flow = match first {
             Ok(message) => self.handle_message(message),
             Err(RecvTimeoutError::Timeout) => Flow::Continue,
             Err(RecvTimeoutError::Disconnected) => Flow::Stop,
         };
 
-        // The batch is bounded, so that a busy queue cannot delay the probes that `turn` submits.
+        // Bound the batch, so that a busy queue cannot put off the next turn.
         let mut batch_size = 1;
         while flow == Flow::Continue
             && batch_size < BATCH_MAX
             && self.handle.clock().now() < batch_end
         {
-            // After a long turn the batch may be long too, so probes do not wait for its end.
-            if turn_time > BATCH_TIME {
+            // `turn` normally submits the probes, but they cannot wait for the end of a long batch.
+            if is_long_batch {
                 self.submit_probes();
             }
             let Ok(message) = messages.try_recv() else {
@@ -253,8 +256,8 @@ impl Driver {
             batch_size += 1;
         }
 
-        // The channel cannot report its length. The messages behind the first are a lower bound for
-        // it.
+        // The channel cannot report its length. Report how many messages were handled after the
+        // first instead.
         self.handle.meters().queue_driver.set(batch_size as u64 - 1);
         flow
     }
@@ -352,9 +355,13 @@ impl Driver {
             Message::Arrived(Arrival { from, way, bytes }) => {
                 self.feed(Input::Received(from, way, bytes));
             }
+            // The history has a message for another node.
             Message::Post(to, bytes) => self.feed(Input::Post(to, bytes)),
+            // The join addresses were resolved. `Found` has addresses to join through, whereas
+            // `Listed` takes them as the complete list of the cluster's nodes.
             Message::Found(addresses) => self.feed(Input::Join(addresses)),
             Message::Listed(addresses) => self.feed(Input::Listed(addresses)),
+            // This node's own address has changed.
             Message::Moved(address) => {
                 if let Some(transport) = &self.transport {
                     transport.advertise(address);
@@ -362,11 +369,11 @@ impl Driver {
                 self.feed(Input::Moved(address));
             }
             Message::Leave => self.drain_and_leave(),
-            Message::Reload => self.reload(Cause::Requested),
-            Message::FilesChanged => self.reload(Cause::Changed),
-            Message::Reloaded(outcome, files) => self.handle_file_read(outcome, files),
-            Message::Prepared(slot, encoded, compiled, files) => {
-                self.handle_prepared(slot, &encoded, compiled, &files);
+            Message::Reload => self.request_file_read(Cause::Requested),
+            Message::FilesChanged => self.request_file_read(Cause::Changed),
+            Message::ConfigFileRead(outcome, files) => self.handle_file_read(outcome, files),
+            Message::TargetFilesRead(slot, encoded, compiled, files) => {
+                self.handle_target_files_read(slot, &encoded, compiled, &files);
             }
             Message::Stop => return Flow::Stop,
         }
@@ -406,6 +413,6 @@ impl Driver {
 }
 
 /// Builds the guard for targets from the API, with the current `api.allow_targets`.
-fn guard(handle: &NodeHandle) -> Arc<Guard> {
+fn api_target_guard(handle: &NodeHandle) -> Arc<Guard> {
     Arc::new(Guard::opening(handle.settings().allow_targets.clone()))
 }

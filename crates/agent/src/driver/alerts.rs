@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base::Duration;
 use config::replicated::ALERTS;
 use health::Input;
-use health::alerting::{Answer, Message as Alert};
+use health::alerting::{Answer, Message as Alert, Plan};
 use notify::Alerting;
 use tokio::sync::oneshot;
 
@@ -14,7 +14,7 @@ use super::{Driver, Message};
 use crate::handle::applied::Availability;
 
 /// How often upcoming maintenance windows are computed. Each plan reaches much further ahead.
-const LOOK_UP_EVERY: Duration = Duration::from_mins(10);
+const PLAN_REFRESH_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Why the alerting plan is computed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl Driver {
     /// Computes the alerting plan, which lists the sinks and the current and upcoming maintenance
     /// windows. Publishes the windows, passes the plan to the node, and schedules its refresh.
     fn update_alerting_plan(&mut self, cause: PlanCause) {
-        self.next_plan_at = Some(self.handle.clock().now() + LOOK_UP_EVERY);
+        self.next_plan_at = Some(self.handle.clock().now() + PLAN_REFRESH_INTERVAL);
 
         // A new config may have repaired a failing sink, so its plan makes the node retry at once.
         let resets_backoffs = cause == PlanCause::NewConfig;
@@ -77,14 +77,22 @@ impl Driver {
 
         // Publish the windows now. The node would do so only when it next evaluates its alerts,
         // which may be after the first checks.
-        let mut alert_status = Arc::unwrap_or_clone(self.handle.alert_status_owned());
-        let windows = plan.windows.iter().cloned().map(Arc::new);
-        Arc::make_mut(&mut alert_status.quiet).windows = windows.collect();
-        self.handle.publish_alert_status(Arc::new(alert_status));
-        // The history needs them too, to mark the checks that run during maintenance.
-        self.cache_next_window_start();
+        self.publish_windows_of(&plan);
 
         self.feed(Input::Alerting(plan.into()));
+    }
+
+    /// Replaces the maintenance windows in the published alert status, keeps the rest of it, and
+    /// informs the history.
+    fn publish_windows_of(&mut self, plan: &Plan) {
+        let mut alert_status = Arc::unwrap_or_clone(self.handle.alert_status_owned());
+        let silences_and_windows = Arc::make_mut(&mut alert_status.quiet);
+        silences_and_windows.windows = plan.windows.iter().cloned().map(Arc::new).collect();
+        self.handle.publish_alert_status(Arc::new(alert_status));
+
+        // The history marks the checks that run during maintenance. This call reads the windows
+        // that were just published, so it must come last.
+        self.cache_next_window_start();
     }
 
     /// Refreshes the plan, because recurring windows change while the config does not.

@@ -39,7 +39,8 @@ pub(super) enum Load {
 }
 
 impl Load {
-    pub(super) fn reload(handle: &NodeHandle, by: String) -> Self {
+    /// Captures the config in effect, for comparison with the one that a reload is about to apply.
+    pub(super) fn capture_before_reload(handle: &NodeHandle, by: String) -> Self {
         let view_before = Some(handle.view_owned()).filter(|view| view.len() <= KEPT_MAX);
         Self::Reload {
             by,
@@ -164,8 +165,8 @@ fn add_changes(
     }
 }
 
-/// Lists the sinks, windows, discovery sources and status pages that a load has affected in
-/// `entry`.
+/// Adds to `entry` the sinks, windows, discovery sources and status pages that a load has added,
+/// changed or removed.
 fn add_items(
     entry: &mut LoggedChange,
     diff: &Diff,
@@ -178,22 +179,23 @@ fn add_items(
             continue;
         }
 
-        let find = |sections: &SectionsByName, name: &str| {
+        let item_to_compare = |sections: &SectionsByName, name: &str| {
             let mut items = sections.get(section)?.items.iter();
-            items
-                .find(|item| *item.name == *name)
-                .map(diff::without_image)
+            let item = items.find(|item| *item.name == *name)?;
+            // The contents of embedded files, such as a page's logo, are not compared.
+            Some(diff::without_image(item))
+        };
+        let changed_keys = |name: &str| {
+            let old = item_to_compare(before, name)?;
+            let new = item_to_compare(after, name)?;
+            Some(diff::item(&old, &new))
         };
         let affected = Affected {
             added: &changes.added,
             changed: &changes.changed,
             removed: &changes.removed,
         };
-        add_changes(entry, section, &affected, |name| {
-            let old = find(before, name)?;
-            let new = find(after, name)?;
-            Some(diff::item(&old, &new))
-        });
+        add_changes(entry, section, &affected, changed_keys);
     }
 }
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use base::{Duration, Wall};
 use health::Connection;
-use health::alerting::{Answer, Message};
+use health::alerting::{AlertStatus, Answer, Message};
 use net::Guard;
 use net::http_client::HttpClient;
 use notify::{Alerting, SinkConfig, recovery_of, test_message};
@@ -38,6 +38,23 @@ type OnResult = Box<dyn FnOnce(Answer) + Send>;
 pub(crate) struct DialGuards {
     pub(crate) server: Option<Guard>,
     pub(crate) proxy: Option<Guard>,
+}
+
+/// Replaces `Lost`, which says only that the message may have arrived, with a more exact answer
+/// where one is known. The answer decides how the node retries. `may_be_partial` says that a
+/// delivery to several recipients has timed out.
+fn refine_lost(answer: Answer, client: &HttpClient, may_be_partial: bool) -> Answer {
+    match answer {
+        // Nothing was sent, so the message has certainly not arrived.
+        Answer::Lost(why) if !client.may_have_sent() => Answer::Refused(why),
+        // Each retry would be a duplicate for the recipients that were reached before the timeout.
+        // `Doubtful` makes the node retry slowly.
+        Answer::Lost(why) if may_be_partial => {
+            let surely_reached = Vec::new();
+            Answer::Doubtful(surely_reached, why)
+        }
+        other => other,
+    }
 }
 
 /// Returns the sink with this name.
@@ -248,34 +265,28 @@ impl Worker {
         let has_many_recipients = sink
             .as_ref()
             .is_some_and(|configured| configured.channel.fans_out());
-        let is_from_api = sink
-            .as_ref()
-            .is_some_and(|configured| configured.is_restricted);
 
-        let guard = is_from_api.then(|| self.handle.sink_guard());
-        let client = Arc::new(self.client.for_delivery().restricted(guard));
+        let client = self.client_for(sink.as_ref());
         let message = Arc::new(message);
         let delivery = self.send_unless_stopping(sink, Arc::clone(&message), Arc::clone(&client));
 
         let worker = Arc::clone(self);
         let started = std::time::Instant::now();
         dispatch(delivery, timeout, move |answer| {
-            // `Lost` means that the message may or may not have arrived. Two such cases call for
-            // another kind of retry.
-            let answer = match answer {
-                // Nothing was sent, so the message has certainly not arrived.
-                Answer::Lost(why) if !client.may_have_sent() => Answer::Refused(why),
-                // The timeout may have struck partway through the recipients, and each retry would
-                // be a duplicate for those before it. `Doubtful` makes the node retry slowly.
-                Answer::Lost(why) if has_many_recipients && started.elapsed() >= timeout => {
-                    let surely_reached = Vec::new();
-                    Answer::Doubtful(surely_reached, why)
-                }
-                other => other,
-            };
+            let has_timed_out = started.elapsed() >= timeout;
+            let may_be_partial = has_many_recipients && has_timed_out;
+            let answer = refine_lost(answer, &client, may_be_partial);
             worker.record(&message, &answer, purpose);
             done(answer);
         });
+    }
+
+    /// Returns the client for one delivery. A sink that was created through the API is trusted less
+    /// than one from a file, and gets a client that is restricted to the allowed addresses.
+    fn client_for(&self, sink: Option<&SinkConfig>) -> Arc<HttpClient> {
+        let is_restricted = sink.is_some_and(|configured| configured.is_restricted);
+        let address_rules = is_restricted.then(|| self.handle.sink_guard());
+        Arc::new(self.client.for_delivery().restricted(address_rules))
     }
 
     /// Returns the future that sends a message to its sink. A shutdown cancels it only if it has
@@ -346,16 +357,19 @@ impl Worker {
         }
     }
 
-    /// Calls the dead man's switches that are due and assigned to this node. `calls` has the latest
-    /// call to each.
+    /// Calls the dead man's switches that are due and assigned to this node. `last_calls` has the
+    /// latest call to each.
     ///
     /// A call states that alerting works. It is therefore made only while the node is ready and no
     /// sink is failing.
-    fn call_switches(self: &Arc<Self>, now: Instant, calls: &mut BTreeMap<Arc<str>, Call>) {
+    fn call_switches(self: &Arc<Self>, now: Instant, last_calls: &mut BTreeMap<Arc<str>, Call>) {
         let config = self.config.load();
+        // Forget the switches that are no longer configured.
+        last_calls.retain(|name, _| find_sink(&config, name).is_some());
+
         let alert_status = self.handle.alert_status();
-        let does_alerting_work = alert_status.is_delivered() && self.handle.is_ready();
-        calls.retain(|name, _| find_sink(&config, name).is_some());
+        let do_all_sinks_work = alert_status.is_delivered();
+        let does_alerting_work = do_all_sinks_work && self.handle.is_ready();
         if !does_alerting_work {
             return;
         }
@@ -366,28 +380,27 @@ impl Worker {
                 continue;
             };
             let name = &configured.sink.name;
-            let Some(status) = alert_status
-                .sinks
-                .iter()
-                .find(|status| status.name == *name)
-            else {
-                continue;
-            };
-
-            // The node avoids a sink that it cannot reach, or for which it does not know yet which
-            // alerts are due.
-            if status.is_avoided || !self.is_sender(status.sender.as_deref()) {
-                continue;
-            }
-
-            let is_due = calls
-                .get_mut(name)
-                .is_none_or(|last| last.is_due(now, interval));
+            let is_due = self.may_call_switch(&alert_status, name)
+                && last_calls
+                    .get_mut(name)
+                    .is_none_or(|last| last.is_due(now, interval));
             if is_due {
                 let call = self.call_switch(name, now);
-                calls.insert(Arc::clone(name), call);
+                last_calls.insert(Arc::clone(name), call);
             }
         }
+    }
+
+    /// Whether this node is the one to tell a switch that alerting works.
+    fn may_call_switch(&self, alert_status: &AlertStatus, name: &str) -> bool {
+        let mut sinks = alert_status.sinks.iter();
+        let Some(status) = sinks.find(|status| *status.name == *name) else {
+            return false;
+        };
+        // A node that cannot reach the sink, or does not know yet which alerts are due, cannot
+        // vouch for alerting.
+        let can_vouch = !status.is_avoided;
+        can_vouch && self.is_sender(status.sender.as_deref())
     }
 
     /// Whether this node is the `sender` of a sink. A standalone node sends to all sinks.

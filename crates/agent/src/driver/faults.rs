@@ -98,35 +98,37 @@ impl Driver {
     /// Returns the errors of the discovery lists that no node can read, or that this node is
     /// responsible for.
     ///
-    /// Returns `None` if there are no errors so far, but this node has not tried all its lists yet.
+    /// Returns `None` (not known yet) if there are no errors so far, but this node has not tried
+    /// all its lists. An empty result would clear the fault too early.
     fn discovery_errors(&self) -> Option<Vec<String>> {
         let applied = self.handle.applied();
-        let items = applied.items();
+        let availability_by_item = applied.items();
         let lists = applied.lists();
-        // This has an entry for each list that this node has tried. The entry holds an error only
-        // if the list has failed, and this node is responsible for it.
-        let last_result_by_list = applied.list_errors();
+        // The value is `None` unless the list has failed and this node is responsible for it.
+        let error_by_tried_list = applied.list_errors();
+        let are_all_tried = lists
+            .usable
+            .iter()
+            .all(|list| error_by_tried_list.contains_key(&list.name));
 
         // First, the lists that no node can read.
         let mut errors_by_list = BTreeMap::new();
-        for ((section, name), availability) in items.iter() {
-            let is_unreadable_everywhere = **section == *DISCOVER && availability.nodes.is_empty();
-            if is_unreadable_everywhere && let Some(error) = &availability.error {
-                errors_by_list.insert(name, error.for_node());
+        for ((section, name), availability) in availability_by_item.iter() {
+            let is_discovery_list = **section == *DISCOVER;
+            let is_unreadable_everywhere = is_discovery_list && availability.nodes.is_empty();
+            if is_unreadable_everywhere && let Some(private_error) = &availability.error {
+                let error_text = private_error.for_node();
+                errors_by_list.insert(name, error_text);
             }
         }
 
         // Then those that this node is responsible for. For a list in both groups, this error wins.
-        for (name, error) in last_result_by_list.iter() {
-            if let Some(error) = error.as_deref() {
+        for (name, error_if_failed) in error_by_tried_list.iter() {
+            if let Some(error) = error_if_failed.as_deref() {
                 errors_by_list.insert(name, error);
             }
         }
 
-        let are_all_tried = lists
-            .usable
-            .iter()
-            .all(|list| last_result_by_list.contains_key(&list.name));
         if errors_by_list.is_empty() && !are_all_tried {
             return None;
         }

@@ -46,7 +46,7 @@ impl Driver {
         self.history.leaving_since.is_some()
     }
 
-    /// Whether the drain can move no more targets away from this node.
+    /// Whether the drain has moved every target that it can move away from this node.
     fn is_drain_final(&self) -> bool {
         let Some(cluster_view) = self.node.view().cluster_view() else {
             // A standalone node has nobody to give targets to.
@@ -59,13 +59,16 @@ impl Driver {
         };
         let is_this_node = |member: &MemberView| member.name == self.handle.identity().name;
 
-        // A view that shows this node as draining has already reassigned its targets, except for
-        // those that no other node can take, as in a one-node zone.
-        let has_given_targets_away =
-            live_members().any(|member| is_this_node(member) && member.is_draining);
-        // This decides only if the view does not list this node as live.
-        let nobody_can_take_targets = live_members().all(|member| member.is_draining);
-        has_given_targets_away || nobody_can_take_targets
+        let is_listed_as_live = live_members().any(is_this_node);
+        if is_listed_as_live {
+            // A view that shows this node as draining has already reassigned its targets, except
+            // for those that no other node can take, as in a one-node zone.
+            live_members().any(|member| is_this_node(member) && member.is_draining)
+        } else {
+            // The view cannot show this node's drain. Stop waiting once no live member is left that
+            // could take the targets.
+            live_members().all(|member| member.is_draining)
+        }
     }
 
     /// During a shutdown, leaves the cluster once peers have the history or [`DRAIN`] has passed.

@@ -37,7 +37,8 @@ pub enum Message {
     Post(Arc<str>, Vec<u8>),
     /// The resolved join addresses.
     Found(Vec<SocketAddr>),
-    /// The same as a complete list of the nodes, or `None` after a failed lookup.
+    /// The resolved join addresses, taken as the complete list of the cluster's nodes. `None` if
+    /// the lookup failed.
     Listed(Option<Vec<SocketAddr>>),
     /// `cluster.advertise` resolves to a new address.
     Moved(SocketAddr),
@@ -48,9 +49,9 @@ pub enum Message {
     /// A file of the config has changed.
     FilesChanged,
     /// The config file was read again. `None` means that it was still being written.
-    Reloaded(Option<ReadResult>, SecretFiles),
+    ConfigFileRead(Option<ReadResult>, SecretFiles),
     /// The files of a target were read.
-    Prepared(Slot, Encoded, Compiled, SecretFiles),
-    /// SIGTERM.
+    TargetFilesRead(Slot, Encoded, Compiled, SecretFiles),
+    /// Exit without handing over the targets.
     Stop,
 }

@@ -94,7 +94,7 @@ impl Driver {
                 }
                 self.handle_loaded(*diff);
             }
-            Output::ReadFile => self.reload(Cause::Wanted),
+            Output::ReadFile => self.request_file_read(Cause::Wanted),
             Output::Section(name, section) => self.sections.set(name, section),
             Output::Item(id, item) => self.publish_item(id, item.as_deref()),
             Output::Journal(id, record) => self.handle.set_journal(id, record),
@@ -181,23 +181,27 @@ impl Driver {
         self.handle.publish_items(items.into());
     }
 
-    /// Records the current result, as the node has judged it, in the statistics and the history.
-    fn record_judged_result(&mut self, slot: Slot, result: CheckResult) {
-        self.handle.meters().judged(result);
-        let finished = self
+    /// Records the probe in `self.current_result`, which the node has just been given, in the
+    /// statistics and the history. `judged` is the node's judgement of it, which is recorded
+    /// instead of the probe's own result.
+    fn record_judged_result(&mut self, slot: Slot, judged: CheckResult) {
+        self.handle.meters().judged(judged);
+        let probe = self
             .current_result
             .as_ref()
             .expect("the node judges a check only after its result");
 
-        let outcome = &finished.outcome;
-        let wall = self.handle.clock().wall_at(finished.finished);
+        let outcome = &probe.outcome;
+        let reported_at = probe.finished;
+        let reported_at_wall = self.handle.clock().wall_at(reported_at);
         // A stall of this process can delay a result, but the check itself was over by its timeout.
-        let checked_at = finished.finished.min(finished.started + finished.timeout);
+        let timeout_at = probe.started + probe.timeout;
+        let checked_at = reported_at.min(timeout_at);
         self.handle
             .statistics()
-            .record(slot, checked_at, wall, result, outcome);
+            .record(slot, checked_at, reported_at_wall, judged, outcome);
 
         let took = outcome.phases.total();
-        self.record_check(slot, wall, result, took);
+        self.record_check(slot, reported_at_wall, judged, took);
     }
 }

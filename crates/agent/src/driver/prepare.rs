@@ -41,8 +41,9 @@ pub(super) struct Defined {
     /// Whether each check must look up if the target is down. This is set by a failure with an HTTP
     /// response, and cleared once the target is found in another state.
     pub(super) may_be_down: bool,
-    /// Its probe needs a [`Job::watch`] in every check.
-    needs_watch: bool,
+    /// Each check needs what this node remembers about the container from earlier checks
+    /// ([`Job::watch`]).
+    needs_container_watch: bool,
     /// The secret files that were read for it. Most targets have none.
     pub(super) secret_files: Option<Box<SecretFiles>>,
 }
@@ -67,16 +68,19 @@ impl Driver {
         if !is_same_probe {
             self.handle.statistics().clear(slot);
         }
+
+        // Have the workers close the connection that they have kept for the previous definition.
         self.workers.forget(slot);
 
         let mut defined = Defined::new(definition, source);
         self.prepare(slot, &mut defined, definition);
         self.defined.insert(slot, defined);
 
-        // Checks that were held for the previous definition can run too, because the node
-        // recognizes their results.
+        // Checks may still be waiting for the previous definition to compile. Run them with the new
+        // one. That is safe, because the node drops a result whose ticket is outdated.
         self.start_held_checks(slot);
-        // Defining many targets takes long, so show the liveness monitor that there is progress.
+
+        // Loading many targets at startup takes long, so count this one as progress.
         self.handle.liveness_monitor().count();
     }
 
@@ -117,7 +121,7 @@ impl Driver {
                 let prepared = Arc::clone(prepared);
                 // The check of a container needs what the node remembers about it from earlier
                 // checks.
-                let watch = if defined.needs_watch {
+                let watch = if defined.needs_container_watch {
                     self.node.container_watch(check.slot).map(Box::new)
                 } else {
                     None
@@ -212,7 +216,8 @@ impl Driver {
         self.defined.insert(slot, defined);
     }
 
-    /// Passes a target to the thread that reads files, which responds with [`Message::Prepared`].
+    /// Passes a target to the thread that reads files, which responds with
+    /// [`Message::TargetFilesRead`].
     /// Starts that thread if it is not running, and fails if it cannot be started.
     fn compile_in_background(&mut self, slot: Slot, encoded: &Encoded) -> std::io::Result<()> {
         let mut job = (slot, Arc::clone(encoded));
@@ -242,7 +247,7 @@ impl Driver {
                 let mut files = SecretFiles::default();
                 let compiled = files.record(|| compile(&definition, Trust::File, &probe_state));
 
-                let result = Message::Prepared(slot, encoded, compiled, files);
+                let result = Message::TargetFilesRead(slot, encoded, compiled, files);
                 if queue.send(result).is_err() {
                     // The driver has stopped.
                     return;
@@ -257,7 +262,7 @@ impl Driver {
     }
 
     /// Takes the result of the thread that reads files, and starts the checks that waited for it.
-    pub(super) fn handle_prepared(
+    pub(super) fn handle_target_files_read(
         &mut self,
         slot: Slot,
         encoded: &Encoded,
@@ -311,8 +316,9 @@ fn effective_source(definition: &Definition, stored_source: Source) -> Source {
 
 impl Defined {
     /// Describes a target that is not compiled yet.
-    fn new(definition: &Definition, source: Source) -> Self {
-        let source = effective_source(definition, source);
+    fn new(definition: &Definition, stored_source: Source) -> Self {
+        // From here on, `source` says how far the target is trusted, not where it is stored.
+        let source = effective_source(definition, stored_source);
         // An API target depends on `api.allow_targets`, which a reload can change.
         let depends_on_environment = source == Source::Api || probes::reads_outside(definition);
 
@@ -327,7 +333,8 @@ impl Defined {
             compiled: None,
             is_reading_files: false,
             may_be_down: false,
-            needs_watch: probes::needs_node(&definition.probe),
+            // The only probe that is tied to one node is that of a container.
+            needs_container_watch: probes::needs_node(&definition.probe),
             secret_files: None,
         }
     }

@@ -1,8 +1,8 @@
 //! Reloads the config file while checks continue.
 //!
-//! A separate thread reads and encodes the file, and returns it in [`Message::Reloaded`]. The node
-//! applies it in slices, and the next reload may begin meanwhile. An invalid or empty file changes
-//! nothing.
+//! A separate thread reads and encodes the file, and returns it in [`Message::ConfigFileRead`]. The
+//! node applies it in slices, and the next reload may begin meanwhile. An invalid or empty file
+//! changes nothing.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use transport::Keyring;
 
 use super::changes::Load;
-use super::{AutoReload, Driver, LocalFile, Message, guard, renames};
+use super::{AutoReload, Driver, LocalFile, Message, api_target_guard, renames};
 use crate::compat;
 use crate::handle::{NodeHandle, Settings};
 
@@ -67,7 +67,7 @@ impl FileRead {
         net::tls::trust::reload();
 
         let outcome = loaded.map(|loaded| loaded.and_then(|config| self.check_and_encode(config)));
-        Message::Reloaded(outcome, secret_files)
+        Message::ConfigFileRead(outcome, secret_files)
     }
 
     /// Reads and validates the file, and reports its warnings. A panic of the parser becomes an
@@ -103,7 +103,7 @@ impl FileRead {
         if self.cause == Cause::Forced {
             return None;
         }
-        renames::conflict(&view, &config.targets)
+        renames::find_name_conflict(&view, &config.targets)
     }
 }
 
@@ -127,12 +127,12 @@ impl Driver {
     /// Reads the config file on a separate thread, so that a large file delays no check. If a read
     /// is already running, another one follows it.
     ///
-    /// Each cause but one puts the file into effect. [`Cause::Wanted`] is only a read, for a node
-    /// that needs its targets again.
-    pub(super) fn reload(&mut self, cause: Cause) {
+    /// The read is a reload, which puts the file into effect, unless the cause is
+    /// [`Cause::Wanted`]. In that case the node only wants another copy of the targets that it has
+    /// read before, to publish them to the cluster.
+    pub(super) fn request_file_read(&mut self, cause: Cause) {
         if is_reload(cause) {
-            // Tell the service manager that a reload has begun.
-            self.handle.supervisor().reloads();
+            self.tell_supervisor_reload_started();
         }
         // Requests that share one read are served with the strongest of their causes.
         let merged_cause = strongest(self.reload_cause, cause);
@@ -145,7 +145,7 @@ impl Driver {
         self.is_reading_file = true;
 
         match self.config_path.clone() {
-            Some(path) => self.start_reading(path, merged_cause),
+            Some(path) => self.start_reading(&path, merged_cause),
             None => self.reload_without_file(merged_cause),
         }
     }
@@ -163,14 +163,17 @@ impl Driver {
         self.handle_file_read(Some(Ok(encode(config))), SecretFiles::default());
     }
 
-    /// Starts the thread that reads the file and responds with [`Message::Reloaded`].
-    fn start_reading(&mut self, path: PathBuf, cause: Cause) {
-        let spawn_error = file_error(&path, "cannot start a thread");
-        // A read through `AutoReload` marks the changes of the files as seen. The read for
-        // `Cause::Wanted` applies no changes, so it must leave them for a reload to find.
-        let auto_reload = self.auto_reload.clone().filter(|_| is_reload(cause));
+    /// Starts the thread that reads the file and responds with [`Message::ConfigFileRead`].
+    fn start_reading(&mut self, path: &Path, cause: Cause) {
+        // A read through `AutoReload` marks the changes of the files as seen. A read that is not a
+        // reload applies no changes, so it must leave them for the next reload to find.
+        let auto_reload = if is_reload(cause) {
+            self.auto_reload.clone()
+        } else {
+            None
+        };
         let file_read = FileRead {
-            path,
+            path: path.to_owned(),
             loader: Arc::clone(&self.loader),
             handle: Arc::clone(&self.handle),
             auto_reload,
@@ -178,11 +181,11 @@ impl Driver {
         };
 
         let queue = self.queue.clone();
-        let read = move || drop(queue.send(file_read.run()));
-        let reader = std::thread::Builder::new().name("reload".into());
-        if let Err(error) = reader.spawn(read) {
+        let read_and_report = move || drop(queue.send(file_read.run()));
+        let thread = std::thread::Builder::new().name("reload".into());
+        if let Err(error) = thread.spawn(read_and_report) {
             tracing::error!(event = "config_reload_failed", %error, "cannot start a thread to reload the config");
-            self.abandon_read(spawn_error);
+            self.abandon_read(file_error(path, "cannot start a thread"));
         }
     }
 
@@ -191,24 +194,30 @@ impl Driver {
         self.is_reading_file = false;
         self.has_reload_failed = true;
         self.handle.meters().reload_ok.set(0);
-        self.report_reload_finished();
+        self.tell_supervisor_reload_finished();
         self.report_load(&[error]);
+    }
+
+    /// Tells the service manager that a reload has begun.
+    fn tell_supervisor_reload_started(&self) {
+        self.handle.supervisor().reloads();
     }
 
     /// Tells the service manager that the reload is over. It waits for this after every reload,
     /// whether that was applied, rejected or postponed.
-    fn report_reload_finished(&self) {
+    fn tell_supervisor_reload_finished(&self) {
         self.handle.supervisor().has_reloaded();
     }
 
     /// Starts another read for the cause that is still in `reload_cause`.
     fn read_again(&mut self) {
-        // `reload` keeps the stronger of the two causes, and `Wanted` is the weakest.
-        self.reload(Cause::Wanted);
+        // `request_file_read` keeps the stronger of the two causes, and `Wanted` is the weakest.
+        self.request_file_read(Cause::Wanted);
     }
 
-    /// Applies or rejects the config that a read has returned. `outcome` is `None` if the file was
-    /// still being written, in which case a later automatic reload reads it again.
+    /// Handles the end of a read of the config file, whether or not it is a reload. `outcome` is
+    /// `None` if the file was still being written, in which case a later automatic reload reads it
+    /// again.
     pub(super) fn handle_file_read(
         &mut self,
         outcome: Option<ReadResult>,
@@ -222,27 +231,36 @@ impl Driver {
         }
 
         let cause = self.reload_cause.take().unwrap_or_default();
-        let Some(outcome) = outcome else {
+        let Some(result) = outcome else {
             // The reload is postponed, and the service manager must not wait for it.
-            self.report_reload_finished();
+            self.tell_supervisor_reload_finished();
             return;
         };
-        if !is_reload(cause) {
-            // The node has asked for the file, and applies only content that it has read before.
-            // Nobody has requested a reload, so the settings stay as they are and errors are not
-            // reported.
-            if let Ok(read) = outcome {
-                let (_config, file) = *read;
-                self.begin_unrequested_load(File { cause, ..file });
-            }
-            return;
+        if is_reload(cause) {
+            self.apply_or_reject(result, cause, secret_files);
+        } else {
+            self.pass_wanted_targets_to_node(result);
         }
+    }
 
-        self.has_reload_failed = outcome.is_err();
+    /// Gives the node the targets that it wants for publishing to the cluster. The node accepts
+    /// only content that it has read before. This is not a reload, so the settings stay as they are
+    /// and errors are not reported.
+    fn pass_wanted_targets_to_node(&mut self, result: ReadResult) {
+        if let Ok(config_and_file) = result {
+            let (_config, file) = *config_and_file;
+            let cause = Cause::Wanted;
+            self.begin_unlogged_load(File { cause, ..file });
+        }
+    }
+
+    /// Applies the config that a reload has read, or reports its errors.
+    fn apply_or_reject(&mut self, result: ReadResult, cause: Cause, secret_files: SecretFiles) {
+        self.has_reload_failed = result.is_err();
         let author = std::mem::take(&mut self.reloaded_by);
-        match outcome {
-            Ok(read) => {
-                let (config, file) = *read;
+        match result {
+            Ok(config_and_file) => {
+                let (config, file) = *config_and_file;
                 self.apply_config(config, File { cause, ..file }, secret_files, author);
             }
             Err(errors) => self.reject_config(&errors),
@@ -259,24 +277,14 @@ impl Driver {
         author: String,
     ) {
         // The change log compares the config before and after, so capture it before any change.
-        let load_to_log = Load::reload(&self.handle, author);
+        let load_to_log = Load::capture_before_reload(&self.handle, author);
         self.faults.secret_files = secret_files;
-        // Reporting no errors ends the fault of an earlier failed reload.
-        self.report_load(&[]);
+        self.clear_reload_fault();
         self.warn_about_restart_settings(&config);
 
-        // This stores the file's sections and publishes the running config. The sections take
-        // effect at the end.
-        self.load_sections(LocalFile::of(&config));
-
-        let settings = Settings::of(&config);
-        self.rekey(config.cluster.keyring);
-        // Without a config path, `config` has only built-in values, so the settings stay.
-        if self.config_path.is_some() {
-            self.handle.publish_settings(Arc::new(settings));
-            self.target_guard = guard(&self.handle);
-            self.apply_node_settings();
-        }
+        // `apply_sections` below puts the stored sections into effect.
+        self.store_file_sections(LocalFile::of(&config));
+        self.apply_settings_and_keys(config);
         self.recompile_for_reload();
 
         // The node applies the targets in slices, and the clients wait until it has finished.
@@ -285,6 +293,25 @@ impl Driver {
 
         // The node decides which sections are in effect, so it had to get the file first.
         self.apply_sections();
+    }
+
+    /// Applies the settings and cluster keys of a reloaded file. Without a config path, `config`
+    /// has only built-in values, so nothing changes.
+    fn apply_settings_and_keys(&mut self, config: Config) {
+        if self.config_path.is_none() {
+            return;
+        }
+        let settings = Settings::of(&config);
+        self.rekey(config.cluster.keyring);
+        self.handle.publish_settings(Arc::new(settings));
+        self.target_guard = api_target_guard(&self.handle);
+        self.apply_node_settings();
+    }
+
+    /// Ends the fault of an earlier failed reload, if there is one.
+    pub(super) fn clear_reload_fault(&mut self) {
+        let no_errors = [];
+        self.report_load(&no_errors);
     }
 
     /// Reports why the file was not reloaded.
@@ -300,7 +327,7 @@ impl Driver {
         );
 
         self.handle.meters().reload_ok.set(0);
-        self.report_reload_finished();
+        self.tell_supervisor_reload_finished();
         self.report_load(errors);
         for reply in self.reload_clients.drain(..) {
             let _ = reply.send(Err(errors.to_vec()));
@@ -308,7 +335,7 @@ impl Driver {
     }
 
     /// Begins a load for which no client waits, and which the change log omits.
-    pub(super) fn begin_unrequested_load(&mut self, file: File) {
+    pub(super) fn begin_unlogged_load(&mut self, file: File) {
         self.begin_load(file, Vec::new(), None);
     }
 
@@ -362,11 +389,7 @@ impl Driver {
 
     /// Applies the cluster keys of the reloaded file.
     fn rekey(&self, keyring: Keyring) {
-        let Some(transport) = self
-            .transport
-            .as_ref()
-            .filter(|_| self.config_path.is_some())
-        else {
+        let Some(transport) = &self.transport else {
             return;
         };
         if let Err(error) = transport.rekey(keyring) {
@@ -374,7 +397,8 @@ impl Driver {
         }
     }
 
-    /// Reports the oldest pending load, which the node has now applied.
+    /// Completes the oldest pending load, which the node has now applied: updates the warnings and
+    /// the metrics, informs the service manager, and reports the diff.
     pub(super) fn handle_loaded(&mut self, mut diff: Diff) {
         // `begin_load` has queued an entry for each load, so the default is only a safeguard.
         let PendingLoad {
@@ -382,6 +406,31 @@ impl Driver {
             load_to_log,
         } = self.pending_loads.pop_front().unwrap_or_default();
 
+        self.warn_about_missing_targets();
+        // Update the warnings now, because the response to a reload includes them.
+        self.report_missing_secrets();
+
+        // The metric shows the latest reload, which may have been rejected while this load ran.
+        let is_latest_reload_ok = !self.has_reload_failed;
+        self.handle
+            .meters()
+            .reload_ok
+            .set(u64::from(is_latest_reload_ok));
+
+        // The service manager waits until the last pending load is applied.
+        if self.pending_loads.is_empty() {
+            self.tell_supervisor_reload_finished();
+        }
+        self.set_reload_time_metric();
+
+        // The node's diff has only the targets. Add the changes of the other sections.
+        diff.sections = self.sections.changes();
+        log_diff(&diff);
+        self.finish_load(diff, clients, load_to_log);
+    }
+
+    /// Warns if the config has no `targets` key, although targets existed before.
+    fn warn_about_missing_targets(&self) {
         let count = self.node.targets_missing();
         if count > 0 {
             tracing::warn!(
@@ -391,42 +440,33 @@ impl Driver {
                  them, or set `targets: []` to delete their history"
             );
         }
-
-        // Update the warnings now, because the response to a reload includes them.
-        self.report_missing_secrets();
-        diff.sections = self.sections.changes();
-
-        let meters = self.handle.meters();
-        // The metric shows the latest reload, which may have been rejected while this load ran.
-        meters.reload_ok.set(u64::from(!self.has_reload_failed));
-        if self.pending_loads.is_empty() {
-            self.report_reload_finished();
-        }
-        let unix_seconds = self.handle.clock().wall().0 / 1_000;
-        meters
-            .reloaded_at
-            .set(u64::try_from(unix_seconds).unwrap_or(0));
-
-        log_diff(&diff);
-        self.finish_load(diff, clients, load_to_log);
     }
 
-    /// Warns about unchecked targets, writes the change log and answers the clients of a load. The
-    /// cost of these steps grows with the number of targets, so a large load uses a separate
-    /// thread.
+    /// Sets the metric for the time of the latest load to now.
+    fn set_reload_time_metric(&self) {
+        let unix_seconds = self.handle.clock().wall().0 / 1_000;
+        let meter = &self.handle.meters().reloaded_at;
+        meter.set(u64::try_from(unix_seconds).unwrap_or(0));
+    }
+
+    /// Does the last steps of a load: warns about targets that no node checks, writes the change
+    /// log, and sends the diff to the waiting `clients`. Their cost grows with the number of
+    /// targets, so a large load uses a separate thread.
     ///
-    /// `load_to_log` is `None` unless the load is the start or a reload.
+    /// Only the load at startup and reloads go into the change log. For any other, `load_to_log` is
+    /// `None`.
     fn finish_load(&self, diff: Diff, clients: Vec<ReloadReply>, load_to_log: Option<Load>) {
         let handle = Arc::clone(&self.handle);
         let sections = self.sections.current();
         let view = Arc::clone(self.node.view());
         let is_large = view.len() + diff.removed.len() > REPORT_INLINE_MAX;
+        // A standalone node has no peer that could check the targets of other zones.
         let is_standalone = !self.is_clustered();
         let standalone_zone = is_standalone.then(|| Arc::clone(&self.handle.identity().zone));
 
         let finish = move || {
             if let Some(zone) = standalone_zone {
-                warn_about_other_zones(&view, &zone);
+                warn_about_unchecked_targets(&view, &zone);
             }
             if let Some(load) = load_to_log {
                 load.log(&handle, &diff, &view, &sections);
@@ -470,7 +510,7 @@ fn log_diff(diff: &Diff) {
 
 /// Warns about the targets whose `from` setting excludes this node's `zone`. On a standalone node,
 /// nobody checks them.
-fn warn_about_other_zones(view: &View, zone: &Arc<str>) {
+fn warn_about_unchecked_targets(view: &View, zone: &Arc<str>) {
     let mut unchecked = view.rows(None).filter_map(|row| {
         // Consider only the targets that name zones, and not those of one node.
         let from = row.locations().filter(|from| from.node().is_none())?;

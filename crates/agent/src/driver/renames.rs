@@ -13,25 +13,30 @@ use health::{Definition, Row, Source, View};
 ///
 /// A target's *name* is its permanent key, and its *title* is what it is shown as. Users may refer
 /// to it by either.
-pub(super) fn conflict(view: &View, targets: &[Arc<Definition>]) -> Option<String> {
+pub(super) fn find_name_conflict(view: &View, targets: &[Arc<Definition>]) -> Option<String> {
     let names_in_file =
         LazyCell::new(|| HashSet::<&str>::from_iter(targets.iter().map(|target| &*target.name)));
-    // A shortcut: a name can refer to another target only through that target's title. If no target
-    // in effect has a title, names cannot conflict, so skip their lookup.
+    // `view.resolve` finds a target by its name, or else by its title. A name can thus find another
+    // target only if some target has a title, so skip the lookups of names if none has.
     let has_any_title = view.titled_rows().len() > 0;
 
     for target in targets {
-        let name = has_any_title.then_some(&*target.name);
+        let name_to_look_up = has_any_title.then_some(&*target.name);
         let title = target.title.as_deref();
-        for name_or_title in [name, title].into_iter().flatten() {
-            let Some(other) = view.resolve(name_or_title) else {
+        for name_or_title in [name_to_look_up, title].into_iter().flatten() {
+            let Some(holder) = view.resolve(name_or_title) else {
                 continue;
             };
-            // The parser has already compared the file's targets with each other.
-            if *other.name() == *target.name || names_in_file.contains(other.name()) {
+            let is_same_target = *holder.name() == *target.name;
+            if is_same_target {
                 continue;
             }
-            if let Some(error) = describe_conflict(view, target, name_or_title, other) {
+            // The parser has already compared the file's targets with each other.
+            let is_in_new_file = names_in_file.contains(holder.name());
+            if is_in_new_file {
+                continue;
+            }
+            if let Some(error) = conflict_error(view, target, name_or_title, holder) {
                 return Some(error);
             }
         }
@@ -39,28 +44,33 @@ pub(super) fn conflict(view: &View, targets: &[Arc<Definition>]) -> Option<Strin
     None
 }
 
-/// Decides whether `target` may use `text` as its name or title, although `text` now refers to
-/// `other`, which the new file does not have. Returns an error message if not.
-fn describe_conflict(view: &View, target: &Definition, text: &str, other: &Row) -> Option<String> {
-    let is_used_as_name = *text == *target.name;
-    let is_current_title = !is_used_as_name && view.title_of(&target.name) == text;
-    let shown = quote(text);
-    let other_name = quote(other.name());
+/// Returns an error message if `target` may not use `name_or_title`. That now refers to `holder`, a
+/// target with a different name that is not in the new file.
+fn conflict_error(
+    view: &View,
+    target: &Definition,
+    name_or_title: &str,
+    holder: &Row,
+) -> Option<String> {
+    let is_used_as_name = *name_or_title == *target.name;
+    let target_has_title_already = !is_used_as_name && view.title_of(&target.name) == name_or_title;
+    let quoted = quote(name_or_title);
+    let holder_name = quote(holder.name());
 
-    match other.source {
+    match holder.source {
         // A conflict that is already in effect must not block other changes.
-        Source::Api if is_current_title => None,
+        Source::Api if target_has_title_already => None,
         Source::Api => Some(format!(
-            "{shown} already refers to the target {other_name}, which is not from this file; \
+            "{quoted} already refers to the target {holder_name}, which is not from this file; \
              choose another name"
         )),
-        // The two names differ, so `text` is the title of `other`. A target that is named after the
-        // title of a removed one is probably that target, renamed.
+        // `target` is named after the title of `holder`, which this reload removes. It is probably
+        // the same target, renamed, and would lose its history.
         Source::File if is_used_as_name => Some(format!(
-            "{shown} is the title of the target {other_name}, whose history would be detached; \
-             set 'previous_name' to {other_name}, or use `roundsman reload --force` to start a new history"
+            "{quoted} is the title of the target {holder_name}, whose history would be detached; \
+             set 'previous_name' to {holder_name}, or use `roundsman reload --force` to start a new history"
         )),
-        // The reload removes the other target, so its name and title become free.
+        // The reload removes `holder`, so its name and title become free.
         Source::File => None,
     }
 }

@@ -87,7 +87,7 @@ impl Driver {
             NodeRequest::Reload(cause, by, reply) => {
                 self.reloaded_by = by;
                 self.reload_clients.push(reply);
-                self.reload(cause);
+                self.request_file_read(cause);
             }
         }
     }

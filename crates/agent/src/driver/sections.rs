@@ -79,6 +79,11 @@ impl LocalFile {
         }
     }
 
+    /// Whether this file has exactly this version of an item.
+    fn has(&self, item: &Item) -> bool {
+        self.resolved.contains_key(&item.id())
+    }
+
     /// This file's version of the item with this name.
     fn item(&self, section: &str, name: &str) -> Option<&Resolved> {
         let item = self
@@ -103,6 +108,7 @@ pub(super) struct Sections {
     /// that a fault. A file that this node has never read is not listed.
     foreign_files: Files,
     resolver: Option<JoinHandle<(Results, Files)>>,
+    /// When the foreign items are resolved next.
     next_resolve_at: Time,
     /// The discovery lists that this node has failed to read, with the errors.
     unreadable_lists: BTreeMap<Arc<str>, String>,
@@ -110,8 +116,8 @@ pub(super) struct Sections {
     is_changed: bool,
     /// The named pages that have existed since the last search for deleted ones.
     seen_pages: BTreeSet<Arc<str>>,
-    /// Whether pages were published since that search.
-    may_have_lost_page: bool,
+    /// Whether that search is due, because pages were published since.
+    needs_deleted_page_search: bool,
     /// Sinks that this node leaves to others.
     pub(super) sinks_elsewhere: Vec<Arc<str>>,
 }
@@ -152,41 +158,52 @@ fn items(section: Option<&Arc<Section>>) -> &[Item] {
     section.map_or(&[], |section| &section.items)
 }
 
+/// Logs which items of a section were added, changed and removed.
+fn log_applied(section: &str, before: &[Item], after: &[Item]) {
+    // Differences from a file are not logged, so no file is passed.
+    let no_file = [];
+    let changes = Changes::between(before, after, &no_file);
+    tracing::info!(
+        event = "config_section_applied",
+        section,
+        added = changes.added.join(", "),
+        changed = changes.changed.join(", "),
+        removed = changes.removed.join(", "),
+        "config section applied"
+    );
+}
+
 impl Sections {
     fn load(&mut self, local: LocalFile) {
         self.local = Arc::new(local);
         self.before_load.clone_from(&self.current);
         // A running resolver uses the previous file's secrets and permissions.
         self.resolver = None;
-        self.next_resolve_at = Time::ZERO;
+        self.resolve_soon();
         self.is_changed = true;
     }
 
-    /// Replaces or removes a section. If its items differ, they are resolved again at once.
+    /// Makes resolving the foreign items due at once.
+    const fn resolve_soon(&mut self) {
+        self.next_resolve_at = Time::ZERO;
+    }
+
+    /// Replaces or removes a section. If its items or its pending items differ, they are resolved
+    /// again at once.
     pub(super) fn set(&mut self, name: Arc<str>, section: Option<Arc<Section>>) {
         let before = items(self.current.get(&name));
         let after = items(section.as_ref());
         if before != after {
-            // `between` also lists how `after` differs from a file, which is of no interest here.
-            let in_file = after;
-            let changes = Changes::between(before, after, in_file);
-            tracing::info!(
-                event = "config_section_applied",
-                section = &*name,
-                added = changes.added.join(", "),
-                changed = changes.changed.join(", "),
-                removed = changes.removed.join(", "),
-                "config section applied"
-            );
-            self.next_resolve_at = Time::ZERO;
+            log_applied(&name, before, after);
+            self.resolve_soon();
         }
 
-        // Pending items, of other nodes' files, are not in effect. They are resolved all the same,
+        // A *pending* item is in some node's file, but is not in effect yet. It matters here,
         // because the password of a pending status page already protects that page.
         let pending_before = self.current.get(&name).map(|old| &old.pending);
         let pending_after = section.as_ref().map(|new| &new.pending);
         if pending_before != pending_after {
-            self.next_resolve_at = Time::ZERO;
+            self.resolve_soon();
         }
 
         match section {
@@ -299,7 +316,7 @@ impl Sections {
     fn foreign_items(&self) -> Vec<ForeignItem> {
         self.items_in_effect()
             .chain(self.pending_pages())
-            .filter(|(.., item)| !self.local.resolved.contains_key(&item.id()))
+            .filter(|(.., item)| !self.local.has(item))
             .map(|(name, section, item)| ForeignItem {
                 section: Arc::clone(name),
                 item: item.clone(),
@@ -326,7 +343,7 @@ impl Sections {
     ///
     /// Returns `None` until all items are resolved. `is_member` says whether this node belongs to a
     /// cluster.
-    fn assign(&self, handle: &NodeHandle, is_member: bool) -> Option<Assignment> {
+    fn decide_item_use(&self, handle: &NodeHandle, is_member: bool) -> Option<Assignment> {
         let settings = handle.settings();
         let machine = Machine {
             node: Arc::clone(&handle.identity().name),
@@ -343,14 +360,13 @@ impl Sections {
             if self.yields_to_api(section_name, item, &api_items) {
                 continue;
             }
-            let result = self.result_of(item)?;
-            let resolved = ResolvedItem {
+            let in_effect = ItemInEffect {
                 section_name,
                 section,
                 item,
-                result,
+                resolution: self.result_of(item)?,
             };
-            self.assign_item(&mut assignment, &resolved, &machine, zone);
+            self.assign_item(&mut assignment, &in_effect, &machine, zone);
         }
         assignment.add_api_items(&api_items);
 
@@ -380,81 +396,96 @@ impl Sections {
     fn assign_item(
         &self,
         assignment: &mut Assignment,
-        resolved: &ResolvedItem<'_>,
+        in_effect: &ItemInEffect<'_>,
         machine: &Machine,
         zone: &Arc<str>,
     ) {
-        let name = Arc::clone(&resolved.item.name);
+        let name = Arc::clone(&in_effect.item.name);
         let mut availability = Availability {
-            nodes: resolved.section.nodes_for(resolved.item),
-            error: resolved.result.as_ref().err().cloned().map(Into::into),
+            nodes: in_effect.section.nodes_for(in_effect.item),
+            error: in_effect.resolution.as_ref().err().cloned().map(Into::into),
             is_for_other_nodes: false,
         };
 
-        // This is `None` if this node has no version of the item that it can use.
-        let usable_version = self.version_to_use(resolved, &availability.nodes).cloned();
+        // A sink that has not resolved may still be usable, in the version from this node's own
+        // file. Its error is reported all the same.
+        let usable_version = self.version_to_use(in_effect, &availability.nodes).cloned();
         match usable_version {
             Some(Resolved::Sink(sink)) => assignment.alerting.sinks.push(*sink),
             Some(Resolved::Window(window)) => assignment.alerting.windows.push(*window),
-            Some(Resolved::List(list)) => match list_for_node(*list, machine, zone) {
-                Ok(list) => {
-                    // The list has resolved, so its only possible error is that of a failed read.
-                    // It stays in use even then, so that discovery tries it again.
-                    availability.error = self.unreadable_lists.get(&name).cloned().map(Into::into);
-                    assignment.lists.usable.push(list);
-                }
-                Err(why) => {
-                    availability.error = Some(why.into());
-                    availability.is_for_other_nodes = true;
-                }
-            },
-            None if resolved.is_sink() => assignment.sinks_elsewhere.push(Arc::clone(&name)),
-            // `pages.rs` publishes the pages.
+            Some(Resolved::List(list)) => {
+                let list_or_reason = list_for_node(*list, machine, zone);
+                self.assign_list(assignment, &mut availability, &name, list_or_reason);
+            }
+            None if in_effect.is_sink() => assignment.sinks_elsewhere.push(Arc::clone(&name)),
+            // `pages.rs` publishes the pages. Any other item without a usable version is left out.
             Some(Resolved::Page(_)) | None => {}
         }
 
         if availability.error.is_some() {
-            assignment.unusable.insert(resolved.item.id());
+            assignment.ids_with_error.insert(in_effect.item.id());
         }
-        let key = (Arc::clone(resolved.section_name), name);
+        let key = (Arc::clone(in_effect.section_name), name);
         assignment.items.insert(key, availability);
     }
 
-    /// Returns the version of an item that this node uses, if any. `able_nodes` are the nodes that
-    /// can use the item.
-    ///
-    /// This is normally the cluster's version. If that is a sink which this node cannot resolve,
-    /// the local version, in this node's file, is better than no alert. The local version is
-    /// superseded only if the cluster has replaced this node's file, and some node can use the
-    /// cluster's version.
+    /// Adds a resolved discovery list to those that this node reads, or records the reason why it
+    /// is meant for other nodes. A list whose last read failed is added too, so that discovery
+    /// tries it again, and `availability` gets that error.
+    fn assign_list(
+        &self,
+        assignment: &mut Assignment,
+        availability: &mut Availability,
+        name: &str,
+        list_or_reason: Result<Discovery, String>,
+    ) {
+        match list_or_reason {
+            Ok(list) => {
+                let read_error = self.unreadable_lists.get(name);
+                availability.error = read_error.cloned().map(Into::into);
+                assignment.lists.usable.push(list);
+            }
+            Err(reason) => {
+                availability.error = Some(reason.into());
+                availability.is_for_other_nodes = true;
+            }
+        }
+    }
+
+    /// Returns the version of an item that this node uses: the cluster's, if it resolves here. For
+    /// a sink that does not, this may fall back to the sink of that name in this node's own file.
     fn version_to_use<'a>(
         &'a self,
-        resolved: &ResolvedItem<'a>,
-        able_nodes: &[Arc<str>],
+        in_effect: &ItemInEffect<'a>,
+        nodes_that_can_use_it: &[Arc<str>],
     ) -> Option<&'a Resolved> {
-        if let Ok(cluster_version) = resolved.result {
+        if let Ok(cluster_version) = in_effect.resolution {
             return Some(cluster_version);
         }
-
-        let is_local_version_superseded =
-            resolved.section.is_file_replaced && !able_nodes.is_empty();
-        if resolved.is_sink() && !is_local_version_superseded {
-            self.local.item(ALERTS, &resolved.item.name)
-        } else {
-            None
+        // Only sinks fall back, because an alert to an outdated sink is better than none.
+        if !in_effect.is_sink() {
+            return None;
         }
+
+        // If this node's file is out of date and some node can send to the cluster's version, no
+        // alert is lost without the fallback.
+        let can_some_node_send = !nodes_that_can_use_it.is_empty();
+        if in_effect.section.is_file_replaced && can_some_node_send {
+            return None;
+        }
+        self.local.item(ALERTS, &in_effect.item.name)
     }
 }
 
 /// An item in effect, with the result of resolving it on this node.
-struct ResolvedItem<'a> {
+struct ItemInEffect<'a> {
     section_name: &'a Arc<str>,
     section: &'a Section,
     item: &'a Item,
-    result: &'a Result<Resolved, String>,
+    resolution: &'a Result<Resolved, String>,
 }
 
-impl ResolvedItem<'_> {
+impl ItemInEffect<'_> {
     fn is_sink(&self) -> bool {
         **self.section_name == *ALERTS
     }
@@ -480,8 +511,8 @@ struct Assignment {
     alerting: Alerting,
     sinks_elsewhere: Vec<Arc<str>>,
     lists: Lists,
-    /// The ids of the items that this node cannot use.
-    unusable: BTreeSet<u64>,
+    /// The ids of the items that have an error on this node. Peers learn that it cannot use them.
+    ids_with_error: BTreeSet<u64>,
     /// Who can use each item of a file, by section and name.
     items: BTreeMap<(Arc<str>, Arc<str>), Availability>,
 }
@@ -525,8 +556,8 @@ impl Assignment {
 }
 
 impl Driver {
-    /// Replaces the items of this node's file.
-    pub(super) fn load_sections(&mut self, local: LocalFile) {
+    /// Replaces the items of this node's file, and publishes the running config.
+    pub(super) fn store_file_sections(&mut self, local: LocalFile) {
         self.sections.load(local);
         self.publish_running();
     }
@@ -544,10 +575,10 @@ impl Driver {
     /// Puts changes of the sections into effect: publishes the config and the status pages, and
     /// passes sinks, windows and lists on to alerting and discovery. Runs in every turn.
     pub(super) fn apply_sections(&mut self) {
+        // So far, only a new file, section or API item has set `is_changed`. The polls below set it
+        // too, but do not affect the running config, so publish that first.
         self.publish_running_if_changed();
 
-        // Resolved secrets and failed reads also mark the sections as changed. They affect what
-        // this node does with the items, but not the config that was published above.
         self.sections.poll_resolver(self.handle.clock().now());
         self.sections.poll_unreadable_lists(&self.handle);
         let is_changed = std::mem::take(&mut self.sections.is_changed);
@@ -558,15 +589,18 @@ impl Driver {
         // A deleted page leaves its incident notices behind. Their withdrawal may have had to wait
         // in an earlier turn, so try it even if nothing has changed.
         self.withdraw_notices();
-        if !is_changed {
-            return;
+        if is_changed {
+            self.apply_items_if_resolved();
         }
+    }
 
-        let Some(assignment) = self.sections.assign(&self.handle, self.is_clustered()) else {
-            // Some items are not resolved yet. Their results will mark the sections as changed.
-            return;
-        };
-        self.apply_assignment(assignment);
+    /// Decides which items this node uses, and passes them on to alerting and discovery. Does
+    /// nothing while some are unresolved; their results will mark the sections as changed again.
+    fn apply_items_if_resolved(&mut self) {
+        let is_member = self.is_clustered();
+        if let Some(assignment) = self.sections.decide_item_use(&self.handle, is_member) {
+            self.apply_assignment(assignment);
+        }
     }
 
     /// Publishes the running config if its sections or its targets have changed.
@@ -597,7 +631,7 @@ impl Driver {
         // which separates the notices that are news to the sink from the older ones.
         self.handle.note_subscriptions();
         // The node tells its peers which items it cannot use.
-        self.feed(Input::Unusable(assignment.unusable));
+        self.feed(Input::Unusable(assignment.ids_with_error));
     }
 }
 

@@ -78,7 +78,7 @@ impl Driver {
             self.self_check.supersede();
         }
         if let Some(file) = self.self_check.retire(&self.handle) {
-            self.begin_unrequested_load(file);
+            self.begin_unlogged_load(file);
         }
     }
 }

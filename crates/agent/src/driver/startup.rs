@@ -20,7 +20,7 @@ use super::self_check::SelfCheck;
 use super::shortage::Shortage;
 use super::{
     AutoReload, Capacity, Dispatcher, Driver, LOG_TARGET, Loader, LocalFile, Message, Urgent,
-    changes, guard, origins,
+    api_target_guard, changes, origins,
 };
 use crate::handle::NodeHandle;
 use crate::handle::running::RestartSettings;
@@ -65,10 +65,25 @@ pub struct Parts {
 impl Driver {
     /// Creates the driver and loads the stored records and the config into its node.
     #[must_use]
-    pub fn new(parts: Parts, records: Vec<health::Record>, file: File) -> Self {
+    pub fn new(mut parts: Parts, records: Vec<health::Record>, file: File) -> Self {
         let self_check = SelfCheck::new(&file, parts.config_path.as_deref());
-        let target_guard = guard(&parts.handle);
-        let mut driver = Self {
+        let local = std::mem::take(&mut parts.local);
+        let mut driver = Self::from_parts(parts, self_check);
+
+        driver.restore(records);
+        // Restoring and loading may each take long, so let failure detection catch up between them.
+        driver.handle_urgent_packets();
+        driver.load_initial_config(local, file);
+        driver
+    }
+
+    /// Builds a driver whose node has no records and no config yet. `parts.local` is not used here.
+    fn from_parts(parts: Parts, self_check: SelfCheck) -> Self {
+        let target_guard = api_target_guard(&parts.handle);
+        let mut faults = Faults::default();
+        faults.secret_files = parts.secret_files;
+
+        Self {
             target_guard,
             node: parts.node,
             handle: parts.handle,
@@ -117,34 +132,36 @@ impl Driver {
             counted_drops: Dropped::default(),
             api_refused: 0,
             history: HistoryBuffer::default(),
-            faults: Faults::default(),
+            faults,
             next_subnets_at: Time::ZERO,
-        };
-        driver.faults.secret_files = parts.secret_files;
+        }
+    }
 
-        // Give the node its environment, and then the records from the disk.
-        driver.apply_node_settings();
-        driver.update_wall_clock();
-        driver.feed(Input::Restored(records));
-        driver.report_unreadable_records();
+    /// Gives the node its settings and the wall clock, and then the records from the disk.
+    fn restore(&mut self, records: Vec<health::Record>) {
+        self.apply_node_settings();
+        self.update_wall_clock();
+        self.feed(Input::Restored(records));
+        self.report_unreadable_records();
+    }
 
-        // Restoring and loading may each take long, so let failure detection catch up between them.
-        driver.handle_urgent_packets();
+    /// Puts the config that the process was started with into effect.
+    fn load_initial_config(&mut self, local: LocalFile, mut file: File) {
+        self.store_file_sections(local);
 
-        // Load the config.
-        driver.load_sections(parts.local);
-        // Without a config file, `file` may have a built-in target with which the node checks
-        // itself. If the restored records have made that target unnecessary, an empty file removes
-        // it.
-        let empty_file_if_retired = driver.self_check.retire(&driver.handle);
-        let file = empty_file_if_retired.unwrap_or(file);
+        // A node without a config file checks itself with a built-in target. Leave that out if the
+        // restored records have made it unnecessary.
+        if let Some(empty_file) = self.self_check.retire(&self.handle) {
+            file = empty_file;
+        }
         let no_clients = Vec::new();
-        driver.begin_load(file, no_clients, Some(changes::Load::Start));
-        driver.initial_load_batch = driver.last_batch;
-        driver.apply_sections();
+        self.begin_load(file, no_clients, Some(changes::Load::Start));
+        // Startup is complete once the writes up to here are on disk.
+        self.initial_load_batch = self.last_batch;
+
+        self.apply_sections();
         // The config has loaded without errors, which ends any such fault of the previous process.
-        driver.report_load(&[]);
-        driver
+        self.clear_reload_fault();
     }
 
     fn report_unreadable_records(&self) {

@@ -64,7 +64,7 @@ impl Urgent {
     }
 
     /// Notes that the driver waits for messages.
-    pub(super) fn idle(&self) {
+    pub(super) fn mark_driver_idle(&self) {
         self.busy_since.store(IDLE, Relaxed);
     }
 

@@ -65,26 +65,28 @@ impl Driver {
         older.next().is_some()
     }
 
-    /// Picks at most two targets that are likely to be too new, so that not all need to be decoded.
-    /// This is a sample, which can miss a target that is too new.
+    /// Picks at most two targets that an older member may be unable to decode. Decoding all targets
+    /// would cost too much, so this sample can miss one.
     fn sample_targets(&self) -> Vec<Arc<Definition>> {
-        // A target whose `from` restricts it to some zones may have only older members there, so
-        // that no node checks it. Only the first such target is sampled.
+        // Of the targets that this node checks, take the one that needs the highest wire version.
+        let most_demanding_local = self
+            .defined
+            .values()
+            .max_by_key(|target| target.wire_version)
+            .map(|target| Arc::new(target.definition()));
+
+        // A target that is restricted to some locations (`from`) may have only older members there.
+        // Then no up-to-date node checks it, and none would pick it above. Take the first
+        // restricted target too.
         let start_after = None;
         let mut all_targets = self.node.view().rows(start_after);
-        let first_with_from = all_targets
+        let first_restricted = all_targets
             .find(|row| row.locations().is_some())
             .map(health::Row::definition);
 
-        // Of the targets that this node checks, the one that needs the newest wire version.
-        let newest_checked_here = self
-            .defined
-            .values()
-            .max_by_key(|target| target.wire_version);
-        let newest_checked_here = newest_checked_here.map(|target| Arc::new(target.definition()));
-        first_with_from
+        first_restricted
             .into_iter()
-            .chain(newest_checked_here)
+            .chain(most_demanding_local)
             .collect()
     }
 

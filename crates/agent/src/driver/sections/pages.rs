@@ -60,23 +60,28 @@ impl Sections {
         }
     }
 
-    /// Returns the versions that may yet take effect: those in this node's file, and the pending
-    /// ones of other nodes. This node's own come first, so that it uses its own password.
-    ///
-    /// A version in this node's file is included even if it is in effect already.
-    fn upcoming_versions(&self, api_items: &ApiItems) -> Vec<Version> {
-        let mut candidates: Vec<(&str, &Item)> = Vec::new();
+    /// The pages in this node's file, each with the name of its section. Leaves out a section that
+    /// a revision of the cluster's config has replaced.
+    fn own_page_items(&self) -> Vec<(&str, &Item)> {
+        let mut pages = Vec::new();
         for section in SECTIONS {
-            // This node's file no longer counts once the cluster has replaced this section of it.
             let is_replaced = self
                 .current
                 .get(section)
                 .is_some_and(|current| current.is_file_replaced);
             if !is_replaced {
                 let own_items = self.local.file.shared.items(section);
-                candidates.extend(own_items.iter().map(|item| (section, item)));
+                pages.extend(own_items.iter().map(|item| (section, item)));
             }
         }
+        pages
+    }
+
+    /// Returns the page versions in this node's file, whether in effect or not, and those in other
+    /// nodes' files that are not in effect yet. This node's own come first, so that it uses its own
+    /// password.
+    fn own_and_pending_versions(&self, api_items: &ApiItems) -> Vec<Version> {
+        let mut candidates = self.own_page_items();
         candidates.extend(
             self.pending_pages()
                 .map(|(section, _, item)| (&**section, item)),
@@ -84,9 +89,9 @@ impl Sections {
         // A version that lacks a secret does not take effect if the API has a page of that name.
         candidates.retain(|(section, item)| !self.yields_to_api(section, item, api_items));
 
-        // A pending version may be identical to one in this node's file, and then counts as its
-        // own.
-        let is_foreign = |item: &Item| !self.local.resolved.contains_key(&item.id());
+        // The pending versions can include one that this node's file has too. Put it before the
+        // foreign ones as well (`false` sorts first).
+        let is_foreign = |item: &Item| !self.local.has(item);
         candidates.sort_by_cached_key(|(_, item)| is_foreign(item));
         candidates
             .into_iter()
@@ -110,44 +115,58 @@ impl Sections {
     /// Publishes the status pages of the config files and the API. This does not wait until all
     /// pages are resolved, because a new password or host must apply at once.
     pub(super) fn publish_pages(&mut self, handle: &NodeHandle) {
-        let served_so_far = handle.pages();
-        let from_api = api_pages(handle);
+        let pages_from_api = api_pages(handle);
         let api_items = handle.items();
-
         let in_effect = self.versions_in_effect(&api_items);
-        let upcoming = self.upcoming_versions(&api_items);
-        let all_versions = || in_effect.iter().chain(&upcoming);
+        let own_and_pending = self.own_and_pending_versions(&api_items);
+        let all_versions = || in_effect.iter().chain(&own_and_pending);
 
-        // Reserve the name and host of every version, whether or not it is in effect, so that none
-        // of these hosts leads to the web UI.
-        let reserved = all_versions()
-            .map(|version| &version.page)
-            .chain(&from_api)
-            .filter(|page| page.name.is_some() || page.host.is_some())
-            .map(|page| address_only(page));
-        let reserved = Arc::new(Vec::from_iter(reserved));
+        let reserved = Arc::new(addresses_to_reserve(all_versions(), &pages_from_api));
         handle.publish_reserved_pages(Arc::clone(&reserved));
 
-        // A page whose new version is not resolved yet stays as it was served so far.
-        let pages = pages_to_serve(&in_effect, &from_api, &served_so_far);
-        let protect = |page| protected_if_any_version_is(page, all_versions());
+        // Fail closed: an open page requires a password as soon as any of its versions has one.
+        let pages = pages_to_serve(&in_effect, &pages_from_api, &handle.pages());
+        let protect = |page| with_password_of_any_version(page, all_versions());
+        publish_default_and_named(handle, pages, protect);
 
-        // The default page is the one without a name.
-        let (named, mut unnamed): (Vec<_>, Vec<_>) =
-            pages.into_iter().partition(|page| page.name.is_some());
-        let default = unnamed.pop().unwrap_or_default();
-        handle.publish_status_page(protect(default));
-        handle.publish_named_pages(Arc::new(named.into_iter().map(protect).collect()));
-
-        // Remember which pages exist, so that `withdraw_notices` can find those that are deleted.
+        // Have `withdraw_notices` look for deleted pages. It compares the pages that exist with
+        // those seen so far.
         self.seen_pages
             .extend(reserved.iter().filter_map(|page| page.name.clone()));
-        self.may_have_lost_page = true;
+        self.needs_deleted_page_search = true;
     }
 }
 
-/// Chooses the definition of each page. That of a file takes precedence over that of the API.
-/// `published` are the pages that are served so far.
+/// Returns the names and hosts of all pages, in effect or not, as unavailable pages. A host that no
+/// page claims leads to the web UI, so a page's host must be claimed before the page is served.
+fn addresses_to_reserve<'a>(
+    versions: impl Iterator<Item = &'a Version>,
+    pages_from_api: &'a [Arc<StatusPage>],
+) -> Vec<Arc<StatusPage>> {
+    versions
+        .map(|version| &version.page)
+        .chain(pages_from_api)
+        .filter(|page| page.name.is_some() || page.host.is_some())
+        .map(|page| address_only(page))
+        .collect()
+}
+
+/// Publishes the default page and the named pages, each after passing it through `protect`.
+fn publish_default_and_named(
+    handle: &NodeHandle,
+    pages: Vec<Arc<StatusPage>>,
+    protect: impl Fn(Arc<StatusPage>) -> Arc<StatusPage>,
+) {
+    // The default page is the only one without a name, and may be missing.
+    let (named, mut unnamed): (Vec<_>, Vec<_>) =
+        pages.into_iter().partition(|page| page.name.is_some());
+    let default = unnamed.pop().unwrap_or_default();
+    handle.publish_status_page(protect(default));
+    handle.publish_named_pages(Arc::new(named.into_iter().map(protect).collect()));
+}
+
+/// Returns the pages to serve. A page from a config file overrides a page of the same name from the
+/// API. `published` are the pages that are being served now.
 fn pages_to_serve(
     from_files: &[Version],
     from_api: &[Arc<StatusPage>],
@@ -155,8 +174,9 @@ fn pages_to_serve(
 ) -> Vec<Arc<StatusPage>> {
     let mut pages = Vec::new();
     for version in from_files {
-        // A page stays as it was while its next version is resolved, so that an edit causes no
-        // errors.
+        // Until this node has resolved an edited page (filled in its secrets and parsed it),
+        // `version.page` is an unavailable placeholder. Keep serving the previous page meanwhile,
+        // so that visitors get no error.
         if version.is_resolving
             && let Some(previous) = published.iter().find(|page| page.name == version.page.name)
         {
@@ -181,25 +201,22 @@ impl Driver {
     /// Withdraws the incident notices of the pages that have been deleted, from a file or through
     /// the API.
     pub(super) fn withdraw_notices(&mut self) {
-        let is_due = self.sections.may_have_lost_page && self.can_withdraw_notices();
+        let is_due = self.sections.needs_deleted_page_search && self.can_withdraw_notices();
         if !is_due {
             return;
         }
-        self.sections.may_have_lost_page = false;
+        self.sections.needs_deleted_page_search = false;
 
-        // A page exists while any version of it does, even one that is not served. The reserved
-        // pages list all those versions.
-        let pages = self.handle.reserved_pages();
-        let existing = BTreeSet::from_iter(pages.iter().filter_map(|page| page.name.clone()));
+        let existing = self.existing_page_names();
         let seen_before = &self.sections.seen_pages;
 
         let is_deleted = |name: &str| {
             let exists = name == DEFAULT || existing.contains(name);
-            // In a cluster, a notice may arrive before its page, so a page counts as deleted only
-            // if this node has seen it. A standalone node needs no such proof, and would lack it
-            // for a page that was removed from its file before a restart.
-            let may_arrive_later = self.is_clustered() && !seen_before.contains(name);
-            !exists && !may_arrive_later
+            // In a cluster, a notice may arrive before its page, so only a page that this node has
+            // seen is known to have existed. On a standalone node, a notice proves that its page
+            // has existed, even before a restart.
+            let has_existed = !self.is_clustered() || seen_before.contains(name);
+            has_existed && !exists
         };
         let withdrawals = deleted_pages::writes(&self.handle, is_deleted);
         self.sections.seen_pages = existing;
@@ -209,6 +226,14 @@ impl Driver {
             let (reply, _) = tokio::sync::oneshot::channel();
             self.handle_request(NodeRequest::Item(id, item, reply));
         }
+    }
+
+    /// The names of all pages that have a version in a file or in the API, whether or not it is
+    /// served.
+    fn existing_page_names(&self) -> BTreeSet<Arc<str>> {
+        // `publish_pages` reserves the name of every version.
+        let pages = self.handle.reserved_pages();
+        pages.iter().filter_map(|page| page.name.clone()).collect()
     }
 
     /// Whether this node knows all pages, and can store the withdrawals.
@@ -258,7 +283,7 @@ fn address_only(page: &StatusPage) -> Arc<StatusPage> {
 }
 
 /// Gives an open page the password of its first version that has one.
-fn protected_if_any_version_is<'a>(
+fn with_password_of_any_version<'a>(
     mut page: Arc<StatusPage>,
     mut versions: impl Iterator<Item = &'a Version>,
 ) -> Arc<StatusPage> {
