@@ -51,11 +51,11 @@ use super::{
     Absences, Alerts, DeliveryRecord, Faults, Key, LongPauses, Patterns, Plan, UsableSinks, Warning,
 };
 use crate::alerts;
-use crate::cluster::{Interruption, PendingWrites};
+use crate::cluster::{Cluster, Interruption, PendingWrites};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::heartbeats::Heartbeats;
-use crate::targets::Pauses;
+use crate::targets::{Pauses, Row};
 use crate::verdicts::{Verdicts, Warnings};
 use dependents::Dependents;
 use findings::Findings;
@@ -101,7 +101,7 @@ pub(crate) struct Incidents {
     findings: Findings,
     pub(crate) holds: Holds,
     /// Targets whose zones (`from`) an operator has changed since their outage began.
-    relocated: BTreeSet<Slot>,
+    zones_changed_in_outage: BTreeSet<Slot>,
     /// The targets whose incidents a check result may change.
     watches: BTreeMap<Slot, condition::Watch>,
     /// Down targets to check ahead of their schedule after a partition, each with the time at which
@@ -117,13 +117,13 @@ pub(crate) struct Incidents {
     dependents: Dependents,
     recurrences: Recurrences,
     /// This node's writes that are not on its disk yet, by key.
-    pending_writes: PendingWrites<Vec<u8>>,
+    awaiting_own_disk: PendingWrites<Vec<u8>>,
     /// By key, for each pending write of delivery records: the versions of the peers' entries that
     /// `alerts` had seen before it. The write may replace those.
-    seen_peer_entries: BTreeMap<Vec<u8>, Vec<Version>>,
+    replaceable_peer_entries: BTreeMap<Vec<u8>, Vec<Version>>,
     /// The writes that are not on a second disk yet, as store version to the write's number in
     /// `alerts`.
-    unconfirmed: BTreeMap<Version, u64>,
+    awaiting_second_disk: BTreeMap<Version, u64>,
     /// The nodes and zones that are missing now.
     absences: Absences,
     /// The zones that are or recently were without a live node, as (time of the loss, expiry of this entry).
@@ -184,7 +184,7 @@ impl Incidents {
     /// Notes that a target's zones (`from`) have changed. Only the new zones now decide when its outage ends.
     pub(crate) fn relocate(&mut self, slot: Slot, name: &str) {
         if self.alerts.has_outage_or_record(name) {
-            self.relocated.insert(slot);
+            self.zones_changed_in_outage.insert(slot);
         }
     }
 
@@ -196,7 +196,7 @@ impl Incidents {
         self.recurrences.forget(slot);
         self.watches.remove(&slot);
         self.early_checks.remove(&slot);
-        self.relocated.remove(&slot);
+        self.zones_changed_in_outage.remove(&slot);
         if self.has_sinks {
             self.removed_targets.push(name.into());
         }
@@ -220,7 +220,7 @@ impl Incidents {
     /// Whether no notification is in flight and every write of an alert record is confirmed. A peer can then
     /// take over as sender without sending a duplicate or a false notification.
     pub(crate) fn is_settled(&self) -> bool {
-        !self.is_sending() && !self.has_outputs() && self.unconfirmed.is_empty()
+        !self.is_sending() && !self.has_outputs() && self.awaiting_second_disk.is_empty()
     }
 
     pub(crate) const fn alerts(&self) -> &Alerts {
@@ -276,6 +276,22 @@ fn is_target_id(id: &str) -> bool {
     alerts::node_of_fault(id).is_none() && !alerts::is_node(id)
 }
 
+/// Whether all nodes have *yielded* a target (passed it on because they cannot check it), or this
+/// node has a reason to yield it. The target may then have a gap.
+fn is_yielded_by_all_or_here(cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
+    cx.is_yielded_by_all(slot) || verdicts.yields().cause(slot).is_some()
+}
+
+/// Whether a target has changed its state recently. Its first verdict, which is transition number
+/// 1, does not count.
+fn may_be_flapping(row: &Row, wall: Wall) -> bool {
+    if row.transition() <= 1 {
+        return false;
+    }
+    let stable_at = alerts::after(row.since(), alerts::FLAPS_FOR);
+    wall < stable_at
+}
+
 impl Incidents {
     /// Applies the alerting config, at boot and whenever it changes.
     pub(crate) fn configure(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts, plan: Arc<Plan>) {
@@ -298,21 +314,16 @@ impl Incidents {
     fn touch_possible_incidents(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
         let wall = cx.wall();
         for (slot, row) in cx.targets.rows().iter() {
-            // Changes of state are numbered, and number 1 is the target's first verdict.
-            let has_changed_since_first_verdict = || row.transition() > 1;
-            let has_changed_recently = || alerts::after(row.since(), alerts::FLAPS_FOR) > wall;
-            let may_be_flapping = || has_changed_since_first_verdict() && has_changed_recently();
-            // A node that cannot check a target *yields* it to the next node. There may be a gap if
-            // all nodes have yielded the target, or if this node has a cause to.
-            let may_have_gap =
-                || cx.is_yielded_by_all(slot) || verdicts.yields().cause(slot).is_some();
-            if row.state() != State::Up || may_have_gap() || may_be_flapping() {
+            if row.state() != State::Up
+                || is_yielded_by_all_or_here(cx, verdicts, slot)
+                || may_be_flapping(row, wall)
+            {
                 self.touched.push(slot);
             }
         }
 
-        // Stored warnings and the state machine may also name targets that have been removed
-        // meanwhile.
+        // A target that is up may still have a stored warning, or be owed a recovery. So may a
+        // target that has been removed meanwhile. Other ids are those of nodes, zones and faults.
         for id in self.warnings.keys().chain(self.alerts.ids()) {
             if let Some(target) = cx.known(id) {
                 self.touched.push(target.slot);
@@ -343,8 +354,8 @@ impl Incidents {
         }
     }
 
-    /// Passes one slice of the touched targets to the alerts state machine. Then runs the state
-    /// machine, unless a backlog remains, in which case it schedules another turn.
+    /// Passes one slice of the touched targets to the alerts state machine, and then runs it. If
+    /// touched targets remain or the holds have work left, schedules another turn instead.
     ///
     /// `is_any_failing` returns whether any target is failing but has no verdict yet.
     pub(crate) fn turn(
@@ -355,6 +366,7 @@ impl Incidents {
         is_any_failing: &dyn Fn(&Context<'_>) -> bool,
     ) {
         self.update_subjects(cx, verdicts, pauses);
+        // The review of all targets, which `touch_all` begins, is over once none is left.
         if self.touched.is_empty() {
             self.is_reviewing_all = false;
         }
@@ -372,7 +384,10 @@ impl Incidents {
         // such a target must not get a recovery.
         self.alerts
             .set_revision_pending(cx.cluster.revision.is_pending);
+
+        // If any target is restricted to zones, a node on a release without zones must not send.
         self.alerts.needs_zones = cx.targets.has_zones();
+
         self.alerts.turn(cx.now, wall, &|| is_any_failing(cx));
     }
 
@@ -429,26 +444,17 @@ impl Incidents {
     /// Tells the alerts state machine which members can send to which sinks. From those, it chooses
     /// the sender of each sink.
     pub(crate) fn update_senders(&mut self, cx: &mut Context<'_>) {
-        let cluster = &*cx.cluster;
-        let is_live =
-            |state| matches!(state, membership::State::Alive | membership::State::Suspect);
-        // A member's incarnation is a counter that grows when it restarts, so it tells the member's
-        // current process from earlier ones.
-        let incarnations: BTreeMap<&str, u64> = cluster
-            .members()
-            .membership
-            .members()
-            .filter(|member| is_live(member.state) && !self.passed_over.contains(&member.name))
-            .map(|member| (&*member.name, member.incarnation.0))
-            .collect();
+        let eligible = self.eligible_senders(cx.cluster);
 
-        // Only a live member that has announced its sinks can become a sender.
-        let senders = cluster
+        // A candidate is an eligible member that has announced its sinks. The state machine takes
+        // the member records of `ownership`, which lack the incarnation.
+        let candidates = cx
+            .cluster
             .ownership
             .members()
             .filter_map(|member| {
                 let sinks = self.announced_sinks.get(&member.name)?;
-                let incarnation = *incarnations.get(&*member.name)?;
+                let incarnation = *eligible.get(&*member.name)?;
                 // Ignore a sink list that the member published before its restart. Those sinks may
                 // be gone.
                 sinks
@@ -456,50 +462,73 @@ impl Incidents {
                     .then(|| (member.clone(), sinks.clone()))
             })
             .collect();
-        self.handle(cx, alerts::Input::Members(senders));
+        self.handle(cx, alerts::Input::Members(candidates));
+    }
+
+    /// The members that may send alerts: the live ones, except those that are `passed_over` because
+    /// of packet loss. Each comes with its *incarnation*, a counter that grows when it restarts.
+    fn eligible_senders<'a>(&self, cluster: &'a Cluster) -> BTreeMap<&'a str, u64> {
+        let is_live =
+            |state| matches!(state, membership::State::Alive | membership::State::Suspect);
+        let members = cluster.members().membership.members();
+        members
+            .filter(|member| is_live(member.state) && !self.passed_over.contains(&member.name))
+            .map(|member| (&*member.name, member.incarnation.0))
+            .collect()
     }
 
     /// Writes a record of the alerts state machine to the store, or deletes it if `value` is
-    /// `None`. `write` is the number by which [`Self::write_confirmed`] later confirms it to the
-    /// state machine.
-    ///
-    /// Delivery records of peers that the state machine has not seen yet are kept in the entry,
-    /// even if it asks for a deletion. Otherwise, their alerts would never get a recovery.
+    /// `None`. [`Self::write_confirmed`] later confirms the write to it by `write_number`.
     fn write_record(
         &mut self,
         cx: &mut Context<'_>,
-        write: u64,
+        write_number: u64,
         key: &Key,
         mut value: Option<Vec<u8>>,
     ) {
         let key_bytes = key.to_bytes();
         if matches!(key, Key::Delivery(..)) {
-            let store = &cx.cluster.store;
-            let mut peer_entries = store.entries(&key_bytes);
-            peer_entries.retain(|entry| Some(entry.version.origin) != store.origin());
-
-            self.note_seen_peer_entries(cx, &key_bytes, &peer_entries);
-            value = self.with_unseen_deliveries(&key_bytes, &peer_entries, value);
+            value = self.keep_unseen_deliveries(cx, &key_bytes, value);
         }
 
         let version = cx.cluster.write(cx.now, key_bytes.clone(), value);
-        self.pending_writes.insert(key_bytes, version);
-        self.unconfirmed.insert(version, write);
+        self.awaiting_own_disk.insert(key_bytes, version);
+        self.awaiting_second_disk.insert(version, write_number);
     }
 
-    /// Before a write under `key`, notes which of the peers' entries the state machine has seen. It
-    /// sees an entry once that is on this node's disk.
+    /// Prepares a write of delivery records, which replaces what the peers have stored under `key`.
+    /// Returns `value` with those of their records that the state machine has not seen, even if the
+    /// write is a deletion. Otherwise, those alerts would never get a recovery.
+    fn keep_unseen_deliveries(
+        &mut self,
+        cx: &Context<'_>,
+        key: &Vec<u8>,
+        value: Option<Vec<u8>>,
+    ) -> Option<Vec<u8>> {
+        let store = &cx.cluster.store;
+        let is_from_other_writer = |entry: &Held<'_>| Some(entry.version.origin) != store.origin();
+        let mut peer_entries = store.entries(key);
+        peer_entries.retain(is_from_other_writer);
+
+        // The first call notes which entries count as seen, and the second merges all others.
+        self.note_replaceable_peer_entries(cx, key, &peer_entries);
+        self.with_unseen_deliveries(key, &peer_entries, value)
+    }
+
+    /// Notes which of the peers' entries under `key` the next write may replace: those that the
+    /// state machine has seen, which it does once they are on this node's disk.
+    /// [`Self::with_unseen_deliveries`] copies the records of all others into the write.
     ///
-    /// The note lasts until this node's write is on disk too ([`Self::entry_stored`]), and further
-    /// writes in that time share it. The store still lists the replaced entries meanwhile, so
-    /// without the note, a second write could bring back records that the first has deleted.
-    fn note_seen_peer_entries(
+    /// The note lasts until this node's write is on disk too ([`Self::entry_stored`]).
+    fn note_replaceable_peer_entries(
         &mut self,
         cx: &Context<'_>,
         key: &Vec<u8>,
         peer_entries: &[Held<'_>],
     ) {
-        let has_earlier_write_pending = self.pending_writes.contains(key);
+        // While a write is pending, the state machine is shown no entries under its key, so the
+        // note from before that write still says what it has seen.
+        let has_earlier_write_pending = self.awaiting_own_disk.contains(key);
         if has_earlier_write_pending {
             return;
         }
@@ -511,7 +540,7 @@ impl Incidents {
             .filter(is_on_disk)
             .collect();
         if !seen.is_empty() {
-            self.seen_peer_entries.insert(key.clone(), seen);
+            self.replaceable_peer_entries.insert(key.clone(), seen);
         }
     }
 
@@ -528,7 +557,7 @@ impl Incidents {
         value: Option<Vec<u8>>,
     ) -> Option<Vec<u8>> {
         let seen = self
-            .seen_peer_entries
+            .replaceable_peer_entries
             .get(key)
             .map_or(&[][..], Vec::as_slice);
         let unseen: Vec<&[u8]> = peer_entries
@@ -546,24 +575,25 @@ impl Incidents {
 
     /// Handles the confirmation that a write is on two disks, or on a standalone node's disk.
     pub(crate) fn write_confirmed(&mut self, cx: &mut Context<'_>, version: Version) {
-        if let Some(write) = self.unconfirmed.remove(&version) {
+        if let Some(write) = self.awaiting_second_disk.remove(&version) {
             self.handle(cx, alerts::Input::Safe(write));
         }
     }
 
-    /// Reads and applies the entry under `key`, after a write to it by any node has reached the
-    /// disk.
+    /// Reads and applies the values under `key`, after a write to it by any node has reached the
+    /// disk. A key has several entries, each with a value, if nodes have written it concurrently.
     pub(crate) fn entry_stored(&mut self, cx: &mut Context<'_>, key: Key) {
-        let bytes = key.to_bytes();
-        let entries = cx.cluster.store.entries(&bytes);
-        // This node may have written the key again since. Applying the older values would undo that
-        // write in memory, so wait until it is on disk too.
-        let has_newer_write_pending = !self.pending_writes.settle(&bytes, &entries);
-        if has_newer_write_pending {
+        let key_bytes = key.to_bytes();
+        let entries = cx.cluster.store.entries(&key_bytes);
+
+        // If this node's latest write of the key is among the entries, stop waiting for it. If that
+        // write is still pending, apply nothing yet: the older values would undo it in memory.
+        let are_own_writes_on_disk = self.awaiting_own_disk.settle(&key_bytes, &entries);
+        if !are_own_writes_on_disk {
             return;
         }
-        // The list of seen entries serves only a pending write, and there is none now.
-        self.seen_peer_entries.remove(&bytes);
+        // No write of this key is pending now, so forget which peer entries it could replace.
+        self.replaceable_peer_entries.remove(&key_bytes);
 
         let values = entries
             .iter()
@@ -573,19 +603,11 @@ impl Incidents {
         self.apply_entry(cx, key, values);
     }
 
-    /// Applies a store entry to this component, and then passes it to the alerts state machine. A
-    /// delivery record is also reported as [`Effect::Notified`], and to the holds if it schedules a
-    /// recheck.
+    /// Applies a store entry to this component, and then passes it to the alerts state machine. If
+    /// the entry is a delivery record that schedules a recheck, also tells the holds.
     ///
     /// `values` has the entry's concurrent values, and is empty if the entry has been deleted.
     fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, values: Vec<Vec<u8>>) {
-        // A delivery record means that some node has notified a sink of this subject, or is about
-        // to.
-        let notified = match &key {
-            Key::Delivery(_, subject) if !values.is_empty() => Some(Arc::clone(subject)),
-            _ => None,
-        };
-
         match &key {
             Key::Warnings(target) => self.apply_warnings(cx, target, &values),
             Key::Isolation(node) => update_node_set(&mut self.isolated, node, &values),
@@ -593,42 +615,62 @@ impl Incidents {
             Key::UsableSinks(node) => self.apply_sinks(node, &values),
             Key::Faults(node) => self.apply_faults(cx, node, &values),
             Key::Gaps(node) => self.apply_gaps(cx, node, &values),
-            Key::Delivery(_, subject) => self.apply_delivery(cx, subject, &values),
+            Key::Delivery(_, subject) => self.apply_delivery_records(cx, subject, &values),
             Key::Heartbeat(_)
             | Key::Container(_)
             | Key::Failure(..)
             | Key::OpenGroup(..)
             | Key::Silence(_) => {}
         }
+
+        // `handle` consumes the key, so first note whose delivery record this is, if it is one.
+        let subject_of_record = match &key {
+            Key::Delivery(_, subject) if !values.is_empty() => Some(Arc::clone(subject)),
+            _ => None,
+        };
         self.handle(cx, alerts::Input::Stored(key, values));
 
         // The state machine has now decoded the record. If the record schedules a recheck, the
         // holds must request that check.
-        let last_recheck = None;
-        if let Some(subject) = notified
-            && self.alerts.next_recheck(&subject, last_recheck).is_some()
+        if let Some(subject) = subject_of_record
+            && self.has_recheck(&subject)
         {
             self.holds.expect_recheck(subject);
         }
     }
 
+    /// Whether any delivery record schedules a recheck of the target `name`.
+    fn has_recheck(&self, name: &str) -> bool {
+        self.alerts.next_recheck(name, None).is_some()
+    }
+
     /// Handles a change to the delivery records about `subject`: reports a stored record as
-    /// [`Effect::Notified`], and touches the target if it must be examined again.
-    fn apply_delivery(&mut self, cx: &mut Context<'_>, subject: &Arc<str>, values: &[Vec<u8>]) {
-        let has_record = !values.is_empty();
-        if has_record {
-            self.effects
-                .push_back(Effect::Notified(Arc::clone(subject)));
+    /// [`Effect::Notified`], and touches the target if it must be examined again. `values` is empty
+    /// if the records were deleted.
+    fn apply_delivery_records(
+        &mut self,
+        cx: &mut Context<'_>,
+        subject: &Arc<str>,
+        values: &[Vec<u8>],
+    ) {
+        let is_deleted = values.is_empty();
+        if is_deleted {
+            // Once its outage and its last record are gone, an examination must take the target out
+            // of `zones_changed_in_outage`. Skip that if the set is empty, because a mass recovery
+            // deletes thousands of records.
+            let has_any_zone_change = !self.zones_changed_in_outage.is_empty();
+            if has_any_zone_change && !self.alerts.has_outage_or_record(subject) {
+                self.touch_named(cx, subject);
+            }
+            return;
         }
 
-        // A deletion usually follows a recovery, and a mass recovery deletes thousands of records.
-        // It calls for an examination only to take the target out of `relocated`, the targets whose
-        // zones were changed during their outages.
-        let may_be_relocated = !self.relocated.is_empty();
-        // The state machine forgets targets that have neither an incident nor a record. It may have
-        // to send the next message about this one, so it needs its current state.
-        let may_be_forgotten = || !self.alerts.has_outage_or_record(subject);
-        if (has_record || may_be_relocated) && may_be_forgotten() {
+        self.effects
+            .push_back(Effect::Notified(Arc::clone(subject)));
+        // The state machine may have forgotten a target that had neither an outage nor a record.
+        // This node may have to send the next message about the target, so describe it again.
+        let may_be_forgotten = !self.alerts.has_outage_or_record(subject);
+        if may_be_forgotten {
             self.touch_named(cx, subject);
         }
     }
@@ -691,7 +733,7 @@ impl Incidents {
     ) -> Version {
         let bytes = key.to_bytes();
         let version = cx.cluster.write(cx.now, bytes.clone(), value.clone());
-        self.pending_writes.insert(bytes, version);
+        self.awaiting_own_disk.insert(bytes, version);
         self.apply_entry(cx, key, value.into_iter().collect());
         version
     }

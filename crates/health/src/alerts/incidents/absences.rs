@@ -24,14 +24,14 @@ pub(crate) struct Why {
     pub(crate) text: Option<Arc<str>>,
     /// The node's zone, if the whole zone is absent. The zone's alert then suppresses the node's
     /// alert.
-    pub(crate) zone: Option<Arc<str>>,
+    pub(crate) lost_zone: Option<Arc<str>>,
 }
 
 impl Why {
     /// The node may be dead, but that is not confirmed.
     pub(super) const SUSPECTED: Self = Self {
         text: None,
-        zone: None,
+        lost_zone: None,
     };
 
     const fn is_confirmed(&self) -> bool {
@@ -46,6 +46,12 @@ impl Why {
 /// The inverse of [`node_id`], which puts one control character before the name.
 pub(super) fn name_in_id(id: &str) -> &str {
     &id[1..]
+}
+
+/// The id of the subject that stands for a whole zone. A zone is alerted on like a node with a
+/// special name.
+fn zone_subject_id(zone: &str) -> Arc<str> {
+    node_id(&zone_as_node(zone))
 }
 
 #[derive(Debug)]
@@ -70,15 +76,13 @@ impl Absence {
     /// Describes the absence to the alerts state machine. Its incident is pending until the grace
     /// period ends.
     fn subject(&self, name: &Arc<str>) -> Subject {
-        let lost_zone = self
-            .why
-            .zone
-            .iter()
-            .map(|zone| node_id(&zone_as_node(zone)));
+        let lost_zone = self.why.lost_zone.as_deref().map(zone_subject_id);
         let description = self.why.text.as_deref().unwrap_or("");
         let subject = Subject {
             // If the node's whole zone is lost, the alert about the zone suppresses this one.
-            depends_on: lost_zone.collect(),
+            depends_on: lost_zone.into_iter().collect(),
+            // Nodes that were lost together may return up to a restart apart. A recovery waits up
+            // to this long for the others, so that they share one message.
             rises_in: RESTART,
             ..Subject::lost_node(name, self.since, description)
         };
@@ -100,7 +104,7 @@ impl Absences {
     }
 
     /// Whether a node or zone with a confirmed absence is no longer in `absent`.
-    pub(crate) fn has_returned(&self, absent: &BTreeMap<Arc<str>, Why>) -> bool {
+    pub(crate) fn has_any_returned(&self, absent: &BTreeMap<Arc<str>, Why>) -> bool {
         let mut before = self.0.iter();
         before.any(|(name, absence)| absence.why.is_confirmed() && !absent.contains_key(name))
     }
@@ -158,7 +162,7 @@ impl Absences {
 
             let has_changed = previous.is_none_or(|previous| {
                 previous.is_notifiable != absence.is_notifiable
-                    || previous.why.zone != absence.why.zone
+                    || previous.why.lost_zone != absence.why.lost_zone
             });
             if has_changed {
                 changed.push((node_id(&name), absence.subject(&name)));

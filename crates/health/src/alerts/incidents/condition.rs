@@ -12,7 +12,7 @@
 //!   again when it has a result or the wait ends.
 //! - The *uplink* is this node's own connection to the network.
 //!
-//! `targets.rs` collects the [`Facts`]. Start reading at [`condition`].
+//! `targets.rs` collects the [`Facts`]. Start reading at [`decide_condition`].
 
 use base::{Duration, Time, Wall};
 use model::Reason;
@@ -26,7 +26,7 @@ pub(super) struct Facts {
     pub(super) timeout: Duration,
     /// How many passed checks in a row end an outage.
     pub(super) rise: u16,
-    pub(super) outage: Option<Outage>,
+    pub(super) outage: Option<OutageFacts>,
     pub(super) gap: Gap,
     /// The target is paused, or a recent check supports its status. For an outage, that check must
     /// have run since this node learned of it.
@@ -43,15 +43,16 @@ pub(super) struct Facts {
 
 /// An outage in the target's stored status.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Outage {
+pub(super) struct OutageFacts {
     /// It began so long ago that it may be over, or a wrong clock has dated it.
     pub(super) may_be_outdated: bool,
-    /// This node did not know of it, or owns the target and has just reconnected.
-    pub(super) is_news: bool,
+    /// This node did not know of it, or must learn it anew because it owns the target and has just
+    /// reconnected.
+    pub(super) is_newly_learned: bool,
     /// The uplink has returned since the last check.
     pub(super) is_reconnected: bool,
     /// Whether the last check passed; `None` if this node does not check the target.
-    pub(super) has_passed: Option<bool>,
+    pub(super) last_check_passed: Option<bool>,
 }
 
 /// Whether any node can check the target.
@@ -77,7 +78,7 @@ pub(super) struct Watch {
     /// When the wait ends without a result.
     pub(super) until: Option<Time>,
     /// The last check on this node has passed, although the outage continues.
-    has_passed: bool,
+    last_check_passed: bool,
     /// From when the results on a lossy link count as steady.
     steady_at: Option<Time>,
 }
@@ -114,14 +115,30 @@ pub(super) enum Condition {
     AwaitingResult,
 }
 
+impl Condition {
+    /// Whether the incident lacks evidence, so that sinks get neither an alert nor a recovery.
+    /// `awaits_dependency` says that a dependency, which may be the cause, is being checked.
+    pub(super) const fn is_pending(self, awaits_dependency: bool) -> bool {
+        match self {
+            Self::Clear | Self::StillDown(..) => false,
+            Self::Outage | Self::Gap(_) => awaits_dependency,
+            Self::PendingOutage | Self::PendingGap(_) | Self::AwaitingResult => true,
+        }
+    }
+}
+
 /// Returns a target's condition and its next watch. `watch` is the previous one.
-pub(super) fn condition(facts: &Facts, watch: Watch, now: Time) -> (Condition, Option<Watch>) {
+pub(super) fn decide_condition(
+    facts: &Facts,
+    watch: Watch,
+    now: Time,
+) -> (Condition, Option<Watch>) {
     if let Some(outage) = facts.outage {
         during_outage(facts, outage, watch, now)
     } else if let Gap::Lasting { since, returned_at } = facts.gap {
         during_gap(facts, since, returned_at, now)
     } else {
-        without_outage_or_gap(facts, watch, now)
+        without_outage_or_lasting_gap(facts, watch, now)
     }
 }
 
@@ -131,43 +148,54 @@ pub(super) fn condition(facts: &Facts, watch: Watch, now: Time) -> (Condition, O
 /// over. It is then pending until a check confirms it or the wait for that check ends.
 fn during_outage(
     facts: &Facts,
-    outage: Outage,
+    outage: OutageFacts,
     watch: Watch,
     now: Time,
 ) -> (Condition, Option<Watch>) {
-    // An outage is usually news only at its first examination. Later, a running wait shows that it
-    // is still in doubt.
+    // Doubt begins when this node learns of an old outage, and lasts while the wait runs. A
+    // confirming check ends it.
     let was_waiting = watch.until.is_some();
     let is_doubted =
-        outage.may_be_outdated && (outage.is_news || was_waiting) && !facts.is_confirmed;
+        outage.may_be_outdated && (outage.is_newly_learned || was_waiting) && !facts.is_confirmed;
     if !is_doubted {
         return (Condition::Outage, None);
     }
 
     // A target that works again needs this long to be marked as up.
     let rise_time = facts.interval * u32::from(facts.rise);
-    // A running wait keeps its end. A new one is longer after a reconnection, because no check
-    // could pass while the uplink was lost.
-    let new_wait = if outage.is_reconnected {
-        CONFIRM_MAX + rise_time
-    } else {
-        CONFIRM_MAX
-    };
-    let until = watch.until.unwrap_or(now + new_wait);
+    // A running wait keeps its deadline.
+    let base_deadline = watch
+        .until
+        .unwrap_or(now + confirmation_wait(outage, rise_time));
 
-    // Either kind of wait is extended while the last check has passed, because the target is then
-    // about to be marked as up. If this node no longer checks the target, the watch has its last
-    // result.
-    let has_passed = outage.has_passed.unwrap_or(watch.has_passed);
-    let extended_until = if has_passed { until + rise_time } else { until };
-    if now < extended_until {
+    // If the last check passed, the target is about to be marked as up, so wait for that too. The
+    // watch remembers that result in case this node stops checking the target.
+    let last_check_passed = outage.last_check_passed.unwrap_or(watch.last_check_passed);
+    let deadline = if last_check_passed {
+        base_deadline + rise_time
+    } else {
+        base_deadline
+    };
+    if now < deadline {
+        // Store the deadline without the extension, so that the extension is not added twice, and
+        // a failed check withdraws it.
         let next_watch = Watch {
-            has_passed,
-            ..Watch::ending_at(until)
+            last_check_passed,
+            ..Watch::ending_at(base_deadline)
         };
         (Condition::PendingOutage, Some(next_watch))
     } else {
         (Condition::Outage, None)
+    }
+}
+
+/// How long to wait for a check that confirms an outage. That is longer after a reconnection,
+/// because no check could pass while the uplink was lost.
+fn confirmation_wait(outage: OutageFacts, rise_time: Duration) -> Duration {
+    if outage.is_reconnected {
+        CONFIRM_MAX + rise_time
+    } else {
+        CONFIRM_MAX
     }
 }
 
@@ -190,43 +218,51 @@ fn during_gap(
 ///
 /// The target is clear, unless sinks were notified of an incident whose end is not proven yet.
 /// `Clear` would send them a recovery, and a mere lack of bad news does not justify that.
-fn without_outage_or_gap(facts: &Facts, watch: Watch, now: Time) -> (Condition, Option<Watch>) {
+fn without_outage_or_lasting_gap(
+    facts: &Facts,
+    watch: Watch,
+    now: Time,
+) -> (Condition, Option<Watch>) {
     // A gap whose cause is gone gets a watch without a time limit. The target is then examined
     // again at its first result, which closes the gap.
-    let ending_watch = (facts.gap == Gap::Ending).then(Watch::default);
+    let watch_for_first_result = (facts.gap == Gap::Ending).then(Watch::default);
     let Some(began) = facts.notified_start else {
-        return (Condition::Clear, ending_watch);
+        return (Condition::Clear, watch_for_first_result);
     };
 
     // A later result or a pause has ended the notified incident, unless one of the zones still
     // fails.
     if facts.has_changed_since_notified {
         return match facts.lasting_failure {
-            Some(reason) => (Condition::StillDown(began, reason), ending_watch),
-            None => (Condition::Clear, ending_watch),
+            Some(reason) => (Condition::StillDown(began, reason), watch_for_first_result),
+            None => (Condition::Clear, watch_for_first_result),
         };
     }
 
     // The status has not changed since the notification, as is usual for a gap. Only a new result
-    // can then show that the incident is over. On a lossy link, a single result may be luck, so
-    // results must keep coming until `steady_at`.
-    let has_recent_result = facts.is_confirmed;
-    // A result still counts as recent for two intervals, so add those to the time that it takes to
-    // rule out luck.
-    let steady_for = LOSSY_DELAY + facts.interval * 2;
-    let steady_at = watch.steady_at.unwrap_or(now + steady_for);
-    let is_end_proven = has_recent_result && (!facts.is_lossy || steady_at <= now);
-    if is_end_proven {
-        return (Condition::Clear, ending_watch);
+    // or a pause (`is_confirmed`) can then show that the incident is over.
+    let steady_at = watch
+        .steady_at
+        .unwrap_or(now + time_to_rule_out_luck(facts));
+    let may_be_luck = facts.is_lossy && now < steady_at;
+    if facts.is_confirmed && !may_be_luck {
+        return (Condition::Clear, watch_for_first_result);
     }
 
     // A target with a young gap needs no watch, because the gap's timer has it examined again.
     let next_watch = (facts.gap != Gap::Young).then_some(Watch {
         // A missing result restarts the wait for steady ones.
-        steady_at: has_recent_result.then_some(steady_at),
+        steady_at: facts.is_confirmed.then_some(steady_at),
         ..Watch::default()
     });
     (Condition::AwaitingResult, next_watch)
+}
+
+/// How long [`Facts::is_confirmed`] must stay true on a lossy link, where one result may be luck.
+/// Results must keep coming for [`LOSSY_DELAY`], and the last one counts as recent for two more
+/// intervals.
+fn time_to_rule_out_luck(facts: &Facts) -> Duration {
+    LOSSY_DELAY + facts.interval * 2
 }
 
 #[cfg(test)]
@@ -241,11 +277,11 @@ mod tests {
     /// The facts of a target with the default settings, from words that name what differs from a healthy one.
     fn facts(words: &str) -> Facts {
         let has = |word: &str| words.split(' ').any(|it| it == word);
-        let outage = Outage {
+        let outage = OutageFacts {
             may_be_outdated: has("old"),
-            is_news: has("news"),
+            is_newly_learned: has("news"),
             is_reconnected: has("reconnected"),
-            has_passed: (!has("elsewhere")).then(|| has("passes")),
+            last_check_passed: (!has("elsewhere")).then(|| has("passes")),
         };
         let gaps = [
             ("young", Gap::Young),
@@ -310,7 +346,7 @@ mod tests {
             let mut watch = None;
             for &(second, words, expected, is_watched) in row {
                 let now = Time::ZERO + Duration::from_secs(second);
-                let found = condition(&facts(words), watch.unwrap_or_default(), now);
+                let found = decide_condition(&facts(words), watch.unwrap_or_default(), now);
                 watch = found.1;
                 assert_eq!(
                     (found.0, watch.is_some()),

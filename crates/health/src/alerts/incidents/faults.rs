@@ -28,13 +28,16 @@ impl Incidents {
     ) {
         self.update_long_pauses(cx, pauses);
 
+        // Target discovery is expected to fail while this node has no network, so postpone the
+        // warning about that.
         if uplink.is_lost() {
             self.faults.disconnected(cx.now);
         }
-        // Write no faults until the store has synced with peers. A peer may hold a fault entry that
-        // this node wrote before a restart, but that never reached this node's disk. The new entry
-        // is derived from the old one, and would otherwise lack its faults and their start times.
-        if cx.members().is_ready() {
+
+        // The new fault entry is derived from the previous one, which after a restart may exist
+        // only on a peer. Wait for the sync, or the earlier faults and their starts would be lost.
+        let has_synced_with_peers = cx.members().is_ready();
+        if has_synced_with_peers {
             self.write_faults(cx);
         }
     }

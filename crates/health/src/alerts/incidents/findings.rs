@@ -18,7 +18,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Wall};
 
 use super::Incidents;
-use super::nodes::is_remembered;
+use super::nodes::is_remembered_by_peer;
 use crate::alerts::{self, Kind, Message, PENDING, Subject};
 use crate::context::Context;
 use crate::history::journal::{Cause, Ending, GAPS_MAX, IncidentKind, Observed, Topic};
@@ -28,17 +28,20 @@ use crate::verdicts::{Verdicts, is_cut_off_detail};
 /// How long after a start or a stall this node trusts its knowledge of which members are absent.
 const MEMBERS_KNOWN_AFTER: Duration = RESTART;
 
+/// How long a reconnected node needs to learn its peers' results.
+const CATCH_UP_TAKES: Duration = BACKLOG;
+
 /// The gaps that have become incidents.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     /// The gaps of at most [`GAPS_MAX`] targets.
-    gaps: BTreeMap<Slot, FoundGap>,
+    by_slot: BTreeMap<Slot, FoundGap>,
     /// For each open gap, when the target first had no result. That can be before the gap opened,
     /// if failed checks turned out to be inconclusive, or if other nodes tried in vain to check the
     /// target first.
-    starts: BTreeMap<Slot, Wall>,
+    without_result_since: BTreeMap<Slot, Wall>,
     /// When this node last had no contact with a majority of the nodes.
-    cut_off_at: Option<Time>,
+    last_cut_off_at: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -50,39 +53,52 @@ struct FoundGap {
 
 impl Findings {
     pub(super) fn remove(&mut self, slot: Slot) {
-        self.gaps.remove(&slot);
-        self.starts.remove(&slot);
+        self.by_slot.remove(&slot);
+        self.without_result_since.remove(&slot);
     }
 
     /// Records when a target first had no result, unless that is known already. That was `delay`
     /// ago, but not before `earliest`.
-    pub(super) fn record_start(&mut self, slot: Slot, wall: Wall, earliest: Wall, delay: Duration) {
+    pub(super) fn record_without_result_since(
+        &mut self,
+        slot: Slot,
+        wall: Wall,
+        earliest: Wall,
+        delay: Duration,
+    ) {
         let delay = i64::try_from(delay.as_millis()).unwrap_or(0);
         let start = Wall(wall.0.saturating_sub(delay)).max(earliest);
-        self.starts.entry(slot).or_insert(start);
+        self.without_result_since.entry(slot).or_insert(start);
     }
 
     /// When the target of a gap that was `opened` at this time first had no result.
     pub(super) fn backdated_start(&self, slot: Slot, opened: Wall) -> Wall {
-        self.starts
+        self.without_result_since
             .get(&slot)
             .map_or(opened, |start| opened.min(*start))
     }
 
-    /// A gap as the journal should record it, or `None` while this node leaves it to its peers.
+    /// Updates `last_cut_off_at` if this node is cut off now.
+    fn note_if_cut_off(&mut self, cx: &Context<'_>) {
+        if is_cut_off(cx) {
+            self.last_cut_off_at = Some(cx.now);
+        }
+    }
+
+    /// A gap as the journal should record it, or `None` if it is too early to tell.
     ///
-    /// While this node was cut off, its peers probably checked the target. A gap that this node's
-    /// own connection causes therefore counts only from the last moment at which it was cut off.
-    fn unless_left_to_peers(&self, cx: &Context<'_>, gap: &FoundGap) -> Option<Observed> {
+    /// If this node's own connection causes the gap, its peers probably checked the target while it
+    /// was cut off. Such a gap is therefore not reported until the node has reconnected and had
+    /// time to learn their results, and it counts only from the reconnection.
+    fn gap_for_journal(&self, cx: &Context<'_>, gap: &FoundGap) -> Option<Observed> {
         let mut began = gap.observed.began;
         if gap.is_caused_by_own_connection
-            && let Some(cut_off_at) = self.cut_off_at
+            && let Some(last_cut_off_at) = self.last_cut_off_at
         {
-            // A node that has just reconnected needs time to learn its peers' results.
-            if cx.now.since(cut_off_at) < BACKLOG {
+            if cx.now.since(last_cut_off_at) < CATCH_UP_TAKES {
                 return None;
             }
-            began = began.max(cx.clock.wall(cut_off_at));
+            began = began.max(cx.clock.wall(last_cut_off_at));
         }
         Some(Observed {
             began,
@@ -118,32 +134,28 @@ impl Incidents {
     /// its `subject` has a gap that can be alerted on, and fewer than [`GAPS_MAX`] other targets
     /// have one.
     pub(super) fn update_finding(&mut self, slot: Slot, subject: Option<&Subject>) {
-        // The finding is rebuilt below, but the start is kept for as long as the gap is open.
-        self.findings.gaps.remove(&slot);
+        // Drop the old finding. The time since which the target has had no result is kept until its
+        // gap closes.
+        self.findings.by_slot.remove(&slot);
         if !self.gaps.is_open(slot) {
-            self.findings.starts.remove(&slot);
+            self.findings.without_result_since.remove(&slot);
         }
 
         let Some(subject) = subject.filter(|subject| has_alertable_gap(subject)) else {
             return;
         };
-        if self.findings.gaps.len() >= GAPS_MAX {
+        if self.findings.by_slot.len() >= GAPS_MAX {
             return;
         }
 
-        // If the recovery from an earlier gap is not delivered yet, the subject still has the start
-        // of that gap. The journal needs the start of the current one, so take the later time.
-        let opened = self.gaps.incident_start(slot).unwrap_or(subject.since);
-        let current_start = opened.max(subject.since);
         let observed = Observed {
             topic: Topic::new(IncidentKind::Gap, &subject.name),
-            // The target may have been without a result even before the gap opened.
-            began: self.findings.backdated_start(slot, current_start),
+            began: self.gap_start_for_journal(slot, subject),
             cause: Cause::of(subject),
         };
-        let is_caused_by_own_connection =
-            subject.lacks_uplink() || is_cut_off_detail(subject.detail.as_deref());
-        self.findings.gaps.insert(
+        let detail_says_cut_off = is_cut_off_detail(subject.detail.as_deref());
+        let is_caused_by_own_connection = subject.lacks_uplink() || detail_says_cut_off;
+        self.findings.by_slot.insert(
             slot,
             FoundGap {
                 observed,
@@ -152,15 +164,23 @@ impl Incidents {
         );
     }
 
-    /// The absences and gaps that this node observes now. Call this once a second, because it also
-    /// notes whether the node is cut off.
+    /// When a target's current gap began, counted from when the target first had no result. That
+    /// may be before the gap opened.
+    fn gap_start_for_journal(&self, slot: Slot, subject: &Subject) -> Wall {
+        let opened = self.gaps.incident_start(slot).unwrap_or(subject.since);
+        // `subject.since` is still the start of an earlier gap while the recovery from that one is
+        // undelivered, so take the later time.
+        self.findings
+            .backdated_start(slot, opened.max(subject.since))
+    }
+
+    /// Notes whether this node is cut off, and returns the absences and gaps that it observes now.
+    /// Call it once a second.
     ///
     /// A node that is cut off has a gap for every target, although its peers probably check them.
-    /// It leaves those gaps to its peers, and the journal records them only if they are notified.
+    /// Those gaps are left out here. Such a gap reaches the journal only through an alert about it.
     pub(crate) fn observed(&mut self, cx: &Context<'_>) -> Vec<Observed> {
-        if is_cut_off(cx) {
-            self.findings.cut_off_at = Some(cx.now);
-        }
+        self.findings.note_if_cut_off(cx);
 
         let absences = self
             .absences
@@ -170,12 +190,12 @@ impl Incidents {
                 began,
                 cause: Cause::new(description),
             });
-        // The filter uses `cut_off_at` to drop the gaps that come from being cut off.
+        // Leave out the gaps that come from being cut off, now or a moment ago.
         let gaps = self
             .findings
-            .gaps
+            .by_slot
             .values()
-            .filter_map(|gap| self.findings.unless_left_to_peers(cx, gap));
+            .filter_map(|gap| self.findings.gap_for_journal(cx, gap));
         absences.chain(gaps).collect()
     }
 
@@ -209,7 +229,7 @@ impl Incidents {
 
         if is_back {
             Some((cx.wall(), Ending::Recovered))
-        } else if is_remembered(cx, &absence_name) {
+        } else if is_remembered_by_peer(cx, &absence_name) {
             // A peer still knows the node, so it has not been removed from the cluster. Peers
             // remember only nodes in this way, so a zone never gets here.
             None

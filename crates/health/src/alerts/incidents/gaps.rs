@@ -37,6 +37,8 @@ const DOMAIN_JOINS_AFTER: Duration = DOMAIN_GAP_GRACE.checked_div(2).unwrap();
 /// A gap that a lost uplink causes may join another one sooner than the usual [`GAP_GRACE`],
 /// because all targets become reachable at the same time when an uplink returns.
 const LOST_PATH_JOINS_AFTER: Duration = JOB_GAP_GRACE;
+/// How long after its wait has run out a young gap from before a restart can still be continued.
+const CONTINUE_MARGIN: Duration = NEWS_MAX;
 
 /// The key under which a node stores, next to its gaps, the time at which `zone` lost its last live node.
 pub(crate) fn zone_loss_key(zone: &str) -> Arc<str> {
@@ -121,50 +123,54 @@ struct Waits {
     /// What is added to the time that the target needs to be marked as down.
     grace: Duration,
     /// The time that the target needs to be marked as down, plus `grace`.
-    with_grace: Duration,
+    normal_wait: Duration,
     /// The shortest wait, however long the target has already been without a result. For a domain,
-    /// it may exceed `with_grace`.
-    least: Duration,
+    /// it may exceed `normal_wait`.
+    min_wait: Duration,
     /// The wait after which the gap may join another one.
-    to_join: Duration,
+    may_join_after: Duration,
 }
 
 impl Waits {
     /// The waits for a gap with this cause. A gap waits as long as the target's `fall` failed
-    /// checks would take, plus a grace period, but never less than `least`.
+    /// checks would take, plus a grace period, but never less than `min_wait`.
     fn of(definition: &Definition, cause: &Cause) -> Self {
         // The first of the `fall` checks is the one at which the gap opens.
         let fall_time = definition.interval * (u32::from(definition.rule.fall) - 1);
         let grace = GAP_GRACE + definition.timeout;
         let usual = Self {
             grace,
-            with_grace: fall_time + grace,
+            normal_wait: fall_time + grace,
             // A node that has just started needs this long to hear from its peers.
-            least: STARTUP,
-            to_join: GAP_GRACE,
+            min_wait: STARTUP,
+            may_join_after: GAP_GRACE,
         };
 
-        // A job with a gap has usually missed its heartbeat already. The exception is a node that
-        // is cut off from its peers, which has a gap for every job.
-        let is_late_job = definition.probe.is_push() && !is_cut_off_detail(cause.detail.as_deref());
+        // A job's gap means that its heartbeat is overdue, unless this node is cut off from its
+        // peers and so has a gap for every job.
+        let is_job = definition.probe.is_push();
+        let is_late_job = is_job && !is_cut_off_detail(cause.detail.as_deref());
+        let is_domain = ProbeSpec::is_domain_tag(definition.probe.tag());
         if is_late_job {
             // The job's own grace period has passed, so it gets a shorter one here.
             Self {
                 grace: JOB_GAP_GRACE,
-                with_grace: fall_time + JOB_GAP_GRACE,
-                to_join: JOB_JOINS_AFTER,
+                normal_wait: fall_time + JOB_GAP_GRACE,
+                may_join_after: JOB_JOINS_AFTER,
                 ..usual
             }
-        } else if ProbeSpec::is_domain_tag(definition.probe.tag()) {
+        } else if is_domain {
             // A domain's registry may be down for hours, so its gap waits much longer.
             Self {
-                least: DOMAIN_GAP_GRACE,
-                to_join: DOMAIN_JOINS_AFTER,
+                min_wait: DOMAIN_GAP_GRACE,
+                may_join_after: DOMAIN_JOINS_AFTER,
                 ..usual
             }
         } else if cause.is_lost_path() {
+            // This node has lost its uplink, or the way to the target's network. All targets behind
+            // it become reachable together, so their gaps may join each other sooner.
             Self {
-                to_join: LOST_PATH_JOINS_AFTER,
+                may_join_after: LOST_PATH_JOINS_AFTER,
                 ..usual
             }
         } else {
@@ -174,22 +180,22 @@ impl Waits {
 
     /// The whole wait, from the start of a gap until it becomes an incident.
     fn until_incident(&self) -> Duration {
-        self.with_grace.max(self.least)
+        self.normal_wait.max(self.min_wait)
     }
 
     /// The wait that is left if the target has been without a result for `waited` already.
-    fn left_after(&self, waited: Duration) -> Duration {
-        self.with_grace.saturating_sub(waited).max(self.least)
+    fn left_after_waiting(&self, waited: Duration) -> Duration {
+        self.normal_wait.saturating_sub(waited).max(self.min_wait)
     }
 
     /// The wait that is left at `wall` for a gap that began at `since`.
-    fn left(&self, since: Wall, wall: Wall) -> Duration {
+    fn left_for_gap_started_at(&self, since: Wall, wall: Wall) -> Duration {
         let whole = self.until_incident();
         if since >= wall {
             return whole;
         }
         let millis = after(since, whole).0.saturating_sub(wall.0);
-        Duration::from_millis(u64::try_from(millis).unwrap_or(0)).max(self.least)
+        Duration::from_millis(u64::try_from(millis).unwrap_or(0)).max(self.min_wait)
     }
 }
 
@@ -211,9 +217,9 @@ impl Gaps {
     /// Records that a target cannot be checked because of `cause`. Returns the gap's start if the
     /// gap is an incident, and `None` while it is young.
     ///
-    /// Opens a gap unless the target has one, and then updates the gap from `cause`.
-    /// `earliest_start` is the last time at which the target is known to have had a result, so no
-    /// gap starts earlier.
+    /// Opens a gap unless the target has one. `cause` may make a young gap due earlier, or show
+    /// that a node has returned to the target's zones. `earliest_start` is the last time at which
+    /// the target is known to have had a result, so no gap starts earlier.
     pub(crate) fn open_or_update(
         &mut self,
         now: Time,
@@ -225,27 +231,45 @@ impl Gaps {
     ) -> Option<Wall> {
         let waits = Waits::of(definition, cause);
         if !self.is_open(slot) {
-            let reason = cause.class();
-            let since = self.add_to_summary(&reason, wall, earliest_start, definition, waits);
-            let due = now + waits.left(since, wall);
-            let gap = Gap {
-                since,
-                joins_at: now + waits.to_join,
-                first_reason: reason,
-                stage: Stage::Young { due },
-                zone_returned_at: None,
-            };
-            self.open.insert(slot, gap);
-            self.timers.insert((due, slot));
+            // Gaps are grouped by the class of their cause. A gap starts now, unless it continues
+            // one from before this node's restart.
+            let class = cause.class();
+            let since = self.date_and_count_gap(&class, wall, earliest_start, definition, waits);
+            self.open_young_gap(now, wall, slot, class, since, waits);
         }
 
         // The target may have been without a result before the cause appeared, which counts towards
         // the wait.
-        self.bring_forward(slot, now + waits.left_after(cause.without_result_for));
+        self.bring_forward(
+            slot,
+            now + waits.left_after_waiting(cause.without_result_for),
+        );
 
         let gap = self.open.get_mut(&slot).expect("the gap is open");
         gap.note_zone_return(now, cause);
         (gap.stage == Stage::Incident).then_some(gap.since)
+    }
+
+    /// Opens a gap that began at `since` for a target that has none, and starts its timer.
+    fn open_young_gap(
+        &mut self,
+        now: Time,
+        wall: Wall,
+        slot: Slot,
+        reason: AlertReason,
+        since: Wall,
+        waits: Waits,
+    ) {
+        let due = now + waits.left_for_gap_started_at(since, wall);
+        let gap = Gap {
+            since,
+            joins_at: now + waits.may_join_after,
+            first_reason: reason,
+            stage: Stage::Young { due },
+            zone_returned_at: None,
+        };
+        self.open.insert(slot, gap);
+        self.timers.insert((due, slot));
     }
 
     /// Makes a target's young gap due at `new_due`, unless it is due earlier already.
@@ -260,10 +284,9 @@ impl Gaps {
         }
     }
 
-    /// Counts a new gap in the summary of its reason, and returns the gap's start. That is `wall`,
-    /// unless the gap continues an inherited one, whose start it then takes, but none before
-    /// `earliest_start`.
-    fn add_to_summary(
+    /// Returns the start of a new gap, and counts the gap in the summary of its reason. The gap
+    /// starts at `wall`, or at the start of the inherited gap that it continues.
+    fn date_and_count_gap(
         &mut self,
         reason: &AlertReason,
         wall: Wall,
@@ -271,27 +294,37 @@ impl Gaps {
         definition: &Definition,
         waits: Waits,
     ) -> Wall {
-        // An inherited gap that never became an incident is continued only if it is recent: its
-        // wait may have run out at most `NEWS_MAX` (a minute) ago. Otherwise, a node that was
-        // stopped for a day would date a new gap a day back.
-        let max_age = waits.until_incident() + NEWS_MAX;
-        let continued = self
-            .inherited
-            .get(&*reason.description())
-            .map(|inherited| &inherited.summary)
-            .filter(|old| old.has_incident || after(old.since, max_age) > wall);
+        let continued = self.summary_to_continue(reason, wall, waits);
+        // The gap cannot start before the target's last result, nor in the future if the clock was
+        // set back.
         let since = continued.map_or(wall, |old| old.since.max(earliest_start).min(wall));
+        let continues_incident = continued.is_some_and(|old| old.has_incident);
 
         let summary = self.summaries.entry(reason.clone()).or_default();
         summary.count += 1;
-        // After a restart, all gaps with this reason get this one start. Keep the latest, so that
-        // none is dated too early.
+        // The next process will give this one start to all gaps with this reason. Keep the latest,
+        // so that none is dated too early.
         summary.since = summary.since.max(since);
         // A restarted node finds the gap again at the target's next check, which is within an
         // interval. The grace period serves as a margin.
         summary.found_within = summary.found_within.max(definition.interval + waits.grace);
-        summary.has_incident |= continued.is_some_and(|old| old.has_incident);
+        summary.has_incident |= continues_incident;
         since
+    }
+
+    /// The summary from before the restart that a new gap with this reason continues. One that
+    /// never became an incident is continued only if it is recent. Otherwise, a node that was
+    /// stopped for a day would date a new gap a day back.
+    fn summary_to_continue(
+        &self,
+        reason: &AlertReason,
+        wall: Wall,
+        waits: Waits,
+    ) -> Option<&Summary> {
+        let old = &self.inherited.get(&*reason.description())?.summary;
+        let max_age = waits.until_incident() + CONTINUE_MARGIN;
+        let is_recent = wall < after(old.since, max_age);
+        (old.has_incident || is_recent).then_some(old)
     }
 
     /// When a live node returned to the target's zones, if the gap began because they had none.
@@ -407,8 +440,9 @@ impl Gaps {
     /// Turns the young gaps that are due into incidents, together with those that can join them.
     /// Returns their targets.
     pub(crate) fn promote_due(&mut self, now: Time) -> Vec<Slot> {
-        let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
-        let due_reasons: BTreeSet<_> = expired
+        // Find the reasons of the gaps that are due. Other gaps with such a reason may join them.
+        let due_timers = self.timers.iter().take_while(|(due_at, _)| *due_at <= now);
+        let due_reasons: BTreeSet<_> = due_timers
             .map(|(_, slot)| self.open[slot].first_reason.clone())
             .collect();
         if due_reasons.is_empty() {
@@ -416,28 +450,30 @@ impl Gaps {
         }
 
         // Remove the timers of the gaps that are due or join one.
-        let is_due = |(due, slot): &(Time, Slot)| {
+        let is_due_or_joins = |(due_at, slot): &(Time, Slot)| {
             let gap = &self.open[slot];
-            let joins_another = gap.joins_at <= now && due_reasons.contains(&gap.first_reason);
-            *due <= now || joins_another
+            let joins_due_gap = gap.joins_at <= now && due_reasons.contains(&gap.first_reason);
+            *due_at <= now || joins_due_gap
         };
-        let due: Vec<Slot> = self
+        let promoted: Vec<Slot> = self
             .timers
-            .extract_if(.., is_due)
+            .extract_if(.., is_due_or_joins)
             .map(|(_, slot)| slot)
             .collect();
 
+        // Mark the summaries as well as the gaps. The summaries are stored, so a restarted node
+        // then continues these gaps however old they are.
         for reason in due_reasons {
             self.summaries
                 .entry(reason)
                 .and_modify(|summary| summary.has_incident = true);
         }
-        for slot in &due {
+        for slot in &promoted {
             self.open
                 .entry(*slot)
                 .and_modify(|gap| gap.stage = Stage::Incident);
         }
-        due
+        promoted
     }
 }
 

@@ -32,6 +32,7 @@ mod release;
 mod suppressions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
@@ -89,13 +90,19 @@ struct Candidate {
     rechecked_at: Option<Wall>,
     /// When the next recheck is due, on the monotonic clock, so that a wrong wall clock cannot
     /// postpone it.
-    recheck_due: Option<Time>,
+    recheck_deadline: Option<Time>,
 }
 
 impl Candidate {
     /// When the outage or else the gap began.
     fn incident_began(&self) -> Option<Wall> {
         self.outage_began.or(self.gap_began)
+    }
+
+    /// Whether `end` is later than `since`, and has not been applied to the target yet.
+    fn is_new_end(&self, end: &End, since: Wall) -> bool {
+        let is_applied = end.number <= self.applied_up_to;
+        !is_applied && end.at > since
     }
 }
 
@@ -107,6 +114,18 @@ struct Recovery {
     is_from_gap: bool,
 }
 
+impl Recovery {
+    /// Whether the incident that has ended was suppressing the alert of `dependent`. A dependency's
+    /// outage suppresses any outage or gap, but a dependency's gap suppresses only a gap.
+    const fn was_suppressing(&self, dependent: &Candidate) -> bool {
+        if self.is_from_gap {
+            dependent.gap_began.is_some()
+        } else {
+            true
+        }
+    }
+}
+
 /// The targets on hold, and the state that is needed to find them.
 #[derive(Debug, Default)]
 pub(crate) struct Holds {
@@ -116,7 +135,7 @@ pub(crate) struct Holds {
     dependents: BTreeSet<(Arc<str>, Slot)>,
     /// By name: the latest recovery of a target or of one of its dependencies.
     recoveries: BTreeMap<Arc<str>, Recovery>,
-    /// The start of each gap, as [`Self::mark_held_incidents`] has seen it.
+    /// The start of each gap, as [`Self::track_gap_and_apply_holds`] has seen it.
     gap_starts: BTreeMap<Slot, Wall>,
     holds: BTreeMap<Slot, Hold>,
     /// When to examine each target whose recheck lies ahead.
@@ -165,7 +184,7 @@ impl Holds {
     /// Returns `subject` with its incidents marked as pending where a hold makes them wait, and
     /// with `resumed` brought up to date. Also records whether the target has a gap, and queues it
     /// if that has changed.
-    pub(super) fn mark_held_incidents(
+    pub(super) fn track_gap_and_apply_holds(
         &mut self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
@@ -174,34 +193,33 @@ impl Holds {
     ) -> Subject {
         self.track_gap(slot, &subject);
 
-        // A partial outage is one that too few zones see for the target to count as down.
+        // The warning that only some zones see an outage waits while a zone's check is on hold, or
+        // while no zone is down any more.
         if self.holds_partial_warning(cx, verdicts, slot) {
-            for incident in subject.incidents.iter_mut() {
-                if incident.kind == Kind::Condition(Condition::Partial) {
-                    incident.level = PENDING;
-                }
-            }
+            mark_partial_warning_pending(&mut subject);
         }
 
-        let hold = self.holds.get(&slot);
-        // The subject has `resumed` from the status, which lags behind: the target's owner releases
-        // an alert before it writes `resumed`, and after a gap it may not write it at all. So also
-        // count the end of this node's hold, and the last recheck.
-        subject.resumed = subject.resumed.max(hold.map(|hold| hold.end));
-        let rechecked_at = self
-            .candidates
-            .get(&slot)
-            .and_then(|candidate| candidate.rechecked_at);
-        subject.resumed = subject.resumed.max(rechecked_at);
+        // The status has `resumed` only once the owner has written it, which is late, and possibly
+        // never after a gap. So also use the ends that this node has applied, if they are later.
+        subject.resumed = subject.resumed.max(self.latest_applied_end(slot));
 
-        match hold {
+        match self.holds.get(&slot) {
             Some(hold) if hold.blocks_alert => Subject {
-                // Other alerts wait for a check, but not for a job's run, which may be hours away.
-                awaits_check: !hold.is_for_run(),
+                // `awaits_check` delays other targets' alerts until this one is decided. That is
+                // worthwhile for a check, but not for a job's run, which may be hours away.
+                awaits_check: !hold.waits_for_job_run(),
                 ..subject.pending()
             },
             _ => subject,
         }
+    }
+
+    /// The time of the end that caused a target's hold, or of its last recheck if that is later.
+    /// `None` if it has neither.
+    fn latest_applied_end(&self, slot: Slot) -> Option<Wall> {
+        let held_after = self.holds.get(&slot).map(|hold| hold.cause_ended);
+        let candidate = self.candidates.get(&slot);
+        held_after.max(candidate.and_then(|candidate| candidate.rechecked_at))
     }
 
     /// Records the start of the subject's gap, and queues the target if its gap has begun or ended.
@@ -291,7 +309,8 @@ impl Holds {
         for (&slot, hold) in &self.holds {
             // Skip a job that is still down after its alert was released. Nothing changes for it
             // until it succeeds, and that queues it anyway, because its row changes.
-            let is_dead_job = hold.is_for_run() && hold.is_released() && cx.row(slot).is_outage();
+            let is_dead_job =
+                hold.waits_for_job_run() && hold.is_released() && cx.row(slot).is_outage();
             if !is_dead_job {
                 to_advance.push(slot);
             }
@@ -330,7 +349,10 @@ impl Holds {
         }
     }
 
-    /// Records a recovery under the target `name`, and queues the targets that depend on it.
+    /// Makes a recovery known to the targets that depend on `name`, and queues them for
+    /// examination. The recovery is that of `name` itself, or of one of its dependencies: this is
+    /// called again for each failing dependent, so that a recovery travels along a chain such as
+    /// db, api, shop.
     fn pass_on_recovery(&mut self, name: Arc<str>, mut recovery: Recovery) {
         // Ignore a recovery that is no later than the last. This also stops one from circling in a
         // dependency cycle.
@@ -339,12 +361,15 @@ impl Holds {
             return;
         }
 
-        let range = (Arc::clone(&name), Slot(0))..=(Arc::clone(&name), Slot(u32::MAX));
-        let dependents = self.dependents.range(range).map(|(_, slot)| *slot);
+        let dependents = self
+            .dependents
+            .range(pairs_with(&name))
+            .map(|(_, slot)| *slot);
         self.queue.extend(dependents);
 
-        // Recoveries and the ends of suppressions are numbered in one sequence. A candidate skips
-        // the numbers that it has seen, so the recovery needs a new one each time it is passed on.
+        // A dependent applies only the ends whose number is above its `applied_up_to`. Give the
+        // recovery a new number, so that none skips it. `suppressions` has the counter for both
+        // kinds of end.
         recovery.end.number = self.suppressions.next_number();
         self.recoveries.insert(name, recovery);
     }
@@ -364,50 +389,72 @@ impl Holds {
         let slot = row.slot;
         let wall = cx.wall();
         // Take the target out of the candidates. It is put back below if it still is one.
-        let before = self.take_candidate(slot);
+        let previous = self.take_candidate(slot);
         let outage_began = row.is_outage().then_some(row.status.since);
         let gap_began = self.gap_starts.get(&slot).copied();
 
         let has_incident = outage_began.is_some() || gap_began.is_some();
-        let had_incident = before.incident_began().is_some();
-        if had_incident && !has_incident {
-            // All nodes agree on when an outage ended, because that is in the replicated status.
-            // The end of a gap is only known locally.
-            let time = if before.outage_began.is_some() {
-                EndTime::Agreed(row.status.since)
-            } else {
-                EndTime::Local(wall)
-            };
-            self.record_recovery(row.name(), &before, time);
+        if !has_incident {
+            self.record_end_of_incident(row, &previous, wall);
         }
 
-        let is_candidate = has_incident || sources.jobs.is_push(slot);
+        let is_job = sources.jobs.is_push(slot);
+        let is_candidate = has_incident || is_job;
         if row.is_paused() || !is_candidate {
             return self.end_hold(slot);
         }
 
         // A per-zone check has the suppressions and the dependencies of its target.
-        let parent = parent_row(cx, row);
-        let subject = parent.as_ref().unwrap_or(row).subject(wall, probes);
+        let subject = match parent_row(cx, row) {
+            Some(parent) => parent.subject(wall, probes),
+            None => row.subject(wall, probes),
+        };
         let mut candidate = Candidate {
             dependencies: subject.depends_on.clone(),
             outage_began,
             gap_began,
-            ..before
+            // Keep any excuse, and the record of which ends and rechecks have been applied.
+            ..previous
         };
-        // A job waits for its next run. Any other target waits for its next check, and so does a
-        // job whose only incident is a gap.
-        let has_only_gap = gap_began.is_some() && outage_began.is_none();
-        match sources.jobs.runs(cx, slot) {
-            Some(runs) if !has_only_gap => {
-                self.hold_for_run_if_affected(cx, sources, row, &subject, &mut candidate, runs);
-            }
-            _ => self.hold_for_check_if_affected(cx, sources, row, &subject, &mut candidate),
-        }
+        self.hold_if_affected(cx, sources, row, &subject, &mut candidate);
         self.add_candidate(slot, candidate);
 
         self.follow_owner_status(cx, sources, row);
         self.advance_hold(cx, sources, slot);
+    }
+
+    /// Passes a target's recovery on to its dependents, if it had an outage or a gap at its
+    /// `previous` examination.
+    fn record_end_of_incident(&mut self, row: &OpenRow, previous: &Candidate, wall: Wall) {
+        // All nodes agree on when an outage ended, because that is in the replicated status. The
+        // end of a gap is only known locally.
+        let time = if previous.outage_began.is_some() {
+            EndTime::Agreed(row.status.since)
+        } else {
+            EndTime::Local(wall)
+        };
+        self.record_recovery(row.name(), previous, time);
+    }
+
+    /// Begins a hold if a new end affects the target. A job waits for its next run, unless its only
+    /// incident is a gap. Any other target waits for its next check.
+    fn hold_if_affected(
+        &mut self,
+        cx: &Context<'_>,
+        sources: &Sources<'_>,
+        row: &OpenRow,
+        subject: &Subject,
+        candidate: &mut Candidate,
+    ) {
+        let has_only_gap = candidate.gap_began.is_some() && candidate.outage_began.is_none();
+        let runs_if_job = sources.jobs.runs(cx, row.slot);
+        if let Some(runs) = runs_if_job
+            && !has_only_gap
+        {
+            self.hold_job_if_run_is_explained(cx, sources, row, subject, candidate, runs);
+        } else {
+            self.hold_for_check_if_affected(cx, sources, row, subject, candidate);
+        }
     }
 
     /// Holds the target's alert until its next failed check, if a new end affects it. Rechecks that
@@ -420,31 +467,34 @@ impl Holds {
         subject: &Subject,
         candidate: &mut Candidate,
     ) {
-        let Some(began) = candidate.incident_began() else {
+        let Some(incident_began) = candidate.incident_began() else {
             return;
         };
 
         // Collect the ends since the incident began. The latest of them decides what to wait for.
-        let mut ends = self.collect_new_ends(row, subject, candidate, began);
-        while let Some(at) = self.take_due_recheck(cx, sources, row.slot, subject, candidate) {
-            if at > began {
-                ends.push(End::of_recheck(at));
+        let mut ends =
+            self.collect_ends_and_pass_on_recoveries(row, subject, candidate, incident_began);
+        while let Some(recheck_at) =
+            self.take_due_recheck(cx, sources, row.slot, subject, candidate)
+        {
+            if recheck_at > incident_began {
+                ends.push(End::of_recheck(recheck_at));
             }
         }
         let Some(latest) = ends.iter().max_by_key(|end| end.at) else {
             return;
         };
 
-        // The wait after a maintenance window does not count as downtime.
+        // The wait after a maintenance window does not count as downtime. That remains so if this
+        // hold replaces an excused one.
         let is_excused = ends.iter().any(|end| end.is_window) || self.is_excused(row.slot);
 
-        // The hold accepts the owner's report of a new failure back to `from`. A report about an
-        // earlier end must not release it, so `from` has to lie after those.
-        let end = End {
-            from: self.start_after_earlier_ends(latest, began),
-            ..*latest
-        };
-        self.begin_hold(row.slot, Hold::for_check(cx, row, &end, is_excused));
+        // When the target fails again, its owner writes the time of the end to `resumed` in the
+        // status, which ends the hold. The owner may have dated the end a little earlier than this
+        // node, so an earlier time can count too, but not one that belongs to a previous end.
+        let resumed_floor = self.earliest_time_of_end(latest, incident_began);
+        let hold = Hold::for_check(cx, row, latest, resumed_floor, is_excused);
+        self.begin_hold(row.slot, hold);
     }
 
     /// Returns the time of the target's next recheck if it is due, and marks it as applied. If it
@@ -457,43 +507,44 @@ impl Holds {
         subject: &Subject,
         candidate: &mut Candidate,
     ) -> Option<Wall> {
-        let at = sources
+        let scheduled_at = sources
             .alerts
             .next_recheck(&subject.name, candidate.rechecked_at)?;
-        // `at` may come from another node's clock. So that a wrong clock cannot postpone the
-        // recheck, limit the wait, and keep the deadline from the first call.
-        let wait = between(cx.wall(), at).min(BOOT_WAIT);
-        let due = *candidate.recheck_due.get_or_insert(cx.now + wait);
-        if cx.now < due {
-            self.rechecks.insert((due, slot));
+        // A recheck is scheduled at most `BOOT_WAIT` ahead, so a longer wait means that a clock is
+        // wrong. Limit the wait, and fix the deadline on the monotonic clock at the first call, so
+        // that later calls cannot postpone it.
+        let wait = between(cx.wall(), scheduled_at).min(BOOT_WAIT);
+        let deadline = *candidate.recheck_deadline.get_or_insert(cx.now + wait);
+        if cx.now < deadline {
+            self.rechecks.insert((deadline, slot));
             return None;
         }
 
-        candidate.recheck_due = None;
-        candidate.rechecked_at = Some(at);
-        Some(at)
+        candidate.recheck_deadline = None;
+        candidate.rechecked_at = Some(scheduled_at);
+        Some(scheduled_at)
     }
 
-    /// Returns `end.from`, but no earlier than just after the previous suppression that ended
-    /// during the incident. `began` is the start of the incident.
-    fn start_after_earlier_ends(&self, end: &End, began: Wall) -> Wall {
+    /// The earliest time that another node may have given to `end`: when its cause began, but no
+    /// earlier than just after the previous suppression that ended during the incident.
+    fn earliest_time_of_end(&self, end: &End, incident_began: Wall) -> Wall {
         let previous = self
             .suppressions
-            .ended_after(began)
+            .ended_after(incident_began)
             .iter()
             .map(|(other, _)| other.at)
             .take_while(|at| *at < end.at)
             .last();
         let Some(previous) = previous else {
-            return end.from;
+            return end.cause_began;
         };
         let just_after_previous = after(previous, Duration::from_secs(1)).min(end.at);
-        end.from.max(just_after_previous)
+        end.cause_began.max(just_after_previous)
     }
 
-    /// Holds a job's alert until its next run is overdue, if a new end explains why it has missed
-    /// or failed a run. Also notes in `candidate` whether a maintenance window excuses that run.
-    fn hold_for_run_if_affected(
+    /// Holds a job's alert until its next run is overdue, if a suppression or a dependency's outage
+    /// that has just ended explains its missed or failed run. Also updates `candidate.is_excused`.
+    fn hold_job_if_run_is_explained(
         &mut self,
         cx: &Context<'_>,
         sources: &Sources<'_>,
@@ -502,23 +553,16 @@ impl Holds {
         candidate: &mut Candidate,
         runs: Runs,
     ) {
-        // The run in question is the one that has failed, or else the next one, which may be
-        // overdue or still ahead.
-        let run_at = if runs.has_failed { runs.last } else { runs.due };
-        // The trouble began with the outage, or with that run if the job is not marked as down.
-        let trouble_began = candidate.outage_began.unwrap_or(run_at);
+        let outage_or_run_at = candidate.outage_began.unwrap_or(failed_or_due_at(&runs));
 
-        // An excuse from an earlier examination lapses once the job is on schedule again.
-        let is_on_schedule = trouble_began > cx.wall();
+        // If that time is still ahead, the job is on schedule, and an earlier excuse lapses. This
+        // must come first, because `ends_explaining_run` reads `is_excused`.
+        let is_on_schedule = outage_or_run_at > cx.wall();
         if is_on_schedule {
             candidate.is_excused = false;
         }
 
-        // A job is marked as down only some time after its run, and an end in between counts too.
-        // So look back to the earlier of the two times.
-        let look_back_to = trouble_began.min(run_at);
-        let mut ends = self.collect_new_ends(row, subject, candidate, look_back_to);
-        ends.retain(|end| explains_missed_run(end, run_at, &runs, candidate));
+        let ends = self.ends_explaining_run(row, subject, candidate, &runs);
         let Some(latest) = ends.iter().max_by_key(|end| end.at) else {
             return;
         };
@@ -527,7 +571,7 @@ impl Holds {
         // it.
         let began_in_window = ends
             .iter()
-            .any(|end| end.is_window && end.from <= trouble_began);
+            .any(|end| end.is_window && end.cause_began <= outage_or_run_at);
         if began_in_window && sources.alerts.notified_outage_start(row.name()).is_none() {
             candidate.is_excused = true;
         }
@@ -537,6 +581,27 @@ impl Holds {
         if !self.is_still_suppressed(subject, candidate) {
             self.hold_until_next_run(cx, sources, row, candidate, latest);
         }
+    }
+
+    /// The new ends of the suppressions and dependencies' outages that explain why a job has missed
+    /// or failed a run. If the job has an incident, also passes recoveries on to its dependents.
+    fn ends_explaining_run(
+        &mut self,
+        row: &Row,
+        subject: &Subject,
+        candidate: &Candidate,
+        runs: &Runs,
+    ) -> Vec<End> {
+        let run_at = failed_or_due_at(runs);
+        // A job is marked as down only some time after its run, and an end in between counts too.
+        // So look back to the earlier of the two times.
+        let look_back_to = candidate
+            .outage_began
+            .map_or(run_at, |began| began.min(run_at));
+        let mut ends =
+            self.collect_ends_and_pass_on_recoveries(row, subject, candidate, look_back_to);
+        ends.retain(|end| explains_missed_run(end, run_at, runs, candidate));
+        ends
     }
 
     /// Whether an active suppression selects a job. Once a window has excused the job's run, only
@@ -567,7 +632,10 @@ impl Holds {
     ) {
         // A job's hold is kept until the job succeeds, even after its alert was released. So any
         // wait since the last success is still in `holds`.
-        let earlier_wait = self.holds.get(&row.slot).filter(|hold| hold.is_for_run());
+        let earlier_wait = self
+            .holds
+            .get(&row.slot)
+            .filter(|hold| hold.waits_for_job_run());
         let is_renewal = match (earlier_wait, row.definition.probe.push()) {
             (Some(hold), Some(push)) => hold.awaited_run_during(end, push.grace),
             _ => false,
@@ -587,53 +655,71 @@ impl Holds {
     }
 
     /// Returns the ends that affect a target and have not been applied to it yet: the recoveries of
-    /// its dependencies, and the ends of the suppressions that select it. Only those later than
-    /// `since` count, which is the start of its outage or gap, or the time of a job's run.
+    /// its dependencies, and the ends of its suppressions. Ends up to `since` are ignored.
     ///
-    /// Also counts the work in `work_done` and, if the target has an outage or a gap, passes those
-    /// recoveries on to its own dependents.
-    fn collect_new_ends(
+    /// If the target has an outage or a gap, also passes those recoveries on to its own dependents.
+    fn collect_ends_and_pass_on_recoveries(
         &mut self,
         row: &Row,
         subject: &Subject,
         candidate: &Candidate,
         since: Wall,
     ) -> Vec<End> {
-        let is_new = |end: &End| end.number > candidate.applied_up_to && end.at > since;
-        let has_gap = candidate.gap_began.is_some();
-        let has_incident = candidate.incident_began().is_some();
         let mut ends = Vec::new();
-
-        for name in &candidate.dependencies {
-            let Some(&recovery) = self.recoveries.get(name) else {
+        for dependency in &candidate.dependencies {
+            let Some(recovery) = self.new_recovery(dependency, candidate, since) else {
                 continue;
             };
-            // A dependency's outage suppresses any outage or gap of this target, but a dependency's
-            // gap suppresses only a gap. If nothing was suppressed, there is nothing to hold.
-            let was_suppressing = !recovery.is_from_gap || has_gap;
-            if is_new(&recovery.end) && was_suppressing {
-                ends.push(recovery.end);
-                // In a chain such as shop -> api -> db, the recovery of db may bring back both
-                // others, so shop must wait for a new failure too.
-                if has_incident {
-                    self.pass_on_recovery(row.shared_name(), recovery);
-                }
+            ends.push(recovery.end);
+
+            // File the recovery under this target's name too, so that its own dependents see it. In
+            // shop -> api -> db, the recovery of db may bring back both others.
+            let has_incident = candidate.incident_began().is_some();
+            if has_incident {
+                let own_name = row.shared_name();
+                self.pass_on_recovery(own_name, recovery);
             }
         }
 
+        self.add_new_suppression_ends(&mut ends, subject, candidate, since);
+        ends
+    }
+
+    /// The recovery of `dependency`, if it is later than `since` and new to `candidate`. `None` too
+    /// if the dependency was not suppressing the candidate's alert, so there is nothing to hold.
+    fn new_recovery(
+        &self,
+        dependency: &str,
+        candidate: &Candidate,
+        since: Wall,
+    ) -> Option<Recovery> {
+        let recovery = *self.recoveries.get(dependency)?;
+        let applies =
+            candidate.is_new_end(&recovery.end, since) && recovery.was_suppressing(candidate);
+        applies.then_some(recovery)
+    }
+
+    /// Adds to `ends` those of the suppressions that selected a target, if they are later than
+    /// `since` and new to it. Counts the matching in `work_done`.
+    fn add_new_suppression_ends(
+        &mut self,
+        ends: &mut Vec<End>,
+        subject: &Subject,
+        candidate: &Candidate,
+        since: Wall,
+    ) {
         let ended = self.suppressions.ended_after(since);
         let patterns = self.suppressions.quiet().patterns;
         self.work_done += ended.len();
         for (end, suppression) in ended {
             // `suppresses` is false outside the time of the suppression, which is over. So ask
             // whether it selected the target at its start.
-            if is_new(end)
+            if candidate.is_new_end(end, since)
                 && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
             {
                 ends.push(*end);
             }
         }
-        ends
     }
 
     fn begin_hold(&mut self, slot: Slot, hold: Hold) {
@@ -648,6 +734,20 @@ impl Holds {
             .is_some_and(|hold| hold.blocks_alert)
         {
             self.effects.push_back(Effect::Changed(slot));
+        }
+    }
+}
+
+/// The range of all pairs in [`Holds::dependents`] whose dependency is `name`.
+fn pairs_with(name: &Arc<str>) -> RangeInclusive<(Arc<str>, Slot)> {
+    (Arc::clone(name), Slot(0))..=(Arc::clone(name), Slot(u32::MAX))
+}
+
+/// Makes the warning pending that too few zones see an outage for the target to count as down.
+fn mark_partial_warning_pending(subject: &mut Subject) {
+    for incident in subject.incidents.iter_mut() {
+        if incident.kind == Kind::Condition(Condition::Partial) {
+            incident.level = PENDING;
         }
     }
 }
@@ -668,14 +768,21 @@ fn parent_row(cx: &Context<'_>, row: &OpenRow) -> Option<OpenRow> {
     Some(cx.row(parent.slot).open())
 }
 
+/// The time of a job's run that has failed, or else of its next one, which may be overdue or still
+/// ahead.
+const fn failed_or_due_at(runs: &Runs) -> Wall {
+    if runs.has_failed { runs.last } else { runs.due }
+}
+
 /// Whether what has ended explains why a job has missed or failed its run at `run_at`.
 fn explains_missed_run(end: &End, run_at: Wall, runs: &Runs, candidate: &Candidate) -> bool {
     // A run that was due before a suppression, and whose grace ends after it, has not been missed
     // during it.
     let was_down_before_end = candidate.outage_began.is_some_and(|began| began < end.at);
-    let was_affected = end.from <= run_at || was_down_before_end || candidate.is_excused;
+    let was_affected = end.cause_began <= run_at || was_down_before_end || candidate.is_excused;
 
     // A dependency does not explain a failure that the job reported before its outage.
-    let failed_before_dependency = end.is_recovery && runs.has_failed && runs.last < end.from;
+    let failed_before_dependency =
+        end.is_recovery && runs.has_failed && runs.last < end.cause_began;
     was_affected && !failed_before_dependency
 }

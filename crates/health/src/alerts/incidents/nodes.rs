@@ -54,8 +54,8 @@ impl Incidents {
     /// Tells the alerts state machine which nodes and zones have become absent, are back or were
     /// removed. Called once a second, and when the members have changed.
     ///
-    /// Also deletes the store entries of dropped members that are back, and schedules early checks
-    /// of down targets if a node has returned.
+    /// Also deletes the store entries of dropped members that are back, notes which peers may have
+    /// lossy links, and schedules early checks of down targets if a node has returned.
     pub(crate) fn update_absences(
         &mut self,
         cx: &mut Context<'_>,
@@ -66,33 +66,30 @@ impl Incidents {
             return;
         }
         self.delete_returned_from_dropped(cx);
+        self.update_lossy_peers(cx, verdicts.uplink());
 
-        // A member that is or recently was absent is *unsteady*. Its link may be losing packets,
-        // which affects when alerts are sent, and by which node.
-        self.alerts.has_lossy_peer = has_lossy_peer(cx);
-        self.pass_over_unsteady(cx, verdicts.uplink());
-
-        let absent = self.find_absent(cx, verdicts, attendance);
+        let absent_now = self.find_absent(cx, verdicts, attendance);
         // A node that has returned may have been on the other side of a partition. It may bring
         // newer results and delivery records, so what this node was about to send may be outdated.
-        if self.absences.has_returned(&absent) {
+        if self.absences.has_any_returned(&absent_now) {
             self.handle(cx, alerts::Input::Reconnected);
             self.schedule_early_checks(cx);
         }
 
-        // Pass on the absences that are new or have changed. The starts of those from before a
-        // restart are in `gaps`, because they share its store entry.
+        // An absence that began before this node's restart keeps its start time. `gaps` has
+        // restored that time, because gaps and absences are saved in one store entry.
         let restored_start = |id: &str| self.gaps.restored_time(id);
+        // Pass on the absences that are new or have changed.
         let changed = self
             .absences
-            .update(cx.now, cx.wall(), absent, restored_start);
+            .update(cx.now, cx.wall(), absent_now, restored_start);
         for (id, subject) in changed {
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
         }
 
         // End the incidents of the nodes and zones that are back or were removed.
         for id in self.alerts.nodes_with_incidents() {
-            if let Some(subject) = self.subject_after_absence(cx, verdicts, attendance, &id) {
+            if let Some(subject) = self.subject_if_absence_ended(cx, verdicts, attendance, &id) {
                 self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
             }
         }
@@ -110,7 +107,7 @@ impl Incidents {
     /// Decides whether the incident of the node or zone with the subject id `id` is over. If so,
     /// returns a subject that says that it is back, or that it was removed from the cluster.
     /// Returns `None` if the incident stays open.
-    fn subject_after_absence(
+    fn subject_if_absence_ended(
         &self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
@@ -122,32 +119,32 @@ impl Incidents {
             return None;
         }
 
-        let is_recent = |at| cx.now.since(at) < RESTART;
-        let has_just_started = is_recent(cx.members().began());
-        let member = cx.members().living(&name);
         let is_back = match alerts::node_as_zone(&name) {
             Some(zone) => attendance.live_zones.contains(zone),
-            None => member.is_some(),
+            None => cx.members().living(&name).is_some(),
         };
         if !is_back {
-            // A node that is neither absent nor back has been removed from the cluster. But if this
-            // node has just started, it may not know all members yet.
-            let may_be_member = has_just_started || is_remembered(cx, &name);
-            return (!may_be_member).then(|| Subject::forgotten(id, cx.wall()));
+            // A node that is neither absent nor back has been removed from the cluster, unless this
+            // node merely does not know it: it has only just started, or only a peer remembers it.
+            let may_be_member = has_just_started(cx) || is_remembered_by_peer(cx, &name);
+            if may_be_member {
+                return None;
+            }
+            let removed = Subject::forgotten(id, cx.wall());
+            return Some(removed);
         }
 
-        // If this process has just stalled, the member may only seem alive because the news of its
-        // death has not arrived yet.
-        if cx.continuity.stalled().is_some_and(is_recent) {
-            return None;
-        }
-        // The incident may be about a node that is alive but late. After a start, this node cannot
-        // tell that until it has evaluated a watermark of the node. Ending the incident now could
-        // send a false recovery.
-        if has_just_started && member.is_some_and(|node| lacks_watermark(cx, verdicts, node)) {
+        if may_only_seem_back(cx, verdicts, &name) {
             return None;
         }
         Some(Subject::returned_node(&name, cx.wall()))
+    }
+
+    /// Notes whether a peer seems to be behind a lossy link, which affects when alerts are sent,
+    /// and which members must not be chosen to send them because of packet loss.
+    fn update_lossy_peers(&mut self, cx: &Context<'_>, uplink: &Uplink) {
+        self.alerts.has_lossy_peer = has_lossy_peer(cx);
+        self.exclude_unsteady_senders(cx, uplink);
     }
 
     /// Updates `passed_over` from the *unsteady* members, which are or recently were absent.
@@ -155,7 +152,7 @@ impl Incidents {
     /// While this node's uplink loses packets, unsteady members are not chosen to send alerts. Such
     /// a member may look alive while its report that it cannot reach a sink gets lost. It would
     /// then stay responsible for that sink, even if only this node can reach the sink.
-    fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink) {
+    fn exclude_unsteady_senders(&mut self, cx: &Context<'_>, uplink: &Uplink) {
         let unsteady = cx.continuity.unsteady().map(|peer| &peer.name);
         let passed_over = if uplink.loses_packets(cx.now) {
             unsteady.cloned().collect()
@@ -180,17 +177,18 @@ impl Incidents {
         // A suspect raises no alert, but is tracked as an unconfirmed absence.
         let suspects = attendance.suspects.iter().cloned();
         let mut absent: BTreeMap<_, _> = suspects.map(|name| (name, Why::SUSPECTED)).collect();
-        let mut add = |name: &Arc<str>, text: &str, zone: Option<&Arc<str>>| {
+        let mut add = |name: &Arc<str>, text: &str, lost_zone: Option<&Arc<str>>| {
             let text = Some(text.into());
-            let zone = zone.cloned();
-            absent.insert(Arc::clone(name), Why { text, zone });
+            let lost_zone = lost_zone.cloned();
+            absent.insert(Arc::clone(name), Why { text, lost_zone });
         };
 
         // A node that is late or isolated counts as absent only if a second node is alive. A lone
         // node raises alerts about its targets' gaps instead.
-        let is_alive_and_not_alone = |name: &&Arc<str>| {
-            cluster.members().living(name).is_some() && cluster.living_in(None) > 1
-        };
+        let in_any_zone = None;
+        let has_live_peer = || cluster.living_in(in_any_zone) > 1;
+        let is_alive_and_not_alone =
+            |name: &&Arc<str>| cluster.members().living(name).is_some() && has_live_peer();
         for name in attendance.late.iter().filter(is_alive_and_not_alone) {
             add(name, "the node's checks are overdue", None);
         }
@@ -199,12 +197,12 @@ impl Incidents {
             add(name, why, None);
         }
 
-        // Add the dead members, including those that `membership` has forgotten, and the lost
-        // zones.
+        // Add the members that are dropped, dead or unseen, and the lost zones.
         for name in &self.dropped {
             add(name, SILENT, None);
         }
         for (name, zone) in cluster.members().missing() {
+            // If the member's whole zone is lost, the zone's alert suppresses the member's.
             let lost_zone = zone.filter(|zone| lost_zones.contains_key(*zone));
             add(name, SILENT, lost_zone);
         }
@@ -326,6 +324,28 @@ impl Incidents {
     }
 }
 
+/// Whether this process started less than [`RESTART`] ago.
+fn has_just_started(cx: &Context<'_>) -> bool {
+    cx.now.since(cx.members().began()) < RESTART
+}
+
+/// Whether this node knows too little to be sure that the node or zone `name` is back.
+fn may_only_seem_back(cx: &Context<'_>, verdicts: &Verdicts, name: &str) -> bool {
+    // If this process has just stalled, a member may only seem alive because the news of its death
+    // has not arrived yet.
+    let stalled_at = cx.continuity.stalled();
+    let has_just_stalled = stalled_at.is_some_and(|at| cx.now.since(at) < RESTART);
+    if has_just_stalled {
+        return true;
+    }
+
+    // The incident may be about a node that is alive but late. After a start, this node cannot tell
+    // that until it has evaluated a watermark of the node. Ending the incident now could send a
+    // false recovery.
+    let member = cx.members().living(name);
+    has_just_started(cx) && member.is_some_and(|node| lacks_watermark(cx, verdicts, node))
+}
+
 /// Whether a peer seems to be behind a lossy link: it is or recently was absent, yet packets from
 /// it still arrive. A peer that has just restarted looks the same, and so counts too.
 fn has_lossy_peer(cx: &Context<'_>) -> bool {
@@ -351,7 +371,7 @@ fn lacks_watermark(cx: &Context<'_>, verdicts: &Verdicts, node: NodeId) -> bool 
 }
 
 /// Whether a peer remembers a member that this node does not know.
-pub(super) fn is_remembered(cx: &Context<'_>, name: &str) -> bool {
+pub(super) fn is_remembered_by_peer(cx: &Context<'_>, name: &str) -> bool {
     !remembered_by(cx, name).is_empty()
 }
 

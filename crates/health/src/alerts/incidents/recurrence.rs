@@ -102,7 +102,8 @@ impl Recurrences {
 /// The state of a warning after a check.
 #[derive(Clone, Copy, Debug)]
 enum Next {
-    /// The warning is recurring. `clean_checks` is `None` if this check has broken their run.
+    /// The warning is recurring. `clean_checks` is `None` if no run of them has begun, or if
+    /// this check has broken it.
     Recurring { clean_checks: Option<u8> },
     /// The check would end the warning, but it is recurring and needs more clean checks.
     KeptOpen { clean_checks: u8 },
@@ -113,26 +114,32 @@ enum Next {
 }
 
 impl Next {
-    /// The next state of a recurring warning that has had `clean_checks` in a row before this one.
+    /// The next state of a recurring warning that has had `clean_before` clean checks in a row
+    /// before this one. `None` counts as zero.
     fn while_recurring(
         change: Change,
-        clean_checks: Option<u8>,
+        clean_before: Option<u8>,
         is_conclusive: bool,
         is_clean: bool,
     ) -> Self {
-        // The length of the run if this check continues it. An inconclusive check neither adds to
-        // the run nor breaks it.
-        let clean_checks = clean_checks.unwrap_or(0) + u8::from(is_conclusive);
+        // An inconclusive check neither adds to the run of clean checks nor breaks it.
+        let continues_run = is_clean || !is_conclusive;
+        let run_if_continued = clean_before.unwrap_or(0) + u8::from(is_conclusive);
         match change {
-            Change::Ends if is_clean && clean_checks < RECURRENCE_CHECKS => {
-                Self::KeptOpen { clean_checks }
-            }
-            Change::Ends => Self::after_end(is_clean),
+            // A changed setting has ended the warning, which takes effect at once.
+            Change::Ends if !is_clean => Self::Ordinary,
+            // There have been too few clean checks so far.
+            Change::Ends if run_if_continued < RECURRENCE_CHECKS => Self::KeptOpen {
+                clean_checks: run_if_continued,
+            },
+            Change::Ends => Self::RecentlyEnded { checks_since: 0 },
             // A clean check can leave the warning unchanged. For example, it takes several fast
             // checks to end a latency warning.
-            Change::Neither if is_clean || !is_conclusive => Self::Recurring {
-                clean_checks: Some(clean_checks.min(RECURRENCE_CHECKS)),
+            Change::Neither if continues_run => Self::Recurring {
+                // Stop counting at the limit, so that the count cannot overflow.
+                clean_checks: Some(run_if_continued.min(RECURRENCE_CHECKS)),
             },
+            // The check was not clean or has found a new warning, so the run starts over.
             Change::Neither | Change::Begins => Self::Recurring { clean_checks: None },
         }
     }
@@ -145,14 +152,21 @@ impl Next {
         is_conclusive: bool,
         is_clean: bool,
     ) -> Self {
+        // Count this check, unless it was inconclusive.
         let checks_since_end = checks_since_end.map(|checks| checks + u8::from(is_conclusive));
-        match (change, checks_since_end) {
-            (Change::Ends, _) => Self::after_end(is_clean),
-            (Change::Begins, Some(_)) => Self::Recurring { clean_checks: None },
-            (Change::Neither, Some(checks_since)) if checks_since < RECURRENCE_CHECKS => {
-                Self::RecentlyEnded { checks_since }
-            }
-            (Change::Begins | Change::Neither, _) => Self::Ordinary,
+        let has_ended_recently = checks_since_end.is_some();
+        match change {
+            Change::Ends => Self::after_end(is_clean),
+            // It is back soon after its end, so it is recurring. It has had no clean check yet.
+            Change::Begins if has_ended_recently => Self::Recurring { clean_checks: None },
+            Change::Begins => Self::Ordinary,
+            // Keep counting until the end is no longer recent.
+            Change::Neither => match checks_since_end {
+                Some(checks_since) if checks_since < RECURRENCE_CHECKS => {
+                    Self::RecentlyEnded { checks_since }
+                }
+                _ => Self::Ordinary,
+            },
         }
     }
 

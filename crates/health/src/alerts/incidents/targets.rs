@@ -25,10 +25,10 @@
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, Wall};
-use model::{InconclusiveReason, Onset, Reason, State, split_zone};
+use model::{InconclusiveReason, Onset, Reason, State, Transition, split_zone};
 
 use super::absences::name_in_id;
-use super::condition::{Condition, Facts, Gap, Outage, Watch, condition};
+use super::condition::{Condition, Facts, Gap, OutageFacts, Watch, decide_condition};
 use super::gaps::{unseen_member_key, zone_loss_key};
 use super::{Effect, Incidents};
 use crate::alerts::{self, Absences, Key, Subject, after};
@@ -40,6 +40,17 @@ use crate::verdicts::{Cause, Verdicts};
 
 /// The least time between two examinations of a target whose owner's report is awaited.
 const REEXAMINE_MIN: Duration = OLD_NEWS.checked_div(2).unwrap();
+
+/// What the examination of a target has found.
+#[derive(Debug)]
+struct Examination {
+    facts: Facts,
+    condition: Condition,
+    /// Why the target cannot be checked, if it cannot.
+    gap_cause: Option<Cause>,
+    /// The start of the gap that was an incident before this examination, if there was one.
+    previous_gap_start: Option<Wall>,
+}
 
 /// A failure in one of a target's zones that the target's owner has yet to report.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +74,15 @@ impl AwaitedReport {
         let is_overdue = self.waited >= self.limit;
         let keeps_gap_open = is_gap_open && self.is_failure_current;
         is_overdue && (self.is_owner_flapping || keeps_gap_open)
+    }
+
+    /// Counts the wait for the report as time without a result, so that the alert about a gap with
+    /// this `cause` is sent that much sooner.
+    fn backdate(&self, cause: Cause) -> Cause {
+        Cause {
+            without_result_for: self.waited.max(cause.without_result_for),
+            ..cause
+        }
     }
 }
 
@@ -189,13 +209,15 @@ impl Incidents {
         }
     }
 
-    /// After a partition, schedules early checks of the down targets that this node checks, unless
-    /// all sinks know of their outages. The node that notifies the sinks waits only [`CONFIRM_MAX`]
-    /// for a check to confirm an outage. That wait may end before the next regular check.
+    /// Schedules an early check of each down target that this node checks and that some sink has
+    /// not been told about. Call it when a node returns, which may be the end of a partition.
+    ///
+    /// The status may be outdated then, so the alert waits for a check to confirm the outage. It
+    /// waits only [`CONFIRM_MAX`], and the next regular check may come later than that.
     pub(super) fn schedule_early_checks(&mut self, cx: &Context<'_>) {
         for (slot, active) in cx.active.iter() {
-            // Any role counts, not only that of the owner. A target that is being handed to a node
-            // that has just rejoined comes back here if that node cannot check it.
+            // Include the targets that this node checks without owning them. Their new owner may
+            // have just rejoined, and passes them back to this node if it cannot check them.
             let is_checked_here = active.role != Role::None;
             let is_down = active.counters.state == State::Down;
             if !(is_checked_here && is_down) {
@@ -204,11 +226,15 @@ impl Incidents {
 
             // The alerts about a per-zone check are those of its target.
             let (target, _) = split_zone(cx.row(slot).name());
-            let all_sinks_know = self.alerts.has_outage_by_sink(target).all(|knows| knows);
-            if !all_sinks_know {
+            if !self.do_all_sinks_know_outage(target) {
                 self.early_checks.entry(slot).or_insert(cx.now);
             }
         }
+    }
+
+    /// Whether every sink is known to have received an alert about the outage of `target`.
+    fn do_all_sinks_know_outage(&self, target: &str) -> bool {
+        self.alerts.has_outage_by_sink(target).all(|knows| knows)
     }
 
     /// Makes all outages wait for a new check after a long stall, because they may have ended
@@ -254,7 +280,9 @@ impl Incidents {
 
             // A hold makes the incident pending until the target fails again, for example after a
             // maintenance window has ended.
-            let subject = self.holds.mark_held_incidents(cx, verdicts, slot, subject);
+            let subject = self
+                .holds
+                .track_gap_and_apply_holds(cx, verdicts, slot, subject);
             if self.has_sinks {
                 let name = Arc::clone(&subject.name);
                 self.handle(cx, alerts::Input::Subject(name, Some(Arc::new(subject))));
@@ -289,24 +317,20 @@ impl Incidents {
     /// in one of its zones, while its owner has not reported that yet. An owner behind a lossy link
     /// may never do so, and nobody would be alerted. So an overdue report can itself be a gap, and
     /// the time spent waiting for it counts towards the delay of the gap's alert.
-    fn update_gap_cause(
+    fn find_gap_cause_and_set_report_timer(
         &mut self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
         slot: Slot,
     ) -> Option<Cause> {
+        // The timer is set again below if the report is still awaited.
         self.reports_due.remove(&slot);
-        let cause = verdicts.gap_cause(cx, slot);
+        let known_cause = verdicts.gap_cause(cx, slot);
         let Some(report) = self.awaited_report(cx, verdicts, slot) else {
-            return cause;
-        };
-
-        let with_time_waited = |cause: Cause| Cause {
-            without_result_for: report.waited.max(cause.without_result_for),
-            ..cause
+            return known_cause;
         };
         if report.counts_as_gap(self.gaps.is_open(slot)) {
-            return Some(with_time_waited(Cause::silent_owner()));
+            return Some(report.backdate(Cause::silent_owner()));
         }
 
         // Examine the target again when the report is overdue.
@@ -314,11 +338,12 @@ impl Incidents {
         self.reports_due
             .insert(slot, cx.now + wait.max(REEXAMINE_MIN));
 
-        // The wait for the report of an outdated failure must not hasten the gap's alert.
+        // If the target has a gap for another cause, the wait counts towards that gap too, but only
+        // if a recent check shows the failure. A zone that was absent may show one that is over.
         if report.is_failure_current {
-            cause.map(with_time_waited)
+            known_cause.map(|cause| report.backdate(cause))
         } else {
-            cause
+            known_cause
         }
     }
 
@@ -352,29 +377,35 @@ impl Incidents {
         pauses: &Pauses,
         slot: Slot,
     ) -> Option<Subject> {
-        let cause = self
-            .update_gap_cause(cx, verdicts, slot)
-            .filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
+        let mut gap_cause = self.find_gap_cause_and_set_report_timer(cx, verdicts, slot);
+        if Defect::GapsAreSilent.is_in(cx.defect) {
+            gap_cause = None;
+        }
         // Read this before `update_gap` can close the gap. If the target has proved to be down, the
         // outage takes over the gap's start.
-        let gap_began = self.gaps.incident_start(slot);
+        let previous_gap_start = self.gaps.incident_start(slot);
         // Take the watch out. `update_condition` puts the next one in, if one is still needed.
-        let watch = self.watches.remove(&slot).unwrap_or_default();
+        let previous_watch = self.watches.remove(&slot).unwrap_or_default();
 
         let row = cx.unmasked_row(slot);
         // A target that has no verdict yet, no alert and no gap cannot have an incident.
-        let has_never_changed = row.transition() == 0;
-        if has_never_changed && !self.alerts.is_tracked(row.name()) && cause.is_none() {
+        let has_no_verdict_yet = row.transition() == 0;
+        if has_no_verdict_yet && !self.alerts.is_tracked(row.name()) && gap_cause.is_none() {
             self.gaps.close(slot);
             return None;
         }
 
         let row = row.open();
-        // The other facts decide whether the gap may close, so the gap comes last.
-        let facts = self.collect_facts(cx, verdicts, slot, &row, cause.as_ref(), watch);
-        let gap = self.update_gap(cx, slot, &row, cause.as_ref(), &facts);
-        let facts = Facts { gap, ..facts };
-        let condition = self.update_condition(slot, &facts, watch, cx.now);
+        let facts = self.collect_facts_and_update_gap(
+            cx,
+            verdicts,
+            slot,
+            &row,
+            gap_cause.as_ref(),
+            previous_watch,
+        );
+        let condition = self.update_condition(slot, &facts, previous_watch, cx.now);
+        self.forget_zone_change_once_recovered(slot, condition, &facts);
 
         let mut subject = self.describe(cx, pauses, &row);
         // The alert waits while a dependency is being checked, which may turn out to be the cause.
@@ -383,61 +414,110 @@ impl Incidents {
             self.waiting_dependents.insert(slot);
         }
 
-        // Sinks get neither an alert nor a recovery for a pending incident.
-        let is_pending = match condition {
-            Condition::Clear | Condition::StillDown(..) => false,
-            Condition::Outage | Condition::Gap(_) => subject.awaits_check,
-            Condition::PendingOutage | Condition::PendingGap(_) | Condition::AwaitingResult => true,
+        let examination = Examination {
+            facts,
+            condition,
+            gap_cause,
+            previous_gap_start,
         };
+        Some(self.with_incident(cx, slot, &row, subject, examination))
+    }
+
+    /// Gives `subject` the incident that the target's condition calls for, if any, and marks it as
+    /// pending if it lacks evidence.
+    fn with_incident(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        row: &OpenRow,
+        subject: Subject,
+        examination: Examination,
+    ) -> Subject {
+        let Examination {
+            facts,
+            condition,
+            gap_cause,
+            previous_gap_start,
+        } = examination;
+        let is_pending = condition.is_pending(subject.awaits_check);
         // A target can still await a result after the cause of its gap has gone.
-        let cause = cause.unwrap_or_else(|| fallback_cause(&facts));
+        let cause_to_show = gap_cause.unwrap_or_else(|| fallback_cause(&facts));
+
         let subject = match condition {
             Condition::Clear => subject,
             Condition::StillDown(began, reason) => subject.still_down(began, reason),
             Condition::Outage | Condition::PendingOutage => {
                 // If a gap or the loss of the zone preceded the outage, both form one incident with
                 // the earlier start. Otherwise, a sink's delay (`after`) would begin again.
-                let earlier_start = gap_began
+                let earlier_start = previous_gap_start
                     .or(self.alerts.known_outage_start(row.name()))
-                    .or(self.preceding_zone_loss(cx, slot, &row));
+                    .or(self.preceding_zone_loss(cx, slot, row));
                 subject.continuing(earlier_start)
             }
             Condition::Gap(opened) | Condition::PendingGap(opened) => {
                 let since = gap_start(&facts, opened);
-                self.with_lasting_gap(cx, slot, &row, subject, since, cause)
+                self.with_gap_and_onset(cx, slot, row, subject, since, cause_to_show)
             }
-            // Show a pending gap, so that sinks get no recovery yet.
-            Condition::AwaitingResult => with_gap_incident(subject, &row, cx.wall(), cause, &[]),
+            // Sinks know of an incident that only a result may end. Keep it open as a gap, which is
+            // marked as pending below, so that they get no recovery yet.
+            Condition::AwaitingResult => {
+                let no_lost_zones = &[];
+                with_gap_incident(subject, row, cx.wall(), cause_to_show, no_lost_zones)
+            }
         };
-        Some(if is_pending {
+        if is_pending {
             subject.pending()
         } else {
             subject
-        })
+        }
     }
 
-    /// Decides a target's condition, and stores its next watch, if it needs one. `watch` is the
-    /// previous one, which the caller has taken out of `watches`. Once the target's incident is
-    /// over, also forgets that its zones were changed during it.
+    /// Collects the facts about a target, and opens or closes its gap according to them. The result
+    /// includes the new state of the gap.
+    fn collect_facts_and_update_gap(
+        &mut self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        row: &OpenRow,
+        gap_cause: Option<&Cause>,
+        previous_watch: Watch,
+    ) -> Facts {
+        let mut facts = self.collect_facts(cx, verdicts, slot, row, gap_cause, previous_watch);
+        // The other facts decide whether the gap may close, so the gap comes last.
+        facts.gap = self.update_gap(cx, slot, row, gap_cause, &facts);
+        facts
+    }
+
+    /// Decides a target's condition, and stores its next watch, if it needs one. The caller has
+    /// taken `previous_watch` out of `watches`.
     fn update_condition(
         &mut self,
         slot: Slot,
         facts: &Facts,
-        watch: Watch,
+        previous_watch: Watch,
         now: Time,
     ) -> Condition {
-        let (condition, next_watch) = condition(facts, watch, now);
+        let (condition, next_watch) = decide_condition(facts, previous_watch, now);
         if let Some(next_watch) = next_watch {
             self.watches.insert(slot, next_watch);
         }
-
-        // A clear target's incident lasts until the sinks that were notified have its recovery.
-        let is_recovery_owed = facts.notified_start.is_some();
-        let is_incident_over = condition == Condition::Clear && !is_recovery_owed;
-        if is_incident_over {
-            self.relocated.remove(&slot);
-        }
         condition
+    }
+
+    /// Forgets that an operator changed a target's zones during an outage. That note keeps a
+    /// failing zone from prolonging the outage, so it is needed until the target has no incident
+    /// and no sink is owed a recovery.
+    fn forget_zone_change_once_recovered(
+        &mut self,
+        slot: Slot,
+        condition: Condition,
+        facts: &Facts,
+    ) {
+        let is_recovery_owed = facts.notified_start.is_some();
+        if condition == Condition::Clear && !is_recovery_owed {
+            self.zones_changed_in_outage.remove(&slot);
+        }
     }
 
     /// Describes a target by its row, its warnings and its pause, regardless of its [`Condition`].
@@ -460,9 +540,10 @@ impl Incidents {
         subject
     }
 
-    /// Gives a subject the incident of a gap that has lasted `since` this time, and an *onset*: the
-    /// interval in which the trouble began. It is used to group the alerts that may have one cause.
-    fn with_lasting_gap(
+    /// Adds a gap that began at `since` to a subject, as an incident. Also sets the subject's
+    /// *onset*, the interval in which the trouble began, by which alerts that may have one cause
+    /// are grouped.
+    fn with_gap_and_onset(
         &self,
         cx: &Context<'_>,
         slot: Slot,
@@ -473,57 +554,52 @@ impl Incidents {
     ) -> Subject {
         // The target may have been without a result even before the gap opened.
         let first_missing_result = self.findings.backdated_start(slot, since);
-        // `falls_in` is the longest time from one result to the next: about an interval and a
-        // timeout.
-        subject.onset = Some(gap_onset(first_missing_result, subject.falls_in));
+        // The last result came at most this long before the first missing one.
+        let result_interval_max = subject.falls_in;
+        subject.onset = Some(gap_onset(first_missing_result, result_interval_max));
 
         // If the gap is due to lost zones, make the target depend on them. A sink then gets one
         // alert per zone instead of one per target.
-        let lost_zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
-        let lost_zones = lost_zones.map_or(&[][..], |zones| zones);
+        let lost_zones: &[Arc<str>] = match cx.zones_of(slot) {
+            Some(zones) if cause.is_no_live_node() => zones,
+            _ => &[],
+        };
         with_gap_incident(subject, row, since, cause, lost_zones)
     }
 
     /// Collects what `condition.rs` needs to know about a target. [`Facts::gap`] is left for the
-    /// caller to fill in. `cause` is set if the target cannot be checked, and `watch` is from its
-    /// last examination.
+    /// caller to fill in. `gap_cause` is set if the target cannot be checked.
     fn collect_facts(
         &self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
         slot: Slot,
         row: &OpenRow,
-        cause: Option<&Cause>,
-        watch: Watch,
+        gap_cause: Option<&Cause>,
+        previous_watch: Watch,
     ) -> Facts {
         let outage = row
             .is_outage()
-            .then(|| self.outage_facts(cx, verdicts, slot, row, cause));
-
-        // Only a check that has run since this node learned of an outage confirms it. The watch has
-        // that time, and without a watch it is now. For a target without an outage, any recent
-        // check will do.
-        let learned_at = outage
-            .is_some()
-            .then(|| watch.needs_check_since().unwrap_or(cx.now));
-        let has_result = cause.is_none() && verdicts.has_result(cx, slot, learned_at);
-        // A paused target gets no checks, so there is none to wait for.
-        let is_confirmed = has_result
-            || cx.row(slot).is_paused()
-            || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
+            .then(|| self.outage_facts(cx, verdicts, slot, row, gap_cause));
+        let is_confirmed = is_status_confirmed(
+            cx,
+            verdicts,
+            slot,
+            outage.is_some(),
+            gap_cause,
+            previous_watch,
+        );
 
         let notified_start = self.alerts.notified_outage_start(row.name());
-        // A target that is checked from each zone can turn `up` merely because healthy zones have
-        // come back online. A zone that still fails therefore keeps a notified outage open, unless
-        // an operator has since changed the target's zones or paused it.
-        let zones_can_prolong = !self.relocated.contains(&slot) && !row.is_paused();
-        let lasting_failure = match notified_start {
-            Some(began) if zones_can_prolong => verdicts.lasting_failure(cx, slot, began),
-            _ => None,
-        };
+        let lasting_failure = notified_start
+            .and_then(|began| self.failure_that_prolongs_outage(cx, verdicts, slot, row, began));
+        // If a result or a pause has changed the state since, the notified alert is about an
+        // earlier incident.
+        let has_changed_since_notified =
+            notified_start.is_some_and(|began| began < last_incident_boundary(row));
 
-        // Packet loss matters only if the gap that the state machine has for this target is due to
-        // the uplink. A single result may then be luck.
+        // After a gap that the uplink has caused, one result on a link that still loses packets may
+        // be luck, and must not end the gap's incident.
         let is_lossy =
             verdicts.uplink().loses_packets(cx.now) && self.alerts.lacks_uplink(row.name());
 
@@ -535,54 +611,76 @@ impl Incidents {
             gap: Gap::None,
             is_confirmed,
             notified_start,
-            has_changed_since_notified: notified_start
-                .is_some_and(|began| began < last_incident_boundary(row)),
+            has_changed_since_notified,
             lasting_failure,
             is_lossy,
         }
     }
 
+    /// The failure in one of a target's zones that keeps open the notified outage that `began` at
+    /// this time. A target that is checked from each zone can turn `up` merely because healthy
+    /// zones have come back online, so a zone that still fails prolongs the outage. That does not
+    /// apply if an operator has since changed the target's zones or paused it.
+    fn failure_that_prolongs_outage(
+        &self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        row: &OpenRow,
+        began: Wall,
+    ) -> Option<Reason> {
+        if self.zones_changed_in_outage.contains(&slot) || row.is_paused() {
+            return None;
+        }
+        verdicts.lasting_failure(cx, slot, began)
+    }
+
     /// Collects the facts from which `condition.rs` decides whether the outage in a target's row
-    /// may be over, and so must wait for another check.
+    /// may be over, and so must wait for another check. `gap_cause` is why the target could not be
+    /// checked, if it could not.
     fn outage_facts(
         &self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
         slot: Slot,
         row: &OpenRow,
-        cause: Option<&Cause>,
-    ) -> Outage {
+        gap_cause: Option<&Cause>,
+    ) -> OutageFacts {
         // Measure the age from the outage's start, not from its verdict, because a partition can
         // delay the verdict.
         let began = alerts::outage(&row.status).map_or(row.status.since, |outage| outage.began);
         let wall = cx.wall();
-        let began_long_ago = after(began, OLD_NEWS) < wall;
+        let outdated_at = after(began, OLD_NEWS);
+        let began_long_ago = outdated_at < wall;
         let is_from_wrong_clock = began > after(wall, CLOCK_AHEAD);
 
-        // The last check lacked the uplink, which has returned since.
-        let is_reconnected = cause.is_some_and(Cause::is_lost_path) && !verdicts.uplink().is_lost();
+        // The target could not be checked because this node had lost its network, which is back.
+        let is_reconnected =
+            gap_cause.is_some_and(Cause::is_lost_path) && !verdicts.uplink().is_lost();
 
         // The state machine treats a gap as a kind of outage, so exclude that.
-        let is_known = self.alerts.has_outage(row.name()) && !self.alerts.has_gap(row.name());
+        let is_known_to_alerts =
+            self.alerts.has_outage(row.name()) && !self.alerts.has_gap(row.name());
 
-        // The owner's checks keep the status up to date. If it was disconnected, even a known
-        // outage may have ended unnoticed.
+        // The owner's checks keep the status up to date. If this node is the owner and was
+        // disconnected, the target may have recovered unnoticed, so even a known outage is as
+        // doubtful as a new one.
         let may_have_missed_recovery = is_reconnected && cx.owns(slot);
 
         let active = &cx.active[slot.index()];
         let is_checked_here = active.role != Role::None;
-        let has_last_check_passed = active.counters.successes > 0;
-        Outage {
+        let last_check_passed = active.counters.successes > 0;
+        OutageFacts {
             may_be_outdated: began_long_ago || is_from_wrong_clock,
-            is_news: !is_known || may_have_missed_recovery,
+            is_newly_learned: !is_known_to_alerts || may_have_missed_recovery,
             is_reconnected,
-            has_passed: is_checked_here.then_some(has_last_check_passed),
+            last_check_passed: is_checked_here.then_some(last_check_passed),
         }
     }
 
     /// Opens or keeps a target's gap if there is a `cause` for one, and records for the journal
-    /// when the target first had no result. Without a cause, closes the gap once the target has a
-    /// result or an outage. Returns the state of the gap.
+    /// when the target first had no result. Without a cause, closes the gap if it can. Returns the
+    /// state of the gap.
     fn update_gap(
         &mut self,
         cx: &Context<'_>,
@@ -592,40 +690,55 @@ impl Incidents {
         facts: &Facts,
     ) -> Gap {
         let Some(cause) = cause else {
-            let has_recent_result = facts.is_confirmed;
-            let awaits_result = !has_recent_result && facts.outage.is_none();
-            if self.gaps.is_open(slot) && awaits_result {
-                return Gap::Ending;
-            }
-            self.gaps.close(slot);
-            return Gap::None;
+            return self.close_gap_if_answered(slot, facts);
         };
 
+        // Neither the journal's start of the gap nor its own may reach into an earlier incident.
         let wall = cx.wall();
         let boundary = last_incident_boundary(row);
         self.findings
-            .record_start(slot, wall, boundary, cause.without_result_for);
+            .record_without_result_since(slot, wall, boundary, cause.without_result_for);
+        let earliest_start = earliest_gap_start(cx, slot, boundary, wall);
 
-        // A new gap may take over the start of one from before this node's restart, but none before
-        // `earliest_start`. A result ends a gap, so the start cannot precede the last one that
-        // changed the status. If this node has had a result itself, the gap can only start now.
-        let has_had_result_here = cx.active[slot.index()].passed_or_settled.get().is_some();
-        let earliest_start = if has_had_result_here { wall } else { boundary };
-        let incident_start =
+        let start_if_incident =
             self.gaps
                 .open_or_update(cx.now, wall, slot, earliest_start, &row.definition, cause);
-
-        // A gap keeps a cause until the next check, even if the uplink or the zone has returned.
-        // That check may end the gap, so the alert waits for it.
-        let uplink_returned = cx.continuity.reconnected().filter(|_| cause.is_lost_path());
-        let zone_returned = self.gaps.zone_returned_at(slot);
-        match incident_start {
+        match start_if_incident {
             Some(since) => Gap::Lasting {
                 since,
-                returned_at: uplink_returned.max(zone_returned),
+                returned_at: self.uplink_or_zone_returned_at(cx, slot, cause),
             },
             None => Gap::Young,
         }
+    }
+
+    /// Closes any gap of a target that has no cause for one, unless the target has neither a recent
+    /// result, a pause nor an outage yet. Returns the state of the gap.
+    fn close_gap_if_answered(&mut self, slot: Slot, facts: &Facts) -> Gap {
+        let is_answered = facts.is_confirmed || facts.outage.is_some();
+        if self.gaps.is_open(slot) && !is_answered {
+            return Gap::Ending;
+        }
+        self.gaps.close(slot);
+        Gap::None
+    }
+
+    /// When the lost uplink or zone that caused a target's gap returned, if it has. The gap keeps a
+    /// `cause` until the next check. That check may end the gap, so the alert waits for it.
+    fn uplink_or_zone_returned_at(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        cause: &Cause,
+    ) -> Option<Time> {
+        let uplink_returned = if cause.is_lost_path() {
+            cx.continuity.reconnected()
+        } else {
+            None
+        };
+        let zone_returned = self.gaps.zone_returned_at(slot);
+        // Take the later time if there are two, or else the one that there is.
+        uplink_returned.max(zone_returned)
     }
 
     /// When this node's zone was lost, if the target's outage directly follows that loss. That is
@@ -638,6 +751,32 @@ impl Incidents {
             && cx.now.since(cx.members().began()) < row.definition.verdict_time() + CONFIRM_MAX;
         self.zone_lost_at.filter(|_| follows_zone_loss)
     }
+}
+
+/// Whether a recent check supports a target's status, or none can be expected because the target is
+/// paused.
+fn is_status_confirmed(
+    cx: &Context<'_>,
+    verdicts: &Verdicts,
+    slot: Slot,
+    has_outage: bool,
+    gap_cause: Option<&Cause>,
+    watch: Watch,
+) -> bool {
+    // Only a check that has run since this node learned of an outage confirms it. A running wait
+    // has that time, and otherwise it is now. Without an outage, any recent check will do.
+    let needs_check_since = has_outage.then(|| watch.needs_check_since().unwrap_or(cx.now));
+    let has_result = gap_cause.is_none() && verdicts.has_result(cx, slot, needs_check_since);
+    has_result || cx.row(slot).is_paused() || Defect::IncidentsNeedNoEvidence.is_in(cx.defect)
+}
+
+/// How far a new gap may be dated back if it continues a gap from before this node's restart. A
+/// result ends a gap, so if this node has had one for the target, the gap starts now, at `wall`.
+/// Otherwise, it may reach back to the target's [`last_incident_boundary`].
+fn earliest_gap_start(cx: &Context<'_>, slot: Slot, boundary: Wall, wall: Wall) -> Wall {
+    let last_settled_check = cx.active[slot.index()].passed_or_settled.get();
+    let has_had_result_here = last_settled_check.is_some();
+    if has_had_result_here { wall } else { boundary }
 }
 
 /// The target to examine when the row in `slot` has changed, or `None` if it has been removed. A
@@ -710,8 +849,9 @@ fn gap_onset(start: Wall, between_checks: Duration) -> Onset {
 /// The time that separates a target's current gap from its earlier incidents. The gap cannot have
 /// begun before it, and an alert with an earlier start is about another incident.
 ///
-/// Usually that is when a result or a pause last changed the target's state. For a permanent gap,
-/// it is the last recovery. It is the earliest possible time if no such change is known.
+/// Usually that is the last change of state that a result or a pause caused. For a permanent gap,
+/// it is the last recovery. If the target is `unknown` and has no such change, there is no
+/// boundary, and this returns `Wall(i64::MIN)`.
 fn last_incident_boundary(row: &OpenRow) -> Wall {
     // A permanent gap has a cause that lasts until the config changes, such as a denied address. If
     // it has interrupted an outage, nothing has recovered, so the two count as one incident.
@@ -719,15 +859,18 @@ fn last_incident_boundary(row: &OpenRow) -> Wall {
         return row.status.last_recovery();
     }
 
-    let last_by_result_or_pause = row.status.recent.iter().rfind(|change| {
-        // Neither a result nor a pause causes a change to `unknown` without a reason.
-        let is_unexplained_unknown = change.to == State::Unknown && change.reason == Reason::None;
-        !is_unexplained_unknown
-    });
-    match last_by_result_or_pause {
+    let mut changes = row.status.recent.iter();
+    match changes.rfind(|change| is_caused_by_result_or_pause(change)) {
         Some(change) => change.at,
         // No result is known, so the gap may have begun at any time.
         None if row.status.state == State::Unknown => Wall(i64::MIN),
+        // The state is known, but `recent` lacks the change that led to it.
         None => row.status.since,
     }
+}
+
+/// Whether a check result or a pause made this change. Only a change to `unknown` that has no
+/// reason comes from neither.
+fn is_caused_by_result_or_pause(change: &Transition) -> bool {
+    change.to != State::Unknown || change.reason != Reason::None
 }

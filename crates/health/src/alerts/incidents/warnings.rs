@@ -63,7 +63,25 @@ struct Streak {
     length: u8,
 }
 
+impl Streak {
+    /// Counts a check, and begins a new streak if it differs from the last.
+    fn extend(&mut self, is_slow: bool) {
+        let length = if is_slow == self.is_slow {
+            self.length.saturating_add(1)
+        } else {
+            1
+        };
+        *self = Self { is_slow, length };
+    }
+}
+
 impl Thresholds {
+    /// A target's latency limit and its streak, or `None` if it has no limit.
+    fn latency_mut(&mut self, slot: Slot) -> Option<(Duration, &mut Streak)> {
+        let threshold = self.0.get_mut(&slot)?;
+        Some((threshold.latency?, &mut threshold.streak))
+    }
+
     /// Forgets the thresholds of the target in `slot`, and records those of its new `definition`.
     /// That is `None` if the target was removed.
     fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
@@ -155,9 +173,9 @@ fn warning_of_topic(
 /// Completes an expiry warning with the name of its certificate or domain. Returns any other
 /// warning unchanged.
 ///
-/// If the `stored` warning is about the same expiry, its name stays until the target's check or
-/// owner changes. Balanced servers can present different certificates with the same expiry, which
-/// would otherwise cause a write in every check.
+/// If the `stored` warning is about the same expiry, its name stays until the target's probe or
+/// owner changes. Servers behind a load balancer can present different certificates with the same
+/// expiry, and the name would otherwise be rewritten after every check.
 fn with_asset_name(
     cx: &Context<'_>,
     probed: &Probed,
@@ -167,25 +185,59 @@ fn with_asset_name(
     let Warning::Expiry(expiry, steps, _) = warning else {
         return warning;
     };
-    let stored_name = stored
+    let name_stored_for_same_expiry = stored
         .filter(|stored| matches!(stored, Warning::Expiry(warned, ..) if *warned == expiry))
         .and_then(Warning::asset_name);
 
-    // The warning may have been kept although this check saw another asset, or none. The name from
-    // the check would then be wrong.
-    let has_seen_asset = probed.expiry.is_some_and(|seen| {
-        // A registry and a registrar may give slightly different dates for the same domain.
-        seen == expiry || is_unrenewed_domain(cx, probed, expiry)
-    });
-    // `had_result` is reset when the target comes to this node, and when its check changes.
-    let is_new_check_or_owner = !cx.active[probed.slot.index()].had_result;
-    let may_rename = stored_name.is_none() || is_new_check_or_owner;
-    let name = if has_seen_asset && may_rename {
+    // `had_result` is reset when the target comes to this node, and when its probe changes.
+    let is_first_result_here = !cx.active[probed.slot.index()].had_result;
+    let may_rename = name_stored_for_same_expiry.is_none() || is_first_result_here;
+
+    // A warning can outlast a check that saw another asset or none. Such a check must not name it.
+    let name = if has_check_seen_same_asset(cx, probed, expiry) && may_rename {
         probed.asset_name.as_ref()
     } else {
-        stored_name
+        name_stored_for_same_expiry
     };
     Warning::Expiry(expiry, steps, name.cloned())
+}
+
+/// Whether a check saw the certificate or domain that expires at `expiry`. A domain also matches
+/// with a slightly different date, because its registry and registrar may disagree.
+fn has_check_seen_same_asset(cx: &Context<'_>, probed: &Probed, expiry: Expiry) -> bool {
+    probed
+        .expiry
+        .is_some_and(|seen| seen == expiry || is_unrenewed_domain(cx, probed, expiry))
+}
+
+/// The expiry that a check has found. For a domain that has not been renewed, this is the date in
+/// the `stored` warning, because registry and registrar may date one term slightly differently,
+/// which must not look like a new expiry.
+fn effective_expiry(cx: &Context<'_>, probed: &Probed, stored: Option<&Warning>) -> Option<Expiry> {
+    match stored {
+        Some(&Warning::Expiry(warned_expiry, ..))
+            if is_unrenewed_domain(cx, probed, warned_expiry) =>
+        {
+            Some(warned_expiry)
+        }
+        _ => probed.expiry,
+    }
+}
+
+/// Selects the warnings about expiry and latency, in this order, from a target's `stored` ones.
+fn stored_topic_warnings(
+    cx: &Context<'_>,
+    slot: Slot,
+    stored: &[Warning],
+    is_first_check: bool,
+) -> (TopicWarning, TopicWarning) {
+    if Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check {
+        return (TopicWarning::default(), TopicWarning::default());
+    }
+    (
+        warning_of_topic(cx, slot, Topic::Expiry, stored),
+        warning_of_topic(cx, slot, Topic::Latency, stored),
+    )
 }
 
 impl Incidents {
@@ -210,32 +262,38 @@ impl Incidents {
             self.recurrences.forget(slot);
         }
 
-        let stored = self.warnings.get(cx.row(slot).name()).cloned();
-        let stored = stored.as_deref().unwrap_or_default();
-        let forgets_stored = Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check;
-        let (stored_expiry, stored_latency) = if forgets_stored {
-            (TopicWarning::default(), TopicWarning::default())
-        } else {
-            (
-                warning_of_topic(cx, slot, Topic::Expiry, stored),
-                warning_of_topic(cx, slot, Topic::Latency, stored),
-            )
-        };
+        let entry = self.warnings.get(cx.row(slot).name()).cloned();
+        let stored = entry.as_deref().unwrap_or_default();
+        let (stored_expiry, stored_latency) =
+            stored_topic_warnings(cx, slot, stored, is_first_check);
 
         let expiry = self.next_expiry_warning(cx, probed, &stored_expiry);
         let latency = self.next_latency_warning(cx, probed, &stored_latency);
-        let container = probed.container.as_deref();
         let mut warnings = Vec::from_iter(expiry.warning.into_iter().chain(latency.warning));
+        // `containers.rs` derives the warnings about the container. They share the store entry.
+        let container = probed.container.as_deref();
         warnings.extend(containers::warnings(container, stored, cx.wall()));
 
-        let is_stuck = Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
-        if warnings != stored && !is_stuck {
-            let warning_period = self.period_of_expiry_warning(probed, &warnings);
-            let recurring_expiry = expiry.is_recurring.then_some(Topic::Expiry);
-            let recurring_latency = latency.is_recurring.then_some(Topic::Latency);
-            let recurring = recurring_expiry.into_iter().chain(recurring_latency);
-            self.write_warnings(cx, slot, &warnings, warning_period, recurring);
+        let defect_keeps_warnings =
+            Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
+        if warnings == stored || defect_keeps_warnings {
+            return;
         }
+
+        // Store with the warnings what later checks need in order to end them, even on another
+        // node: the warning period, and which topics are recurring.
+        let warning_period = self.period_of_expiry_warning(probed, &warnings);
+        let recurring_topics = [
+            expiry.is_recurring.then_some(Topic::Expiry),
+            latency.is_recurring.then_some(Topic::Latency),
+        ];
+        self.write_warnings(
+            cx,
+            slot,
+            &warnings,
+            warning_period,
+            recurring_topics.into_iter().flatten(),
+        );
     }
 
     /// The warning period that applies to the expiry warning among `warnings`. Zero if there is no
@@ -269,8 +327,9 @@ impl Incidents {
     /// Stores a target's warnings with the warning period and the topics that are recurring.
     /// Deletes the entry if there are no warnings.
     ///
-    /// If a later check finds that the same expiry calls for no warning, the stored period tells it
-    /// whether the period was shortened, or its clock is merely behind.
+    /// The period is stored for an owner that later finds the same expiry to be outside the warning
+    /// period. If the period has changed, that owner ends the warning. If not, its clock is only
+    /// behind the one that raised the warning, and the warning stays.
     fn write_warnings(
         &mut self,
         cx: &mut Context<'_>,
@@ -282,6 +341,7 @@ impl Incidents {
         let mut writer = Writer::new();
         writer.raw(&Warning::encode_all(warnings));
         writer.field_number(WARNING_PERIOD_TAG, micros(warning_period));
+        // An empty field is a flag: its presence marks the topic as recurring.
         for topic in recurring {
             writer.field_bytes(recurring_tag(topic), &[]);
         }
@@ -352,20 +412,18 @@ impl Incidents {
         probed.result == CheckResult::Passed && is_fast
     }
 
-    /// The expiry warning that a check calls for, regardless of recurrence. `None` means no
-    /// warning.
-    ///
-    /// Without a `stored` warning, that is the one for the expiry that the check has seen. A stored
-    /// warning stays, unless the check gives a reason to replace or end it.
+    /// The expiry warning that a target should have after a check, ignoring recurrence: the
+    /// `stored` one if the check gives no reason to change it, or else the one for the expiry that
+    /// the check has found. `None` means no warning.
     fn expiry_warning_by_check(
         &self,
         cx: &Context<'_>,
         probed: &Probed,
         stored: Option<Warning>,
     ) -> Option<Warning> {
-        // The asset has just expired, but the target is not marked as down yet. Keep the stored
-        // warning until it is, because for most sinks the alert about the outage replaces the last
-        // step of the warning.
+        // The asset has just expired, and the target is about to be marked as down. Leave the
+        // warning as it is until then, or most sinks would get an "expired" warning just before the
+        // outage alert that says the same.
         let has_expired = matches!(
             probed.result,
             CheckResult::Failed(Reason::CertExpired | Reason::DomainExpired)
@@ -374,19 +432,10 @@ impl Incidents {
             return stored;
         }
 
-        // Find the expiry that this check has seen, and the warning that it calls for by itself. An
-        // unrenewed domain keeps its stored date, so that a slightly different one is not taken for
-        // a new expiry.
-        let seen_expiry = match stored {
-            Some(Warning::Expiry(warned_expiry, ..))
-                if is_unrenewed_domain(cx, probed, warned_expiry) =>
-            {
-                Some(warned_expiry)
-            }
-            _ => probed.expiry,
-        };
-        let new_warning = seen_expiry.and_then(|expiry| {
-            let period = self.thresholds.warning_period(probed, expiry.of);
+        let found_expiry = effective_expiry(cx, probed, stored.as_ref());
+        let new_warning = found_expiry.and_then(|expiry| {
+            let asset = expiry.of;
+            let period = self.thresholds.warning_period(probed, asset);
             Warning::of_expiry(expiry, cx.wall(), period)
         });
 
@@ -394,7 +443,7 @@ impl Incidents {
             cx,
             probed,
             stored.as_ref(),
-            seen_expiry,
+            found_expiry,
             new_warning.as_ref(),
         ) {
             stored
@@ -403,17 +452,17 @@ impl Incidents {
         }
     }
 
-    /// Whether a `stored` expiry warning stays as it is, after a check that has seen `seen_expiry`
-    /// and by itself calls for `new_warning`. False if there is no stored one.
+    /// Whether a `stored` expiry warning stays as it is, after a check that has found
+    /// `found_expiry` and by itself calls for `new_warning`. False if there is no stored one.
     fn keeps_expiry_warning(
         &self,
         cx: &Context<'_>,
         probed: &Probed,
         stored: Option<&Warning>,
-        seen_expiry: Option<Expiry>,
+        found_expiry: Option<Expiry>,
         new_warning: Option<&Warning>,
     ) -> bool {
-        let Some(&Warning::Expiry(warned_expiry, stored_steps, _)) = stored else {
+        let Some(&Warning::Expiry(warned_expiry, stored_steps_passed, _)) = stored else {
             return false;
         };
 
@@ -423,22 +472,24 @@ impl Incidents {
             return false;
         }
 
-        // The check saw a different expiry, or none. A check that did not pass proves no renewal,
-        // because it may not have reached the old certificate. It counts only if its expiry is
-        // sooner.
-        if seen_expiry != Some(warned_expiry) {
+        // The check found a different expiry, or none. That replaces the warning if the check
+        // passed, or if the new expiry is sooner. Any other check proves no renewal, because it may
+        // not have reached the old certificate.
+        if found_expiry != Some(warned_expiry) {
             let has_passed = probed.result == CheckResult::Passed;
-            let is_sooner = seen_expiry.is_some_and(|seen| seen.at < warned_expiry.at);
-            return !has_passed && !is_sooner;
+            let is_sooner = found_expiry.is_some_and(|seen| seen.at < warned_expiry.at);
+            let replaces_warning = has_passed || is_sooner;
+            return !replaces_warning;
         }
 
         // A warning about the same expiry stays until it reaches a further step.
-        if let Some(&Warning::Expiry(_, new_steps, _)) = new_warning {
-            return new_steps <= stored_steps;
+        if let Some(&Warning::Expiry(_, new_steps_passed, _)) = new_warning {
+            return new_steps_passed <= stored_steps_passed;
         }
 
-        // The same expiry no longer calls for a warning. If the period is unchanged, this node's
-        // clock is merely behind that of the node that raised the warning, so it stays.
+        // The same expiry no longer calls for a warning. Either the user has shortened the period,
+        // which ends the warning, or this node's clock is behind that of the node that raised it,
+        // and the warning stays.
         let period_when_raised = stored_warning_period(cx, probed.slot);
         period_when_raised == Some(micros(period))
     }
@@ -453,20 +504,15 @@ impl Incidents {
         stored: Option<Warning>,
     ) -> Option<Warning> {
         let passed = probed.result == CheckResult::Passed;
-        let Some(Threshold {
-            latency: Some(limit),
-            streak,
-            ..
-        }) = self.thresholds.0.get_mut(&probed.slot)
-        else {
+        let Some((limit, streak)) = self.thresholds.latency_mut(probed.slot) else {
             // The target has no limit, so a passed check ends any warning that is left over.
             return if passed { None } else { stored };
         };
-        let limit = *limit;
 
-        let Some(took) = probed.latency.filter(|_| passed) else {
-            // The check failed or has no latency. Reset a run of fast checks, so that only
-            // consecutive fast checks end a warning. A run of slow checks continues.
+        let latency_if_passed = if passed { probed.latency } else { None };
+        let Some(took) = latency_if_passed else {
+            // The check failed or has no latency. That is no sign of being fast, so it breaks a
+            // streak of fast checks, but not one of slow checks.
             if !streak.is_slow {
                 streak.length = 0;
             }
@@ -478,21 +524,21 @@ impl Incidents {
             return stored;
         }
 
-        // The streak counts towards a change: slow checks while there is no warning, and fast
-        // checks while there is one. Any other check resets it.
-        let confirms_stored = is_slow == stored.is_some();
-        let length = if confirms_stored {
-            0
-        } else if is_slow == streak.is_slow {
-            streak.length.saturating_add(1)
-        } else {
-            1
-        };
-        *streak = Streak { is_slow, length };
-
-        if length < IN_A_ROW {
+        let has_warning = stored.is_some();
+        if is_slow == has_warning {
+            // The check agrees with the current state, so no change is building up.
+            *streak = Streak { is_slow, length: 0 };
             return stored;
         }
-        is_slow.then(|| Warning::Slow(cx.wall(), took, limit))
+
+        streak.extend(is_slow);
+        if streak.length < IN_A_ROW {
+            stored
+        } else if is_slow {
+            Some(Warning::Slow(cx.wall(), took, limit))
+        } else {
+            // Enough fast checks end the warning.
+            None
+        }
     }
 }

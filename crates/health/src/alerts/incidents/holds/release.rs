@@ -33,13 +33,13 @@ use crate::verdicts::Verdicts;
 
 /// How much earlier than this node the owner may have learned that a suppression was deleted, in
 /// milliseconds.
-const OWNER_AHEAD: i64 = 60_000;
+const OWNER_LEAD_MAX_MS: i64 = 60_000;
 
 /// The reason why a target's alert is held.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hold {
     /// The time of the end that has caused this hold.
-    pub(super) end: Wall,
+    pub(super) cause_ended: Wall,
     /// When this node learned of the end.
     since: Time,
     wait: Wait,
@@ -58,8 +58,8 @@ pub(super) struct Hold {
 #[derive(Clone, Copy, Debug)]
 enum Wait {
     /// For a failed check, but no longer than `until`. If the check fails on another node, the
-    /// status gets a `resumed` of at least `earliest_report`.
-    Check { until: Time, earliest_report: Wall },
+    /// status gets a `resumed` of at least `resumed_min`.
+    Check { until: Time, resumed_min: Wall },
     /// For a job's next run, which must be reported by this time.
     Run(Wall),
 }
@@ -73,7 +73,7 @@ fn rise_time(row: &OpenRow) -> Duration {
 /// Whether a job's hold has proved to be needless: the job did report before the end, and its
 /// `status` has only now caught up.
 fn is_hold_needless(hold: &Hold, runs: &Runs, status: &Status) -> bool {
-    let has_missed_nothing = status.state == State::Up && runs.due > hold.end;
+    let has_missed_nothing = status.state == State::Up && runs.due > hold.cause_ended;
     // If the owner has announced a wait, this node would only join it again.
     let is_wait_announced = status.resumed.is_some();
     has_missed_nothing && !is_wait_announced
@@ -90,27 +90,48 @@ fn needs_early_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
     can_check_early && (is_unchecked || is_rising)
 }
 
-impl Hold {
-    /// A hold that waits for the target to fail a check after `end`.
-    pub(super) fn for_check(cx: &Context<'_>, row: &OpenRow, end: &End, is_excused: bool) -> Self {
-        // The owner will confirm the outage by writing its own time of the end to `resumed`. If
-        // this node has the same time, it can expect exactly that.
-        let earliest_report = if end.is_time_agreed || cx.owns(row.slot) {
-            end.at
-        } else {
-            // Each node has dated the end when it learned of it, and the owner may have been first.
-            // Allow for that, but not back to before the suppression or outage began.
-            Wall(end.at.0.saturating_sub(OWNER_AHEAD)).max(end.from)
-        };
+/// Whether a peer owns the target, has checked it since the hold began, and still shows an outage.
+/// This stands in for `resumed`, which an owner on an older release does not set.
+fn has_peer_seen_outage_continue(
+    cx: &Context<'_>,
+    verdicts: &Verdicts,
+    slot: Slot,
+    held_since: Time,
+) -> bool {
+    let is_owned_by_peer = !cx.owns(slot);
+    is_owned_by_peer && cx.row(slot).is_outage() && verdicts.has_result(cx, slot, Some(held_since))
+}
 
+/// The lowest `resumed` in the status that counts as the owner's confirmation for `end`. The owner
+/// writes its own time of the end there, which may be earlier than this node's, down to `floor`.
+fn lowest_confirming_resumed(cx: &Context<'_>, row: &OpenRow, end: &End, floor: Wall) -> Wall {
+    let has_owner_same_time = end.is_time_agreed || cx.owns(row.slot);
+    if has_owner_same_time {
+        return end.at;
+    }
+    // Each node has dated the end when it learned of it, and the owner may have been first.
+    let owner_learned_at_earliest = Wall(end.at.0.saturating_sub(OWNER_LEAD_MAX_MS));
+    owner_learned_at_earliest.max(floor)
+}
+
+impl Hold {
+    /// A hold that waits for the target to fail a check after `end`. A `resumed` in the status that
+    /// is before `resumed_floor` cannot be about this end.
+    pub(super) fn for_check(
+        cx: &Context<'_>,
+        row: &OpenRow,
+        end: &End,
+        resumed_floor: Wall,
+        is_excused: bool,
+    ) -> Self {
+        let resumed_min = lowest_confirming_resumed(cx, row, end, resumed_floor);
+        // Stop waiting once a working target would have been marked as up. One that is still down
+        // by then has really failed.
         let until = cx.now + rise_time(row);
         Self {
-            end: end.at,
+            cause_ended: end.at,
             since: cx.now,
-            wait: Wait::Check {
-                until,
-                earliest_report,
-            },
+            wait: Wait::Check { until, resumed_min },
             blocks_alert: true,
             is_confirmed: false,
             is_excused,
@@ -126,7 +147,7 @@ impl Hold {
         is_excused: bool,
     ) -> Self {
         Self {
-            end,
+            cause_ended: end,
             since: cx.now,
             wait: Wait::Run(deadline),
             blocks_alert: true,
@@ -138,27 +159,33 @@ impl Hold {
 
     /// Whether the awaited run was due during the outage of a dependency, whose recovery is `end`.
     pub(super) fn awaited_run_during(&self, end: &End, grace: Duration) -> bool {
-        let during = end.from..=after(end.at, grace);
+        let during = end.cause_began..=after(end.at, grace);
         end.is_recovery && matches!(self.wait, Wait::Run(deadline) if during.contains(&deadline))
     }
 
     /// Whether the wait that the owner has reported in `resumed` takes the place of this one. The
     /// owner decides, unless this is a renewal and `resumed` still shows the wait before it.
     fn is_replaced_by(&self, resumed: Wall) -> bool {
-        let is_same_wait = resumed == self.end;
+        let is_same_wait = resumed == self.cause_ended;
         !is_same_wait && !self.renews(resumed)
     }
 
     /// Whether this is a *renewal*, a job's second wait, and `resumed` is from a wait before it.
     fn renews(&self, resumed: Wall) -> bool {
-        self.is_renewal && resumed < self.end
+        self.is_renewal && resumed < self.cause_ended
+    }
+
+    /// Whether `status` already tells the other nodes of this wait for a run. Any `resumed` does,
+    /// unless it is from an earlier wait that this one replaces.
+    fn is_announced_in(&self, status: &Status) -> bool {
+        status.resumed.is_some_and(|resumed| !self.renews(resumed))
     }
 
     pub(super) const fn is_released(&self) -> bool {
         !self.blocks_alert
     }
 
-    pub(super) const fn is_for_run(&self) -> bool {
+    pub(super) const fn waits_for_job_run(&self) -> bool {
         matches!(self.wait, Wait::Run(_))
     }
 }
@@ -175,7 +202,7 @@ impl Holds {
     pub(crate) fn is_awaited(&self, slot: Slot, started: Time) -> bool {
         self.holds
             .get(&slot)
-            .is_some_and(|hold| !hold.is_for_run() && started >= hold.since)
+            .is_some_and(|hold| !hold.waits_for_job_run() && started >= hold.since)
     }
 
     /// Releases the alert because the outage continues. The owner also tells the other nodes.
@@ -185,7 +212,7 @@ impl Holds {
             hold.is_confirmed = true;
             if cx.owns(slot) {
                 self.effects
-                    .push_back(Effect::SetResumed(slot, Some(hold.end)));
+                    .push_back(Effect::SetResumed(slot, Some(hold.cause_ended)));
             }
         }
     }
@@ -212,17 +239,19 @@ impl Holds {
         sources: &Sources<'_>,
         row: &OpenRow,
     ) {
-        let hold = self.holds.get(&row.slot);
-        if let Some(hold) = hold
-            && let Wait::Check {
-                earliest_report, ..
-            } = hold.wait
-        {
-            if self.is_check_answered(row, hold.end, earliest_report) {
-                self.end_hold(row.slot);
+        match self.holds.get(&row.slot) {
+            Some(&Hold {
+                cause_ended,
+                wait: Wait::Check { resumed_min, .. },
+                ..
+            }) => {
+                if self.is_check_answered(row, cause_ended, resumed_min) {
+                    self.end_hold(row.slot);
+                }
             }
-        } else {
-            self.join_wait_for_run(cx, sources, row);
+            // The target has no hold, or one that waits for a run. If it is a job, its owner may
+            // have begun a new wait.
+            _ => self.adopt_owners_wait_if_job(cx, sources, row),
         }
     }
 
@@ -231,10 +260,10 @@ impl Holds {
     ///
     /// The owner confirms an outage by setting `resumed` to its own time of the end. That can be
     /// before this node's `end`, if each node has dated the end when it learned of it. So any
-    /// `resumed` from `earliest_report` on counts.
-    fn is_check_answered(&self, row: &OpenRow, end: Wall, earliest_report: Wall) -> bool {
+    /// `resumed` from `resumed_min` on counts.
+    fn is_check_answered(&self, row: &OpenRow, end: Wall, resumed_min: Wall) -> bool {
         if row.is_outage() {
-            let is_confirmed = row.status.resumed.is_some_and(|at| at >= earliest_report);
+            let is_confirmed = row.status.resumed.is_some_and(|at| at >= resumed_min);
             let is_new_outage = row.status.since >= end;
             is_confirmed || is_new_outage
         } else {
@@ -243,24 +272,32 @@ impl Holds {
         }
     }
 
-    /// Begins the same wait for a job's next run as its owner, if the status announces one. For a
-    /// job, `resumed` means that the owner waits for the first run after that time. Does nothing
-    /// for a target that is no job, because `deadline_after` finds no deadline for it.
-    fn join_wait_for_run(&mut self, cx: &Context<'_>, sources: &Sources<'_>, row: &OpenRow) {
+    /// If a job's status says that its owner waits for the next run, begins a hold for the same run
+    /// on this node.
+    fn adopt_owners_wait_if_job(&mut self, cx: &Context<'_>, sources: &Sources<'_>, row: &OpenRow) {
         let slot = row.slot;
-        let Some(resumed) = row.status.resumed else {
+        let Some(owner_waits_since) = row.status.resumed else {
             return;
         };
 
-        // The owner's wait replaces any other that this node has, except for a renewal of it.
-        let own_wait = self.holds.get(&slot);
-        if own_wait.is_none_or(|hold| hold.is_replaced_by(resumed))
-            && let Some(deadline) = sources.jobs.deadline_after(cx, slot, resumed)
-        {
-            // The owner shows an excused job as `unknown` instead of down.
-            let is_excused = row.status.state == State::Unknown && !row.is_outage();
-            self.begin_hold(slot, Hold::for_run(cx, resumed, deadline, is_excused));
+        // Keep this node's hold if it is for the same wait, or for a second wait that the owner's
+        // status does not show yet.
+        let own_hold = self.holds.get(&slot);
+        let needs_new_hold = own_hold.is_none_or(|hold| hold.is_replaced_by(owner_waits_since));
+        if !needs_new_hold {
+            return;
         }
+
+        // Only a job has a deadline.
+        let Some(deadline) = sources.jobs.deadline_after(cx, slot, owner_waits_since) else {
+            return;
+        };
+        // The owner shows an excused job as `unknown` instead of down.
+        let is_excused = row.status.state == State::Unknown && !row.is_outage();
+        self.begin_hold(
+            slot,
+            Hold::for_run(cx, owner_waits_since, deadline, is_excused),
+        );
     }
 
     /// Ends the target's hold if it is over, or else requests what it waits for.
@@ -278,30 +315,23 @@ impl Holds {
         }
     }
 
-    /// Advances a hold that has waited for a failed check `since` this time. Gives up the wait if
-    /// no node can check the target. Otherwise, looks whether the answer has arrived, and requests
-    /// an early check if not.
+    /// Advances a hold that waits for a new check of the target. Lets the alert go out if no node
+    /// can check the target, or if a check has confirmed the outage. Otherwise, requests an early
+    /// check where one is needed.
     ///
     /// A check that fails on this node is not handled here, but in [`Self::check_failed`]. That is
     /// where the owner of an ordinary target confirms the outage.
-    fn await_check(&mut self, cx: &Context<'_>, sources: &Sources<'_>, slot: Slot, since: Time) {
+    fn await_check(
+        &mut self,
+        cx: &Context<'_>,
+        sources: &Sources<'_>,
+        slot: Slot,
+        held_since: Time,
+    ) {
         let verdicts = sources.verdicts;
-        let row = cx.row(slot);
-
-        let (_, timeout) = row.interval_and_timeout();
-        let is_result_overdue = cx.now.since(since) >= RETRY_AFTER + timeout;
-        if is_result_overdue {
-            // Without an outage, the hold is for a gap. The gap has outlasted the time for one more
-            // attempt, so its alert need not wait any longer.
-            if !row.is_outage() {
-                return self.end_hold(slot);
-            }
-            if verdicts.gap_cause(cx, slot).is_some() {
-                // No check can confirm the outage, so release its alert. Keep the hold, because
-                // other nodes may see no gap and keep waiting, so a later failure must still be
-                // reported.
-                return self.release(slot);
-            }
+        let has_given_up = self.give_up_if_uncheckable(cx, verdicts, slot, held_since);
+        if has_given_up {
+            return;
         }
 
         let is_checked_per_zone = !verdicts.overalls().zone_checks(slot).is_empty();
@@ -313,16 +343,42 @@ impl Holds {
             return;
         }
 
-        // A peer that owns the target usually answers through `resumed`, but one on an older
-        // release does not. It is also enough that it has checked the target since the end, and
-        // that the outage continues.
-        let is_owned_by_peer = !cx.owns(slot);
-        let is_confirmed_by_peer =
-            is_owned_by_peer && row.is_outage() && verdicts.has_result(cx, slot, Some(since));
-        if is_confirmed_by_peer {
+        if has_peer_seen_outage_continue(cx, verdicts, slot, held_since) {
             self.end_hold(slot);
-        } else if needs_early_check(cx, slot, since) {
+        } else if needs_early_check(cx, slot, held_since) {
             self.effects.push_back(Effect::CheckSoon(slot));
+        }
+    }
+
+    /// Stops holding the alert if there was time for one more attempt, and still no node can check
+    /// the target. Returns whether it did. An outage that can be checked keeps waiting.
+    fn give_up_if_uncheckable(
+        &mut self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        held_since: Time,
+    ) -> bool {
+        let row = cx.row(slot);
+        let (_, timeout) = row.interval_and_timeout();
+        let one_more_attempt = RETRY_AFTER + timeout;
+        if cx.now.since(held_since) < one_more_attempt {
+            return false;
+        }
+
+        // A target is held either for an outage or for a gap.
+        let is_held_for_gap = !row.is_outage();
+        if is_held_for_gap {
+            // The gap has lasted, so its alert may go out.
+            self.end_hold(slot);
+            true
+        } else if verdicts.gap_cause(cx, slot).is_some() {
+            // No check can confirm the outage, so release its alert. Keep the hold, because other
+            // nodes may see no gap and keep waiting, so a later failure must still be reported.
+            self.release(slot);
+            true
+        } else {
+            false
         }
     }
 
@@ -350,33 +406,51 @@ impl Holds {
         deadline: Wall,
     ) {
         let Some(runs) = sources.jobs.runs(cx, slot) else {
+            // The target is no longer a job, or has no runs to wait for.
             return self.end_hold(slot);
         };
         let row = cx.row(slot);
-        // `row` has the status that is in effect. This one may be ahead of it, because it includes
-        // writes that are not on disk yet.
-        let newest = sources.verdicts.newest_of(row, cx.cluster);
+        // Unlike the status in `row`, this includes the writes that are not on disk yet.
+        let newest_status = sources.verdicts.newest_of(row, cx.cluster);
 
-        let has_run_since_end = runs.last > hold.end;
+        let has_run_since_end = runs.last > hold.cause_ended;
         if !has_run_since_end {
-            let is_waiting = crate::heartbeats::is_waiting(cx.wall(), hold.end, deadline);
-            self.set_blocks_alert(slot, is_waiting);
-            if is_hold_needless(&hold, &runs, &newest) {
-                self.end_hold(slot);
-            } else if is_waiting && cx.owns(slot) {
-                self.announce_wait(slot, hold, &newest);
-            }
+            self.wait_for_first_run(cx, slot, hold, deadline, &runs, &newest_status);
         } else if runs.has_failed {
+            // The awaited run has failed, so the alert may go out.
             self.release(slot);
         } else if row.state() == State::Up {
-            self.finish_wait(cx, slot, &newest);
+            // The run has succeeded, and the status shows it.
+            self.finish_wait(cx, slot, &newest_status);
         } else {
             // The run has succeeded, but the owner needs a few checks to mark the job as up. Hold
             // the alert for that long, unless the state has changed since the run.
             let is_state_from_before_run = row.since() < runs.last;
-            let is_rising =
+            let is_about_to_be_up =
                 is_state_from_before_run && cx.wall() < after(runs.last, rise_time(&row.open()));
-            self.set_blocks_alert(slot, is_rising);
+            self.set_blocks_alert(slot, is_about_to_be_up);
+        }
+    }
+
+    /// Holds the alert of a job that has not run since the end, and lets it go out once `deadline`
+    /// has passed. Meanwhile, the owner announces the wait. Ends the hold if the job turns out to
+    /// have missed no run.
+    fn wait_for_first_run(
+        &mut self,
+        cx: &Context<'_>,
+        slot: Slot,
+        hold: Hold,
+        deadline: Wall,
+        runs: &Runs,
+        newest_status: &Status,
+    ) {
+        let is_waiting = crate::heartbeats::is_waiting(cx.wall(), hold.cause_ended, deadline);
+        self.set_blocks_alert(slot, is_waiting);
+
+        if is_hold_needless(&hold, runs, newest_status) {
+            self.end_hold(slot);
+        } else if is_waiting && cx.owns(slot) {
+            self.announce_wait(slot, hold, newest_status);
         }
     }
 
@@ -393,18 +467,19 @@ impl Holds {
     /// Requests the write that tells the other nodes of the wait for a job's run, unless `status`
     /// shows it already. Only for a job that this node owns.
     fn announce_wait(&mut self, slot: Slot, hold: Hold, status: &Status) {
-        // `resumed` announces the wait. A job gets only one wait until it succeeds, so a value that
-        // is there already stays, unless this hold renews that wait.
-        let needs_resumed = status.resumed.is_none_or(|resumed| hold.renews(resumed));
-        // An excused job is shown as `unknown` instead of down.
+        // An excused job is shown as `unknown` instead of down. An outage can be `unknown` too, but
+        // is no excuse.
         let shows_excuse = status.state == State::Unknown && !status.is_outage();
-
-        if hold.is_excused && (needs_resumed || !shows_excuse) {
-            // This write sets both the state and `resumed`.
-            self.effects.push_back(Effect::Excuse(slot, hold.end));
-        } else if needs_resumed {
-            self.effects
-                .push_back(Effect::SetResumed(slot, Some(hold.end)));
+        let lacks_excuse = hold.is_excused && !shows_excuse;
+        if hold.is_announced_in(status) && !lacks_excuse {
+            return;
         }
+
+        self.effects.push_back(if hold.is_excused {
+            // This write sets both the state and `resumed`.
+            Effect::Excuse(slot, hold.cause_ended)
+        } else {
+            Effect::SetResumed(slot, Some(hold.cause_ended))
+        });
     }
 }

@@ -29,7 +29,8 @@ pub(super) struct End {
     /// Counts the ends in the order in which this node learned of them.
     pub(super) number: u64,
     /// When the suppression or outage began.
-    pub(super) from: Wall,
+    pub(super) cause_began: Wall,
+    /// When it ended.
     pub(super) at: Wall,
     /// Whether all nodes have the same `at`. If not, it is the time at which this node learned of
     /// the end.
@@ -50,11 +51,11 @@ pub(super) enum EndTime {
 }
 
 impl End {
-    const fn new(from: Wall, time: EndTime) -> Self {
+    const fn new(cause_began: Wall, time: EndTime) -> Self {
         let (EndTime::Agreed(at) | EndTime::Local(at)) = time;
         Self {
             number: 0,
-            from,
+            cause_began,
             at,
             is_time_agreed: matches!(time, EndTime::Agreed(_)),
             is_window: false,
@@ -64,10 +65,10 @@ impl End {
 
     /// The end of a dependency's outage or gap. It gets its number when it is passed on to the
     /// dependents.
-    pub(super) const fn of_recovery(from: Wall, time: EndTime) -> Self {
+    pub(super) const fn of_recovery(cause_began: Wall, time: EndTime) -> Self {
         Self {
             is_recovery: true,
-            ..Self::new(from, time)
+            ..Self::new(cause_began, time)
         }
     }
 
@@ -200,11 +201,12 @@ impl Suppressions {
         active
     }
 
-    /// The suppressions that have recently expired, and whose ends are not recorded yet.
+    /// The suppressions that have recently expired, and whose scheduled end is not recorded yet.
     fn newly_expired(&self, wall: Wall) -> Vec<Arc<Silence>> {
-        // Ignore the ends that this node has dated itself. The scheduled end of such a suppression
-        // is then recorded as well, so that this node holds alerts from the same time as its peers.
-        let recorded: BTreeSet<_> = self
+        // A suppression can end twice here: this node may cut it short, for example because its
+        // wall clock is behind, and later it reaches its scheduled end. Peers may know only the
+        // second end, so this node must record that too. So only an agreed end counts as recorded.
+        let recorded_expiries: BTreeSet<_> = self
             .ended
             .iter()
             .filter(|(end, _)| end.is_time_agreed)
@@ -215,7 +217,7 @@ impl Suppressions {
             .filter(|suppression| {
                 let was_ever_active = suppression.from < suppression.until;
                 let has_just_ended = was_ever_active && is_recent(suppression.until, wall);
-                has_just_ended && !recorded.contains(&(&suppression.id, suppression.until))
+                has_just_ended && !recorded_expiries.contains(&(&suppression.id, suppression.until))
             })
             .cloned()
             .collect()
