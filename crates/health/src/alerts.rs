@@ -211,23 +211,32 @@ impl Alerts {
     /// A target that has stayed in one state long enough stops flapping. An outage that has lasted
     /// too long stops being part of the flapping, and gets an alert of its own.
     fn expire_flapping(&mut self, now: Time, wall: Wall) {
-        // Flapping ends in two places. `stable_at`, on the monotonic clock, holds back the recovery
-        // of a flapping warning that a sink has received. The loop below, on the wall clock,
-        // removes the flapping incident itself. The recovery is sent only after both.
+        self.expire_stability_timers(now);
+        if let Some(at) = self.expire_flapping_subjects(wall) {
+            self.evaluate_at_wall(now, wall, at);
+        }
+    }
+
+    /// Lets the recovery of a flapping warning go out once its target has been stable long enough.
+    /// This uses the monotonic clock, so that a wrong wall clock cannot send the recovery early.
+    fn expire_stability_timers(&mut self, now: Time) {
         self.stable_at.retain(|_, until| *until > now);
         if let Some(until) = self.stable_at.values().min() {
             self.evaluate_at(*until);
         }
+    }
 
+    /// Removes the flapping incidents of stable targets, and gives long outages their own alert.
+    /// Returns when the next of these is due.
+    fn expire_flapping_subjects(&mut self, wall: Wall) -> Option<Wall> {
         let mut next_expiry: Option<Wall> = None;
         let mut note_expiry = |at: Wall| {
             next_expiry = Some(next_expiry.map_or(at, |next| next.min(at)));
         };
         for (id, subject) in &mut self.subjects {
-            // Until this time, the current outage counts as one more short outage of the flapping
-            // target, and shares the alert of the earlier ones.
-            let shares_flapping_alert_until = subject.continues_until;
-            match shares_flapping_alert_until {
+            // Until `continues_until`, the current outage counts as one more short outage of the
+            // flapping target, and shares the alert of the earlier ones.
+            match subject.continues_until {
                 Some(at) if at > wall => note_expiry(at),
                 Some(_) => {
                     Arc::make_mut(subject).continues_until = None;
@@ -238,17 +247,15 @@ impl Alerts {
                 None => {}
             }
 
-            let flapping_ends_at = subject.look_at;
-            match flapping_ends_at {
+            // The flapping ends at `look_at`.
+            match subject.look_at {
                 Some(at) if at > wall => note_expiry(at),
                 Some(_) => end_flapping(Arc::make_mut(subject)),
                 None => {}
             }
         }
 
-        if let Some(at) = next_expiry {
-            self.evaluate_at_wall(now, wall, at);
-        }
+        next_expiry
     }
 
     /// Drops subjects that have neither an incident nor a delivery record.
@@ -316,28 +323,37 @@ impl Alerts {
         self.next_dispatch = None;
         self.silences.renew_budget();
 
-        // An evaluation may take several turns. A new one begins only after the last has ended. It
-        // discards the silences' backlog, which therefore needs no work in that turn.
-        let is_evaluating = self.next_slice_at.is_some();
-        if !is_evaluating && self.next_evaluation().is_some_and(|due| due <= now) {
+        // Beginning the evaluations discards the silences' backlog, so a turn does either that or
+        // works on the backlog.
+        if self.should_begin_evaluations(now) {
             self.begin_evaluations(now, wall);
         } else if self.silences.has_backlog() {
-            // Match more of the backlog. The alerts of those incidents were left out, because it
-            // was unknown whether they are silenced, so they need another evaluation.
-            self.silences.resume(&self.subjects);
-            self.needs_evaluation = true;
+            self.work_off_silence_backlog();
         }
 
         if self.next_slice_at.is_some_and(|at| at <= now) {
             self.continue_evaluations(now, wall, is_any_target_failing);
         }
         if self.silences.has_backlog() {
-            // This timer causes another turn, which has a new budget for the backlog.
+            // Some backlog is left. Use the dispatch timer to get another turn, with a new budget.
             self.dispatch_at(now + SLICE_EVERY);
         }
 
         self.for_each_sink(|this, sink, delivery| this.dispatch(sink, delivery, now, wall));
         self.publish_status();
+    }
+
+    /// Whether an evaluation is due, and the previous one, which may take several turns, has ended.
+    fn should_begin_evaluations(&self, now: Time) -> bool {
+        let is_evaluating = self.next_slice_at.is_some();
+        !is_evaluating && self.next_evaluation().is_some_and(|due| due <= now)
+    }
+
+    /// Matches more of the backlog against the silences. The last evaluation has left out the
+    /// alerts of those incidents, so this requests another.
+    fn work_off_silence_backlog(&mut self) {
+        self.silences.match_backlog(&self.subjects);
+        self.needs_evaluation = true;
     }
 
     /// Applies the expiry of flapping, silences and acknowledgements, and then begins an evaluation

@@ -81,13 +81,15 @@ impl<'a> Acknowledgements<'a> {
 
     /// Whether the acknowledgement `silence`, whose scope is `scope`, suppresses `alert`.
     fn applies(&self, scope: &Scope, silence: &Silence, alert: &OpenAlert) -> bool {
-        // The acknowledgement of a target's outage is matched like an ordinary silence, and the
-        // target's status tells whether this is still the same outage.
+        // For a target's outage, `Silence::suppresses` does it all: it matches the target's name,
+        // and compares the acknowledged outage with the floor in the target's status.
         if scope.follows_status() {
-            let kind = alert.id.kind.incident();
+            let incident_kind = alert.id.kind.incident();
             let patterns = self.alerts.quiet.patterns;
-            return silence.suppresses(&alert.subject, kind, self.wall, patterns);
+            return silence.suppresses(&alert.subject, incident_kind, self.wall, patterns);
         }
+
+        // The other two forms name exactly one alert.
         if scope.alert != alert.id {
             return false;
         }
@@ -121,27 +123,29 @@ impl<'a> Acknowledgements<'a> {
 fn is_same_incident(scope: &Scope, acknowledged_at: Wall, alert: &OpenAlert) -> bool {
     let subject = &alert.subject;
     let incident_kind = alert.id.kind.incident();
-    // For a certificate or a domain, `began` is the expiry, which a renewal changes.
-    let is_expiry_warning = incident_kind.asset().is_some();
-    if is_expiry_warning {
-        return scope.began == alert.began;
+    let acknowledged_start = scope.began;
+
+    // A warning about a certificate or a domain has the expiry in place of a start. A renewal
+    // changes it.
+    if alert.id.kind.is_expiry_warning() {
+        return acknowledged_start == alert.began;
     }
 
+    // Whatever began before the current incident's floor belongs to an earlier incident.
     let was_for_earlier_incident = subject
         .incident(incident_kind)
-        .is_some_and(|incident| scope.began < subject.floor(incident));
+        .is_some_and(|incident| acknowledged_start < subject.floor(incident));
     if was_for_earlier_incident {
         return false;
     }
-
     // The floor suffices to tell a target's outages apart.
     if alert.id.kind == AlertKind::Outage {
         return true;
     }
 
-    // Any other incident must also have begun before it was acknowledged. If clocks differ, the
-    // start that the acknowledgement has stored (`scope.began`) can be later than that.
-    let latest_allowed_start = scope.began.max(acknowledged_at);
+    // Any other incident must also have begun before it was acknowledged. If clocks differ,
+    // `acknowledged_start` can be later than `acknowledged_at`, so allow the later of the two.
+    let latest_allowed_start = acknowledged_start.max(acknowledged_at);
     alert.earliest_start <= latest_allowed_start
 }
 
@@ -213,10 +217,11 @@ impl Alerts {
         }
     }
 
-    /// The alerts that pass acknowledgements on to a sink that supports them, such as a pager. The
-    /// sink acknowledges a whole group at once, so a group is included only if operators have
-    /// acknowledged all of its open alerts, and none is an [unmarked gap](is_unmarked_gap). It then
-    /// gets one alert for each member whose acknowledgement the sink has not received yet.
+    /// The acknowledgements to forward to a sink that supports them, such as a pager: one for each
+    /// member of a group that the sink has not been told about yet.
+    ///
+    /// The sink acknowledges a whole group at once. A group is therefore skipped unless operators
+    /// have acknowledged all of its members, and none is an [unmarked gap](is_unmarked_gap).
     pub(super) fn due_acknowledgements(
         &self,
         sink: &Sink,
@@ -225,7 +230,7 @@ impl Alerts {
         wall: Wall,
     ) -> Vec<Alert> {
         let mut alerts = Vec::new();
-        if !sink.takes_acknowledgements || delivery.members.is_empty() {
+        if !sink.takes_acknowledgements || delivery.members_by_group.is_empty() {
             return alerts;
         }
 
@@ -234,21 +239,21 @@ impl Alerts {
             return alerts;
         }
 
-        let is_acknowledged = |(id, record): (&Arc<str>, &DeliveryRecord)| {
+        let may_acknowledge_at_sink = |(id, record): (&Arc<str>, &DeliveryRecord)| {
             let Some(alert) = self.alert_of(id, record.kind, wall) else {
                 return false;
             };
             !is_unmarked_gap(&alert, record) && acknowledgements.suppress(&alert)
         };
-        for &group in delivery.members.keys() {
-            if !delivery.member_records(group).all(is_acknowledged) {
+        for &group in delivery.members_by_group.keys() {
+            if !delivery.member_records(group).all(may_acknowledge_at_sink) {
                 continue;
             }
 
-            // A record's flag says that the sink has received the acknowledgement.
+            let has_sink_been_told = |record: &DeliveryRecord| record.is_acknowledged;
             let unsent = delivery
                 .member_records(group)
-                .filter(|(_, record)| !record.is_acknowledged);
+                .filter(|(_, record)| !has_sink_been_told(record));
             alerts.extend(unsent.map(|(id, record)| Alert {
                 id: Arc::clone(id),
                 act: Act::Acknowledges,
@@ -266,6 +271,8 @@ impl Alerts {
     /// - The sink was removed from the config. It then has no sender, but its record remains, and
     ///   could make the acknowledgement apply to the next incident.
     fn must_end_acknowledgement(&self, id: &str, kind: Kind, now: Time) -> bool {
+        // An incident may be missing only because this node has not learned of it yet, so neither
+        // an unknown subject nor a node that is catching up ends an acknowledgement.
         let is_over = self
             .subjects
             .get(id)
@@ -274,17 +281,22 @@ impl Alerts {
             return false;
         }
 
-        self.deliveries.values().any(|delivery| {
-            let has_record = delivery
+        let has_record = |delivery: &&Delivery| {
+            delivery
                 .records(id)
                 .iter()
-                .any(|record| record.kind == kind);
-            let is_removed = !delivery.is_configured();
-            // A peer's record can arrive before its incident. No recovery is due while this node
-            // waits for that incident.
-            let sends_recovery =
-                || self.is_sender(delivery) && !delivery.awaited_incidents.contains_key(id);
-            has_record && (is_removed || sends_recovery())
-        })
+                .any(|record| record.kind == kind)
+        };
+        self.deliveries
+            .values()
+            .filter(has_record)
+            .any(|delivery| !delivery.is_configured() || self.is_recovery_due_here(delivery, id))
+    }
+
+    /// Whether this node is the sink's sender, and may send the recovery of `id` now. It must wait
+    /// if a peer's record has arrived before its incident, which then only seems to be over.
+    fn is_recovery_due_here(&self, delivery: &Delivery, id: &str) -> bool {
+        let awaits_incident = delivery.awaited_incidents.contains_key(id);
+        self.is_sender(delivery) && !awaits_incident
     }
 }

@@ -52,22 +52,32 @@ impl Waiting {
     /// is known to have been attempted is never held back.
     fn priority_unless_held(&self, alert: &Alert, is_attempted: bool) -> Option<Priority> {
         let record = &alert.record;
-        // The subject has recovered and failed again, and neither alert has been attempted.
         let is_in_blocked_pair = !is_attempted && self.blocked.contains(&alert.incident());
-        let is_outage = record.kind == Kind::Outage;
-        let may_wait = !is_attempted && is_outage;
-        let is_reminder = record.delivery_count > 0 && record.is_delivered;
+        if !is_attempted && self.holds(alert, is_in_blocked_pair) {
+            return None;
+        }
 
-        match alert.act {
-            // The alert about the new failure waits for the recovery from the earlier one.
-            Act::Begins if is_in_blocked_pair => None,
-            Act::Begins if may_wait && self.holds_outages => None,
-            Act::Begins if is_outage && !is_reminder => Some(Priority::Outage),
+        // `is_delivered` is reset when an alert that was delivered before must be sent again. That
+        // is not a reminder.
+        let is_reminder = record.delivery_count > 0 && record.is_delivered;
+        Some(match alert.act {
+            Act::Begins if record.kind == Kind::Outage && !is_reminder => Priority::Outage,
             // The alert about the new failure waits for this recovery, which makes it urgent.
-            Act::Ends if is_in_blocked_pair => Some(Priority::BlockingRecovery),
-            Act::Ends if may_wait && self.holds_recoveries => None,
-            Act::Ends => Some(Priority::Recovery),
-            Act::Begins | Act::Repeats | Act::Acknowledges => Some(Priority::Routine),
+            Act::Ends if is_in_blocked_pair => Priority::BlockingRecovery,
+            Act::Ends => Priority::Recovery,
+            Act::Begins | Act::Repeats | Act::Acknowledges => Priority::Routine,
+        })
+    }
+
+    /// Whether `alert`, which has not been attempted yet, must wait. `is_in_blocked_pair` says that
+    /// its subject has recovered and failed again. The new alert then waits for the recovery, so
+    /// the recovery must not wait.
+    fn holds(&self, alert: &Alert, is_in_blocked_pair: bool) -> bool {
+        let is_outage = alert.record.kind == Kind::Outage;
+        match alert.act {
+            Act::Begins => is_in_blocked_pair || (is_outage && self.holds_outages),
+            Act::Ends => !is_in_blocked_pair && is_outage && self.holds_recoveries,
+            Act::Repeats | Act::Acknowledges => false,
         }
     }
 }
@@ -148,34 +158,40 @@ impl Alerts {
                 .filter(|alert| alert.act == act && delivery.is_unattempted(alert))
                 .collect()
         };
-        let mut problems = unattempted(Act::Begins);
-        let mut recoveries = unattempted(Act::Ends);
+        let problems = unattempted(Act::Begins);
+        let recoveries = unattempted(Act::Ends);
+        // A subject that has recovered and failed again has both alerts due. Its recovery must go
+        // first.
         let blocked = blocked_incidents(&problems, &recoveries);
 
         // Only outages wait here, because `hold_back_warnings` has already held back the warnings.
-        problems.retain(|alert| alert.record.kind == Kind::Outage);
-        recoveries.retain(|alert| alert.record.kind == Kind::Outage);
+        let outages = only_outages(problems);
+        let outage_recoveries = only_outages(recoveries);
 
-        let outages_waited = update_wait_timer(&mut delivery.outages_waiting_since, &problems, now);
+        let outages_waited =
+            time_waited_if_below_max(&mut delivery.outages_waiting_since, &outages, now);
         let holds_outages = outages_waited.is_some_and(|waited| {
-            // These alerts have been found and will soon be decided, so even an overdue alert waits
-            // for them.
+            // Further alerts are known to be about to become due. Even an overdue alert waits for
+            // those.
             if are_more_alerts_imminent(sink, due, waited, wall) {
                 return true;
             }
-
-            // Any other alerts are only a guess, for which an overdue alert does not wait.
-            if self.is_any_overdue(sink, &problems, wall) {
+            // Otherwise further outages are only suspected, and an overdue alert does not wait for
+            // a suspicion.
+            if self.is_any_overdue(sink, &outages, wall) {
                 return false;
             }
-            self.may_be_mass_outage(&problems, waited, wall)
+            self.may_be_mass_outage(&outages, waited, wall)
                 || self.has_just_seen_failing_checks(now, is_any_target_failing)
         });
 
-        let recoveries_waited =
-            update_wait_timer(&mut delivery.recoveries_waiting_since, &recoveries, now);
+        let recoveries_waited = time_waited_if_below_max(
+            &mut delivery.recoveries_waiting_since,
+            &outage_recoveries,
+            now,
+        );
         let holds_recoveries = recoveries_waited.is_some_and(|waited| {
-            recoveries
+            outage_recoveries
                 .iter()
                 .any(|recovery| self.expects_more_recoveries(delivery, recovery, waited))
         });
@@ -188,28 +204,31 @@ impl Alerts {
     }
 
     /// Whether one of the alerts about `outages` has been due for [`OVERDUE`], which ends the wait
-    /// for further outages. Gaps and lost nodes do not count: they are reported only some time
-    /// after their start, so the start does not show since when their alert has been due.
+    /// for further outages.
     ///
     /// Only a cluster needs this. Each node that takes over the sending restarts the batching
     /// timer, which could delay an alert again and again.
     fn is_any_overdue(&self, sink: &Sink, outages: &[&Alert], wall: Wall) -> bool {
-        let is_overdue = |alert: &Alert| {
-            let Some(subject) = self.subjects.get(&alert.id) else {
-                return false;
-            };
-            // An alert is due once the outage has lasted for the sink's delay, and the target is
-            // down. The latter can be later, because after a gap, `record.began` is the gap's
-            // start.
-            let sink_delay = sink.after;
-            let went_down_at = subject.since;
-            let due_at = after(alert.record.began, sink_delay).max(went_down_at);
-            let is_failing_target = !subject.is_unchecked && !subject.is_node;
-            is_failing_target && after(due_at, OVERDUE) <= wall
-        };
-
         let is_clustered = self.members.is_some();
-        is_clustered && outages.iter().any(|alert| is_overdue(alert))
+        is_clustered
+            && outages
+                .iter()
+                .filter_map(|alert| self.outage_alert_due_at(sink, alert))
+                .any(|due_at| after(due_at, OVERDUE) <= wall)
+    }
+
+    /// When the alert about a failing target became due. Returns `None` for a gap or a lost node,
+    /// whose alert becomes due only some time after the start in its record.
+    fn outage_alert_due_at(&self, sink: &Sink, alert: &Alert) -> Option<Wall> {
+        let subject = self.subjects.get(&alert.id)?;
+        if subject.is_unchecked || subject.is_node {
+            return None;
+        }
+        let sink_delay = sink.after;
+        let delay_ends_at = after(alert.record.began, sink_delay);
+        // If the outage began as a gap, the target may have gone down only after the delay ended.
+        let went_down_at = subject.since;
+        Some(delay_ends_at.max(went_down_at))
     }
 
     /// Whether other members of a recovery's group are still down, and may not have had the time
@@ -295,6 +314,11 @@ impl Alerts {
     }
 }
 
+fn only_outages(mut alerts: Vec<&Alert>) -> Vec<&Alert> {
+    alerts.retain(|alert| alert.record.kind == Kind::Outage);
+    alerts
+}
+
 /// The incidents that are in both lists; see [`Waiting::blocked`].
 fn blocked_incidents(problems: &[&Alert], recoveries: &[&Alert]) -> BTreeSet<(Arc<str>, Kind)> {
     let recovering: BTreeSet<_> = recoveries.iter().map(|alert| alert.incident()).collect();
@@ -307,7 +331,11 @@ fn blocked_incidents(problems: &[&Alert], recoveries: &[&Alert]) -> BTreeSet<(Ar
 
 /// Returns how long `alerts` have waited; `None` if there are none or the wait has reached
 /// [`BATCH_WAIT_MAX`]. Sets `since` when the first alert appears, and clears it when no alert is left.
-fn update_wait_timer(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> Option<Duration> {
+fn time_waited_if_below_max(
+    since: &mut Option<Time>,
+    alerts: &[&Alert],
+    now: Time,
+) -> Option<Duration> {
     if alerts.is_empty() {
         *since = None;
         return None;
@@ -344,18 +372,31 @@ fn fill_queue(delivery: &mut Delivery, batches: BTreeMap<BatchKey, Vec<Alert>>) 
             }));
     }
 
-    delivery.queue.make_contiguous().sort_by_key(|batch| {
-        // A lower `Priority` is more urgent. Warnings (`Routine`) rank with recoveries here, so
-        // that `retry` below puts a new warning before recoveries that keep failing.
-        let urgency = match batch.priority {
-            Priority::Routine => Priority::Recovery,
-            other => other,
-        };
-        // First attempts (`None`) precede retries. Among retries that have failed equally often,
-        // the smallest goes first, because it is the most likely to succeed.
-        let retry = batch
-            .failures
-            .map(|failures| (failures, batch.alerts.len()));
-        (urgency, retry)
-    });
+    // The sort is stable, so ties keep the order of `BatchKey`.
+    delivery.queue.make_contiguous().sort_by_key(SendOrder::of);
+}
+
+/// A message's place in the queue. The fields are compared in order, and the lowest is sent first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SendOrder {
+    /// Routine messages rank with recoveries, so that a recovery that keeps failing cannot hold up
+    /// a new warning.
+    urgency: Priority,
+    /// First attempts (`None`) go first, then the retries that have failed least often.
+    failures: Option<u32>,
+    /// The number of alerts in a retry. The smallest is the most likely to succeed.
+    retry_size: Option<usize>,
+}
+
+impl SendOrder {
+    fn of(batch: &Batch) -> Self {
+        Self {
+            urgency: match batch.priority {
+                Priority::Routine => Priority::Recovery,
+                other => other,
+            },
+            failures: batch.failures,
+            retry_size: batch.failures.map(|_| batch.alerts.len()),
+        }
+    }
 }

@@ -262,7 +262,8 @@ impl Subscription {
 
     /// Sends the next bulletin if it is this node's turn, or else sets the deadline to that turn.
     fn send_if_due(&mut self, now: Time, snapshot: &Snapshot) {
-        let waiting = self.waiting.take();
+        // The wait is put back below only if there is a bulletin that this node could send.
+        let previous_wait = self.waiting.take();
         if self.in_flight.is_some() {
             return;
         }
@@ -277,20 +278,24 @@ impl Subscription {
         // The wait begins again if another bulletin is next, or if any node has recorded an
         // attempt.
         let serial = record.attempt.serial;
-        let since = match waiting {
+        let waiting_since = match previous_wait {
             Some(waiting) if waiting.id == id && waiting.serial == serial => waiting.since,
             _ => now,
         };
-        self.waiting = Some(Waiting { id, serial, since });
+        self.waiting = Some(Waiting {
+            id,
+            serial,
+            since: waiting_since,
+        });
 
         let attempt = record.attempt.for_bulletin(id);
-        let own_turn = self.own_turn(news, &attempt, since, timeout);
+        let own_turn = self.own_turn(news, &attempt, waiting_since, timeout);
         if now < own_turn {
             self.deadline = Some(own_turn);
             return;
         }
         // This node was interrupted. A peer may have sent the bulletin meanwhile, and its record
-        // may still be on its way.
+        // may still be on its way, so leave the decision to a later snapshot.
         if snapshot.is_unsettled {
             return;
         }
@@ -399,12 +404,19 @@ fn period_id(record: &Record, span: Span) -> u64 {
     hash64(text.as_bytes())
 }
 
+/// What an answer means for its bulletin. The text is the error.
+enum Outcome {
+    Delivered,
+    GivenUp(Arc<str>),
+    Retry(Arc<str>),
+}
+
 /// Records the sink's `answer` to an attempt to send the bulletin `id`. Either the bulletin is
 /// marked as sent, because it was delivered or is given up, or the record says when to try again.
 /// Also updates the sink's latest error and the time of its last delivery, which operators see.
 fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer) {
-    // Assume that the attempt has failed. `failures`, `pause` and `reached` apply only to further
-    // attempts at this bulletin, so they do no harm if it was delivered.
+    // Prepare for a retry. `failures`, `pause` and `reached` apply only to further attempts at this
+    // bulletin, so they have no effect if there are none.
     let previous = record.attempt.for_bulletin(id);
     let failures = previous.failures + 1;
     let mut attempt = Attempt {
@@ -416,30 +428,17 @@ fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: A
         failure: None,
     };
 
-    let (is_finished, error) = match answer {
-        Answer::Delivered => (true, None),
-        // A rejected bulletin is skipped, because it would delay all later ones.
-        Answer::Rejected(why) => (true, Some(why)),
-        // Some recipients have the bulletin, so it is given up after a few attempts.
-        Answer::Partial(reached, why) | Answer::Doubtful(reached, why) => {
-            attempt.reached = reached;
-            (attempt.failures >= PARTIAL_ATTEMPTS, Some(why))
+    let outcome = apply_answer(&mut attempt, answer);
+    let is_finished = matches!(outcome, Outcome::Delivered | Outcome::GivenUp(_));
+    match outcome {
+        Outcome::Delivered => record.delivered = record.delivered.max(Some(wall)),
+        Outcome::GivenUp(why) | Outcome::Retry(why) => {
+            // Consecutive errors keep the time of the first, even if they are of different
+            // bulletins.
+            let previous_error = record.attempt.failure.as_ref();
+            let failing_since = previous_error.map_or(wall, |(since, _)| *since);
+            attempt.failure = Some((failing_since, why));
         }
-        Answer::Later(pause, why) => {
-            // The record stores whole seconds.
-            attempt.pause = attempt.pause.max(Duration::from_secs(pause.as_secs()));
-            (false, Some(why))
-        }
-        Answer::Refused(why) | Answer::Lost(why) => (false, Some(why)),
-    };
-
-    if let Some(why) = error {
-        // Consecutive failures keep the time of the first, even if they are of different bulletins.
-        let earlier_failure = record.attempt.failure.as_ref();
-        let failing_since = earlier_failure.map_or(wall, |(since, _)| *since);
-        attempt.failure = Some((failing_since, why));
-    } else {
-        record.delivered = record.delivered.max(Some(wall));
     }
     record.attempt = attempt;
 
@@ -449,13 +448,37 @@ fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: A
     record.trim();
 }
 
+/// Decides what `answer` means for the bulletin. Notes in `attempt` which recipients were reached,
+/// or the pause that the sink has asked for.
+fn apply_answer(attempt: &mut Attempt, answer: Answer) -> Outcome {
+    match answer {
+        Answer::Delivered => Outcome::Delivered,
+        // A rejected bulletin is skipped, because it would delay all later ones.
+        Answer::Rejected(why) => Outcome::GivenUp(why),
+        // Some recipients have the bulletin, so it is given up after a few attempts.
+        Answer::Partial(reached, why) | Answer::Doubtful(reached, why) => {
+            attempt.reached = reached;
+            if attempt.failures >= PARTIAL_ATTEMPTS {
+                Outcome::GivenUp(why)
+            } else {
+                Outcome::Retry(why)
+            }
+        }
+        Answer::Later(pause, why) => {
+            // The record stores whole seconds.
+            attempt.pause = attempt.pause.max(Duration::from_secs(pause.as_secs()));
+            Outcome::Retry(why)
+        }
+        Answer::Refused(why) | Answer::Lost(why) => Outcome::Retry(why),
+    }
+}
+
 /// The pause before the next attempt, which doubles with each of the bulletin's `failures`.
 fn back_off(failures: u32) -> Duration {
     Duration::from_secs(1 << failures.min(16)).min(BULLETIN_RETRY_MAX)
 }
 
-/// Records that a bulletin needs no further attempt. Also advances `record.since`, before which
-/// updates are neither sent nor listed, so that the record stays small.
+/// Records that a bulletin needs no further attempt, and advances `record.since`.
 fn mark_sent(record: &mut Record, news: News, wall: Wall) {
     match news {
         News::Post(post) => {
@@ -470,14 +493,20 @@ fn mark_sent(record: &mut Record, news: News, wall: Wall) {
         News::Withdrawn(span) => mark_withdrawn(record, span),
     }
 
-    let present = match news {
+    advance_since(record, news, wall);
+}
+
+/// Moves `record.since` forward to [`AGE_MAX_MS`] ago. Older updates are never sent, so the record
+/// need not remember them, and stays small.
+fn advance_since(record: &mut Record, news: News, wall: Wall) {
+    let trusted_now = match news {
         // If this node's clock were far ahead, `record.since` would move into the future, and no
         // further update would be sent. So use the time of the post if that is earlier.
         News::Post(post) => wall.min(post.at),
         // Maintenance has no time of posting, so this node's clock is taken as it is.
         News::Planned(..) | News::Withdrawn(_) => wall,
     };
-    let cutoff = Wall(present.0 - AGE_MAX_MS);
+    let cutoff = Wall(trusted_now.0 - AGE_MAX_MS);
     record.since = record.since.max(cutoff);
 }
 

@@ -75,7 +75,7 @@ pub(super) struct Delivery {
     /// severe kind of incident in the group that was delivered and has not ended, or to `None`.
     pub(super) open_kinds: BTreeMap<u64, Option<Kind>>,
     /// The targets and nodes whose alerts keep each group open, beginning with those of its first message.
-    pub(super) members: Members,
+    pub(super) members_by_group: Members,
     /// How many recoveries of each group are due, but have not been attempted. The last of them closes the group.
     pub(super) unsent_recoveries: BTreeMap<u64, usize>,
     /// The groups whose sharing has ended, each with the time of its recheck. The next evaluation stores that
@@ -105,7 +105,7 @@ pub(super) struct Delivery {
     pub(super) was_failing_for_long: bool,
     /// When this node resumes its regular calls to the sink after the sink was unreachable. This applies only
     /// to a dead man's switch, which is an external monitor that expects such calls.
-    pub(super) switches_suspended_until: Time,
+    pub(super) switch_suspended_until: Time,
     /// Since when the recoveries of outages have waited to be batched.
     pub(super) recoveries_waiting_since: Option<Time>,
     /// Since when the warnings of each kind have waited to be batched.
@@ -337,7 +337,7 @@ impl Delivery {
         &self,
         group: u64,
     ) -> impl Iterator<Item = (&Arc<str>, &DeliveryRecord)> {
-        let ids = self.members.get(&group).into_iter().flatten();
+        let ids = self.members_by_group.get(&group).into_iter().flatten();
         ids.filter_map(move |id| Some((id, self.record_in(group, id)?)))
     }
 

@@ -82,7 +82,7 @@ pub(super) struct Due {
     /// the other new outages.
     pub(super) awaits_rechecks: bool,
     /// The records of the current slice that have received the time of their recheck, and must be stored.
-    pub(super) rechecks: Vec<(Arc<str>, DeliveryRecord)>,
+    pub(super) records_to_store: Vec<(Arc<str>, DeliveryRecord)>,
     /// The last ids that the search has visited: `last_subject` in `Evaluation::subjects`, and
     /// `last_record` in `Delivery::records`. The next slice of the search continues after these
     /// ids.
@@ -91,7 +91,7 @@ pub(super) struct Due {
     /// The current slice's additions to `Delivery::silenced_by`.
     silenced_by: Vec<(Arc<str>, Arc<str>)>,
     /// The outages whose alerts become due within [`DEPENDENCY_WAIT`], when the sink's `after` ends.
-    imminent: BTreeSet<Arc<str>>,
+    outages_due_soon: BTreeSet<Arc<str>>,
     /// Some tracked target depends on another.
     has_dependents: bool,
     /// All open incidents have been visited, so the search has moved on to the delivery records.
@@ -233,7 +233,10 @@ impl Evaluation<'_> {
     /// Whether an acknowledgement or a silence suppresses the subject's incident of this kind now.
     fn suppression(&mut self, id: &Arc<str>, subject: &Subject, kind: Kind) -> Suppression {
         let receives = |cause: &str| self.receives_outage(cause);
-        if let Some(title) = self.silences.acknowledgement(id, subject, kind, receives) {
+        if let Some(title) = self
+            .silences
+            .acknowledgement_title(id, subject, kind, receives)
+        {
             return Suppression::Silenced(Arc::clone(title));
         }
         self.match_silences(id, subject, Query::now(kind))
@@ -259,16 +262,10 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        // A pending incident is not sent until it is confirmed. Whether the sink subscribes to it
-        // depends on the level that it will have then, so this precedes `is_for_sink`.
+        // A pending incident is not sent yet. Note it even if `is_for_sink` would reject it now,
+        // because the sink may subscribe to the level that it gets once it is confirmed.
         if incident.level == PENDING {
-            let is_sent = records
-                .iter()
-                .any(|record| record.is_delivered && record.is_about(subject, incident));
-            // Without `has_pending`, the sink would seem to have nothing left to send, and its
-            // failures would be cleared. It is only for alerts that wait for a check, and nodes are
-            // not checked.
-            self.due.has_pending |= !is_sent && !subject.is_node;
+            self.note_pending(records, subject, incident);
             return None;
         }
         if !self.is_for_sink(subject, incident) {
@@ -293,6 +290,19 @@ impl Evaluation<'_> {
             Suppression::Silenced(_) => None,
             // The silences have not been matched yet. A later evaluation decides.
             Suppression::Unknown => None,
+        }
+    }
+
+    /// Notes that the sink may still get an alert about a pending incident, once a check confirms
+    /// it. Until then the sink is not idle, so the stored failures to reach it are kept.
+    fn note_pending(&mut self, records: &[DeliveryRecord], subject: &Subject, incident: &Incident) {
+        let is_delivered = records
+            .iter()
+            .any(|record| record.is_delivered && record.is_about(subject, incident));
+        // Only targets are checked.
+        let is_target = !subject.is_node;
+        if is_target && !is_delivered {
+            self.due.has_pending = true;
         }
     }
 
@@ -323,9 +333,11 @@ impl Evaluation<'_> {
         is_due.then_some(record)
     }
 
-    /// Whether a warning that is otherwise due is not sent to this sink. That applies to flapping
-    /// that silences account for, and to an expiry that the sink learns of through the outage that
-    /// it causes.
+    /// Whether to leave out a warning that is due, because it would tell this sink nothing useful:
+    ///
+    /// - The target is flapping, but only because of outages that were silenced.
+    /// - A certificate or domain has expired, and the sink gets an alert about the resulting
+    ///   outage, or may yet get one.
     fn is_needless_warning(
         &mut self,
         delivery: &Delivery,
@@ -334,7 +346,7 @@ impl Evaluation<'_> {
         incident: &Incident,
     ) -> bool {
         match incident.kind {
-            Kind::Flapping => !self.gets_flapping_warning(delivery, id, subject),
+            Kind::Flapping => self.withholds_flapping_warning(delivery, id, subject),
             Kind::Certificate | Kind::Domain => {
                 // For these kinds, `began` is the time of the expiry.
                 let has_expired = incident.began <= self.wall;
@@ -380,17 +392,9 @@ impl Evaluation<'_> {
         record.is_gap =
             incident.kind == Kind::Outage && subject.is_unchecked && self.sink.repeat.is_none();
 
-        // Any record that is about this incident has been outgrown, or no new one would be needed.
-        // A key is derived from the start, so the new record needs a different start. It is
-        // computed without reading a clock, so that every node finds the same key.
-        let outgrown = records
-            .iter()
-            .filter(|record| record.is_about(subject, incident));
-        if let Some(latest_start) = outgrown.map(|record| record.began).max() {
-            // The record of a flapping target may predate this outage's `floor`. The new one must
-            // not, or it would count as that of an earlier outage once this one has lasted.
-            let used_until = latest_start.max(incident.floor);
-            record.began = after(used_until, Duration::from_millis(1));
+        // If the incident has a record already, it has outgrown it, and needs a new key.
+        if let Some(start) = unused_start(records, subject, incident) {
+            record.began = start;
         }
         record
     }
@@ -410,7 +414,7 @@ impl Evaluation<'_> {
     }
 
     /// Whether an outage has lasted for the sink's delay. If it soon will have, adds the target to
-    /// [`Due::imminent`].
+    /// [`Due::outages_due_soon`].
     fn has_outage_delay_passed(
         &mut self,
         id: &Arc<str>,
@@ -436,7 +440,7 @@ impl Evaluation<'_> {
         let due_at = after(outage.began, delay);
         let is_imminent = due_at <= after(self.wall, DEPENDENCY_WAIT);
         if is_imminent && !subject.is_node {
-            self.due.imminent.insert(Arc::clone(id));
+            self.due.outages_due_soon.insert(Arc::clone(id));
         }
         false
     }
@@ -454,16 +458,14 @@ impl Evaluation<'_> {
         Some(flapping)
     }
 
-    /// Decides whether to resend an incident that has the delivery record `sent`, and returns the
-    /// record for the new alert.
+    /// The record for another alert about an incident that has the delivery record `sent`; `None`
+    /// if no alert is due. All recipients get one if:
     ///
-    /// All recipients get it again in three cases. Otherwise, only those that the last message
-    /// missed get it.
-    ///
-    /// - Its delivery is not confirmed. That is a retry, which is sent even outside the sink's
-    ///   hours.
+    /// - The last delivery is not confirmed. That is a retry, even outside the sink's hours.
     /// - The incident has become more severe, and the sink's hours allow a new alert.
-    /// - A reminder is due, which is never so outside the sink's hours.
+    /// - A reminder is due, and the sink is within its hours.
+    ///
+    /// Otherwise, if the last message has missed some recipients, only they get it.
     fn record_to_resend(
         &mut self,
         delivery: &Delivery,
@@ -472,37 +474,16 @@ impl Evaluation<'_> {
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
         let is_worse = incident.level > sent.level;
-        let is_due = !sent.is_delivered
+        let is_due_for_all = !sent.is_delivered
             || (is_worse && self.do_hours_allow(delivery, id, sent))
             || self.is_reminder_due(sent, incident);
-        if is_due {
-            // `delivery_count` counts the earlier deliveries. Reset it when an unconfirmed outage
-            // is confirmed, so that the message reads as a new alert and not as a reminder.
-            let is_newly_confirmed = is_worse && incident.kind == Kind::Outage;
-            let delivery_count = if is_newly_confirmed {
-                0
-            } else {
-                sent.delivery_count
-            };
-            return Some(DeliveryRecord {
-                level: incident.level,
-                delivery_count,
-                // This is a new message, which has reached nobody yet.
-                reached: Vec::new(),
-                reached_is_for_recovery: false,
-                // It also serves as the one resend that a record from a backup needs.
-                is_restored: false,
-                ..*sent
-            });
+        if is_due_for_all {
+            Some(record_for_new_message(sent, incident))
+        } else if sent.is_partly_delivered() {
+            Some(record_for_missed_recipients(sent))
+        } else {
+            None
         }
-
-        // Complete the last message: keep `reached`, so that only the remaining recipients get it.
-        // Every delivery adds 1 to `delivery_count`, even a partial one. Take that back, so that
-        // the message is counted only once.
-        sent.is_partly_delivered().then(|| DeliveryRecord {
-            delivery_count: sent.delivery_count.saturating_sub(1),
-            ..sent.clone()
-        })
     }
 
     /// Whether a delivered alert is sent again, because the sink's interval for reminders has
@@ -567,16 +548,17 @@ impl Evaluation<'_> {
             && self.suppression(id, subject, Kind::Outage) == Suppression::Clear
     }
 
-    /// Whether the sink gets the warning that this target is flapping. Outages during silences,
-    /// such as restarts during maintenance, do not count, unless the warning has been sent already.
-    fn gets_flapping_warning(
+    /// Whether the warning that this target is flapping is withheld from the sink. Outages during
+    /// silences, such as restarts during maintenance, do not count as flapping, unless the warning
+    /// has been sent already.
+    fn withholds_flapping_warning(
         &mut self,
         delivery: &Delivery,
         id: &Arc<str>,
         subject: &Subject,
     ) -> bool {
         let Some(incident) = subject.incident(Kind::Flapping) else {
-            return false;
+            return true;
         };
 
         let is_sent = delivery
@@ -584,7 +566,8 @@ impl Evaluation<'_> {
             .iter()
             .any(|record| record.is_about(subject, incident));
         let counts_as_flapping = is_sent || self.flaps_outside_silences(id, subject);
-        counts_as_flapping && self.is_for_sink(subject, incident)
+        let gets_warning = counts_as_flapping && self.is_for_sink(subject, incident);
+        !gets_warning
     }
 
     /// Whether the warning is not silenced, and at least [`FLAPS`] outages began outside silences.
@@ -600,6 +583,22 @@ impl Evaluation<'_> {
     }
 }
 
+/// A start, and so a key, that none of the `records` of `incident` has used; `None` if it has no
+/// record yet. This reads no clock, so that every node derives the same key.
+fn unused_start(
+    records: &[DeliveryRecord],
+    subject: &Subject,
+    incident: &Incident,
+) -> Option<Wall> {
+    let outgrown = records.iter().filter(|old| old.is_about(subject, incident));
+    let latest_start = outgrown.map(|old| old.began).max()?;
+    // A record that began before `incident.floor` belongs to an earlier outage. Flapping suspends
+    // that rule, so that short outages share one record, and `latest_start` may then be below the
+    // floor. The rule applies again once the outage is no longer short, so start above the floor.
+    let must_begin_after = latest_start.max(incident.floor);
+    Some(after(must_begin_after, Duration::from_millis(1)))
+}
+
 /// When a sink with this delay is first warned of an expiry. The true start of the warning is not stored, so
 /// the delay counts from the first of the [`STEPS`]. It ends three days before the expiry, so that the warning
 /// is in time even if the sink's hours exclude a weekend.
@@ -607,6 +606,40 @@ fn delayed_warning(expiry: Wall, delay: Duration) -> Wall {
     let [first, _, latest, _] =
         STEPS.map(|days| Wall(expiry.0.saturating_sub_unsigned(days * 86_400_000)));
     after(first, delay).min(latest)
+}
+
+/// The record for a further alert about `incident` to all recipients, after the one of `sent`.
+fn record_for_new_message(sent: &DeliveryRecord, incident: &Incident) -> DeliveryRecord {
+    // `delivery_count` counts the earlier deliveries. Reset it when an unconfirmed outage is
+    // confirmed, so that the message reads as a new alert and not as a reminder.
+    let is_newly_confirmed = incident.level > sent.level && incident.kind == Kind::Outage;
+    let delivery_count = if is_newly_confirmed {
+        0
+    } else {
+        sent.delivery_count
+    };
+    DeliveryRecord {
+        level: incident.level,
+        delivery_count,
+        // This is a new message, which has reached nobody yet.
+        reached: Vec::new(),
+        reached_is_for_recovery: false,
+        // A record from a backup is resent once, because the sink may have received the recovery
+        // since the backup. This message is that resend.
+        is_restored: false,
+        ..*sent
+    }
+}
+
+/// The record for completing a partly delivered message. It keeps `reached`, so that only the
+/// remaining recipients get the message.
+fn record_for_missed_recipients(sent: &DeliveryRecord) -> DeliveryRecord {
+    DeliveryRecord {
+        // Every delivery adds 1, even a partial one. Take that back, so that the message is counted
+        // only once.
+        delivery_count: sent.delivery_count.saturating_sub(1),
+        ..sent.clone()
+    }
 }
 
 /// Whether the sink subscribes to this kind of incident. A lost node and an unconfirmed outage both

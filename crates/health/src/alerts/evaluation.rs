@@ -50,7 +50,8 @@ const LONG_FAILURE: Duration = SETTLE;
 const SWITCH_SUSPENSION: Duration = BACKLOG;
 
 impl Alerts {
-    /// Begins an evaluation for a sink, if this node is its sender.
+    /// Updates a sink's timers and stored failures, and starts the search for due alerts if this
+    /// node is its sender.
     ///
     /// Every node first discards the sink's queue and updates its timers. If it knows all
     /// incidents, it then updates the stored failures, which decide who the sender is. Only the
@@ -66,7 +67,8 @@ impl Alerts {
         self.discard_previous_evaluation(delivery);
         // Stop waiting for incidents that a peer's record has announced, but that have not come.
         self.expire_awaited_incidents(sink, delivery, now);
-        // Alerts pile up during a failure. Until they are sent, do not claim that alerting works.
+        // Alerts pile up during a failure. Until they are sent, the calls to dead man's switches
+        // must not claim that alerting works.
         self.suspend_switch_after_bad_link(sink, delivery, now);
         self.suspend_all_switches_after_failure(delivery, now, wall);
 
@@ -76,11 +78,7 @@ impl Alerts {
             return;
         }
 
-        // The stored failures decide which node sends, so update them first. A node also gets one
-        // if it should not send, because its release is too old or its link is lossy.
-        self.expire_oldest_failure(sink, delivery, now);
-        self.exclude_older_releases(sink, delivery, now, wall);
-        self.defer_to_peers(sink, delivery, now, wall);
+        self.update_sender_choice(sink, delivery, now, wall);
         if !self.is_sender(delivery) {
             reset_sender_state(delivery, now);
             return;
@@ -92,10 +90,21 @@ impl Alerts {
             self.evaluate_at_wall(now, wall, Hours::next_minute(wall));
         }
 
-        // The search rebuilds the state of the groups from the delivery records.
-        delivery.open_kinds.clear();
-        delivery.members.clear();
-        delivery.due_so_far = Some(Due::new(sink, delivery, wall));
+        start_search(sink, delivery, wall);
+    }
+
+    /// Updates the stored failures, which decide which node sends. Expires the oldest, and stores
+    /// one for a node that should not send, because its release is too old or its link is lossy.
+    fn update_sender_choice(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        wall: Wall,
+    ) {
+        self.expire_oldest_failure(sink, delivery, now);
+        self.exclude_older_releases(sink, delivery, now, wall);
+        self.defer_to_peers(sink, delivery, now, wall);
     }
 
     /// Discards the messages that the previous evaluation has queued, and its notes on subjects
@@ -129,31 +138,35 @@ impl Alerts {
         }
     }
 
-    /// How much longer the recovery waits, when a peer's `records` about `id` have arrived but this
-    /// node sees no such incident.
+    /// How much longer than usual to wait for the incident that a peer's `records` about `id`
+    /// describe, before concluding that it has ended and sending the recovery.
     ///
-    /// This is zero unless the link to some peer is lossy, and a write that is still on its way may
-    /// show that the recovery is wrong.
+    /// Returns [`LOSSY_MAX`] if a peer's link is lossy and a delayed write could still show that no
+    /// recovery is due. Otherwise returns zero.
     fn extra_wait_for_lossy_peer(&self, id: &str, records: &[DeliveryRecord]) -> Duration {
         if !self.has_lossy_peer {
             return Duration::ZERO;
         }
 
-        // No check on this node would find a peer's fault, so only that peer can report it.
-        let is_unknown_fault = node_of_fault(id).is_some() && !self.subjects.contains_key(id);
+        // Only the faulty peer itself can report its fault, and that report may be among the
+        // delayed writes.
+        let may_fault_be_in_transit =
+            node_of_fault(id).is_some() && !self.subjects.contains_key(id);
         // A count of 0 means that the peer wrote the record before an attempt whose result is not
         // known here. If that attempt has failed, the record's deletion is still on its way, and
         // the sink would get a recovery for an alert that it never saw.
-        let is_never_delivered = records.iter().all(|record| record.delivery_count == 0);
-        if is_unknown_fault || is_never_delivered {
+        let may_deletion_be_in_transit = records.iter().all(|record| record.delivery_count == 0);
+        if may_fault_be_in_transit || may_deletion_be_in_transit {
             LOSSY_MAX
         } else {
             Duration::ZERO
         }
     }
 
-    /// Suspends this node's calls to `sink`, if that is a dead man's switch, when its link to the
-    /// sink works again after being down or lossy for long.
+    /// Tracks how long this node's link to `sink` is down or lossy. When the link works again after
+    /// [`LONG_FAILURE`] or more, alerts may have piled up. A call to a dead man's switch would then
+    /// wrongly claim that alerting works, so such calls to this sink are suspended for
+    /// [`SWITCH_SUSPENSION`]. The time is set for every sink, but affects only those calls.
     fn suspend_switch_after_bad_link(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         let is_link_bad = self.bad_links.error(sink).is_some() || self.bad_links.is_lossy(sink);
         if is_link_bad {
@@ -161,17 +174,18 @@ impl Alerts {
         } else if let Some(since) = delivery.bad_link_since.take()
             && now.since(since) >= LONG_FAILURE
         {
-            delivery.switches_suspended_until = now + SWITCH_SUSPENSION;
+            delivery.switch_suspended_until = now + SWITCH_SUSPENSION;
         }
 
-        // Evaluate again when the suspension ends, so that its end is published.
-        if delivery.switches_suspended_until > now {
-            self.evaluate_at(delivery.switches_suspended_until);
+        // Evaluate again when the suspension ends, so that the status allows the calls again.
+        if delivery.switch_suspended_until > now {
+            self.evaluate_at(delivery.switch_suspended_until);
         }
     }
 
-    /// Suspends the calls to all dead man's switches when the sink of `delivery` works again, after
-    /// no node could reach it for long.
+    /// When the sink of `delivery` works again after a long failure, suspends the calls to all dead
+    /// man's switches for a while. Alerts may have piled up, and no call may claim that alerting
+    /// works until they are sent.
     fn suspend_all_switches_after_failure(
         &mut self,
         delivery: &mut Delivery,
@@ -183,8 +197,10 @@ impl Alerts {
         if has_just_recovered {
             self.all_switches_suspended_until = now + SWITCH_SUSPENSION;
         }
-        delivery.was_failing_for_long =
-            failure.is_some_and(|failure| after(failure.at, LONG_FAILURE) <= wall);
+        let is_failing_for_long =
+            failure.is_some_and(|failure| wall >= after(failure.at, LONG_FAILURE));
+        // Remember this for the next evaluation, which may find that the sink works again.
+        delivery.was_failing_for_long = is_failing_for_long;
 
         // Evaluate again when the suspension ends, so that its end is published.
         if self.all_switches_suspended_until > now {
@@ -242,7 +258,7 @@ impl Alerts {
 
         // This slice has set the time of the recheck in some records, so store them. An alert that
         // was found earlier has the old record, and is therefore outdated.
-        for (id, record) in due.rechecks.drain(..) {
+        for (id, record) in due.records_to_store.drain(..) {
             delivery.outdated.insert(Arc::clone(&id));
             delivery.put_record(&id, record);
             self.write_records(sink, delivery, &id);
@@ -268,10 +284,12 @@ impl Alerts {
         wall: Wall,
         is_any_target_failing: &dyn Fn() -> bool,
     ) {
-        // Count the recoveries before any are dropped. A dropped one may still be due, so the
-        // others must not close its group.
+        // A group stays open while it has unsent recoveries. Count them first, because a recovery
+        // that is dropped below may still have to be sent later.
         delivery.recount_unsent_recoveries(&due.alerts);
         self.drop_unreliable_alerts(sink, delivery, &mut due, now, wall);
+
+        // Evaluate again when the next alert becomes due.
         if let Some(next) = due.next_due_at {
             self.evaluate_at_wall(now, wall, next);
         }
@@ -284,24 +302,36 @@ impl Alerts {
         due.alerts.extend(closing_recoveries(delivery));
         due.alerts
             .extend(self.due_acknowledgements(sink, delivery, now, wall));
+
         self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
 
         // All due alerts are known now, which shows whether the sink still counts as failing.
         self.keep_failing_while_in_doubt(sink, delivery, &due.alerts, now);
         self.forget_obsolete_failures(sink, delivery, &due, now);
 
-        // Hold back the alerts that wait for more changes of their group, and the warnings that wait for others.
-        let groups = std::mem::take(&mut due.groups);
-        if let Some(next) = groups.arrange(sink, delivery, &self.subjects, &mut due.alerts, wall) {
-            self.evaluate_at_wall(now, wall, next);
-        }
+        self.arrange_groups(sink, delivery, &mut due, now, wall);
         self.hold_back_warnings(sink, delivery, &mut due.alerts, now);
-
-        // `arrange` may have scheduled rechecks for some groups. It takes another evaluation to
-        // store their times in the records.
+        // It takes another evaluation to store the times of new rechecks in the records.
         self.needs_evaluation |= !delivery.rechecks.is_empty();
-
         self.enqueue(sink, delivery, due, now, wall, is_any_target_failing);
+    }
+
+    /// Lets new outages join groups, holds back the alerts that wait for more changes of their
+    /// group, and schedules rechecks in [`Delivery::rechecks`].
+    fn arrange_groups(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        due: &mut Due,
+        now: Time,
+        wall: Wall,
+    ) {
+        let groups = std::mem::take(&mut due.groups);
+        let next_evaluation_at =
+            groups.arrange(sink, delivery, &self.subjects, &mut due.alerts, wall);
+        if let Some(at) = next_evaluation_at {
+            self.evaluate_at_wall(now, wall, at);
+        }
     }
 
     /// Drops the alerts that may be wrong. A later search finds them again if they are still due.
@@ -481,14 +511,20 @@ impl Alerts {
             let is_needless =
                 alert.act == Act::Ends && self.is_needless_recovery(sink, delivery, alert);
             if is_needless {
-                delivery.remove_record(&alert.id, &alert.record);
-                // If a delivered recovery was kept in order to close the group later, delete that
-                // too, or every evaluation would find it again.
-                self.forget_closing_recovery(sink, delivery, alert.record.group);
-                self.write_records(sink, delivery, &alert.id);
+                self.discard_recovery(sink, delivery, alert);
             }
             !is_needless
         });
+    }
+
+    /// Deletes the stored record of a recovery that will not be sent, as if it had been delivered.
+    fn discard_recovery(&mut self, sink: &Sink, delivery: &mut Delivery, recovery: &Alert) {
+        delivery.remove_record(&recovery.id, &recovery.record);
+        // While a group is open at the sink, a copy of its last delivered recovery is kept, to
+        // close it later (`Delivery::left_open`). Delete that too, or every evaluation would find
+        // it due.
+        self.forget_closing_recovery(sink, delivery, recovery.record.group);
+        self.write_records(sink, delivery, &recovery.id);
     }
 
     /// Whether a recovery is dropped instead of sent, because the sink does not want it or further
@@ -505,6 +541,14 @@ impl Alerts {
             || self.should_abandon_recovery(recovery)
             || (!record.is_delivered && Defect::RecoveryNeedsDelivery.is_in(self.defect))
     }
+}
+
+/// Starts the search for due alerts. Forgets which groups are open and who their members are,
+/// because the search rebuilds that from the delivery records.
+fn start_search(sink: &Sink, delivery: &mut Delivery, wall: Wall) {
+    delivery.open_kinds.clear();
+    delivery.members_by_group.clear();
+    delivery.due_so_far = Some(Due::new(sink, delivery, wall));
 }
 
 /// Resets the state that only the sender keeps, so that this node starts afresh if it takes over.

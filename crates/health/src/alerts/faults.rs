@@ -138,40 +138,38 @@ impl Faults {
         values: &[Vec<u8>],
         wall: Wall,
     ) -> Vec<(Arc<str>, Option<Arc<Subject>>)> {
-        let mut entry = Entry::new();
-        for value in values {
-            // If the value is corrupt, ignore the error and keep the faults decoded up to that
-            // point.
-            let _ = decode_into(&mut entry, value);
+        if values.is_empty() {
+            return self.forget_node(node);
         }
+        let entry = decode_entry(values);
+        let before = self.entries.get(node);
 
-        let is_removed = values.is_empty();
-        let before = self.entries.remove(node).unwrap_or_default();
         let mut subjects = Vec::new();
         for &fault in Fault::ALL {
-            if before.get(&fault) == entry.get(&fault) {
+            if before.and_then(|before| before.get(&fault)) == entry.get(&fault) {
                 continue;
             }
-            let id = fault_id(node, fault);
-            if is_removed {
-                subjects.push((id, None));
-                continue;
-            }
-
             let mut subject = match entry.get(&fault) {
                 Some((began, text)) => subject_with_fault(node, fault, *began, text),
                 None => subject_without_fault(node, wall),
             };
-            // `rises_in` is how long a recovery takes to show. It delays only the recoveries of
-            // outages, so it has no effect here; `warning_wait` times those of faults.
+            // A recovery shows once the nodes have reported. This is only descriptive: the wait of
+            // a fault's recovery is set by `warning_wait`.
             subject.rises_in = GATHER;
-            subjects.push((id, Some(Arc::new(subject))));
+            subjects.push((fault_id(node, fault), Some(Arc::new(subject))));
         }
-
-        if !is_removed {
-            self.entries.insert(Arc::clone(node), entry);
-        }
+        self.entries.insert(Arc::clone(node), entry);
         subjects
+    }
+
+    /// Forgets a removed node's entry. Returns the id of each of its faults, without a subject.
+    fn forget_node(&mut self, node: &Arc<str>) -> Vec<(Arc<str>, Option<Arc<Subject>>)> {
+        let entry = self.entries.remove(node).unwrap_or_default();
+        Fault::ALL
+            .iter()
+            .filter(|fault| entry.contains_key(fault))
+            .map(|fault| (fault_id(node, *fault), None))
+            .collect()
     }
 
     /// Whether a node has an entry in the store.
@@ -231,6 +229,16 @@ fn encode(entry: &Entry) -> Vec<u8> {
         });
     }
     w.finish()
+}
+
+/// Decodes and merges the concurrent `values` of one entry.
+fn decode_entry(values: &[Vec<u8>]) -> Entry {
+    let mut entry = Entry::new();
+    for value in values {
+        // If the value is corrupt, ignore the error and keep the faults decoded up to that point.
+        let _ = decode_into(&mut entry, value);
+    }
+    entry
 }
 
 /// Decodes a stored value and adds its faults to `entry`. Among concurrent values, the earliest

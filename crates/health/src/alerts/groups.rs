@@ -51,6 +51,7 @@ const LARGE_GROUP: usize = 5;
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     by_key: BTreeMap<u64, Group>,
+    /// The notified outages by possible cause. A new outage is looked up here to find a group.
     by_cause: OutagesByCause,
     /// Some outage is about to be sent for the first time, and so could join a group. If not,
     /// `by_cause` is not needed and stays empty.
@@ -131,10 +132,13 @@ impl Groups {
             group.first_failed_at = earlier(group.first_failed_at, Some(onset.failed_at));
             group.last_passed_at = group.last_passed_at.max(Some(onset.passed_at));
         }
-        // No confirmation will follow if the target is down now, or if the sink was told so before.
-        group.has_unconfirmed_member |= subject
-            .incident(Kind::Outage)
-            .is_some_and(|outage| outage.level.max(record.level) < CERTAIN);
+        // An unconfirmed outage may still be confirmed, which would cause another alert.
+        let may_still_be_confirmed = subject.incident(Kind::Outage).is_some_and(|outage| {
+            let is_confirmed_now = outage.level >= CERTAIN;
+            let was_sent_as_confirmed = record.level >= CERTAIN;
+            !is_confirmed_now && !was_sent_as_confirmed
+        });
+        group.has_unconfirmed_member |= may_still_be_confirmed;
 
         // Save the work if no outage will search the index.
         if self.has_new_outages {
@@ -159,6 +163,7 @@ impl Groups {
         wall: Wall,
     ) -> Option<Wall> {
         forget_ended_gaps(delivery, subjects);
+        // `schedule_rechecks` fills this again.
         delivery.rechecks.clear();
 
         // A sink with `repeat` (Alertmanager) groups alerts by its own rules.
@@ -170,21 +175,36 @@ impl Groups {
 
         // The end of a group's wait depends on all of its changes. So first take them all out, and
         // only then put back those whose wait is over.
-        let changes = self.take_changes(sink, delivery, subjects, alerts, wall);
-        let mut next_evaluation = self.schedule_rechecks(delivery, wall);
+        let changes = self.join_groups_and_take_changes(sink, delivery, subjects, alerts, wall);
+        // Both steps need the waits that the changes have been added to.
+        let next_sharing_deadline = self.schedule_rechecks(delivery, wall);
+        let next_wait_end = self.put_back_ready_changes(changes, delivery, alerts, wall);
+        earlier(next_sharing_deadline, next_wait_end)
+    }
+
+    /// Returns to `alerts` the `changes` whose wait is over. The result is the earliest end of the
+    /// other waits.
+    fn put_back_ready_changes(
+        &self,
+        changes: Vec<Alert>,
+        delivery: &Delivery,
+        alerts: &mut Vec<Alert>,
+        wall: Wall,
+    ) -> Option<Wall> {
+        let mut next_wait_end = None;
         for alert in changes {
             let key = alert.record.group;
             match self.by_key[&key].wait_until(alert.act, delivery.is_open(key), wall) {
-                Some(end) => next_evaluation = earlier(next_evaluation, Some(end)),
+                Some(end) => next_wait_end = earlier(next_wait_end, Some(end)),
                 None => alerts.push(alert),
             }
         }
-        next_evaluation
+        next_wait_end
     }
 
     /// Lets each new outage in `alerts` join a group if it can. Removes and returns the alerts that
     /// are changes of a group, after adding each to that group's wait.
-    fn take_changes(
+    fn join_groups_and_take_changes(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
@@ -192,20 +212,22 @@ impl Groups {
         alerts: &mut Vec<Alert>,
         wall: Wall,
     ) -> Vec<Alert> {
-        let mut subjects_by_id = Cursor::new(subjects);
-        alerts
-            .extract_if(.., |alert| {
-                let subject = subjects_by_id.find(&alert.id);
-                let (Kind::Outage, Some(subject)) = (alert.record.kind, subject) else {
-                    return false;
-                };
-                if !alert.record.has_group() {
-                    self.try_join(alert, subject, subjects, delivery, wall);
-                }
-                // The result says whether the alert is a change, and so is taken out.
-                self.add_to_wait_if_change(sink, delivery, alert, subject, wall)
-            })
-            .collect()
+        let mut subject_cursor = Cursor::new(subjects);
+        let is_change = |alert: &mut Alert| {
+            let Some(subject) = subject_cursor.find(&alert.id) else {
+                return false;
+            };
+            // Only outages are grouped by cause.
+            if alert.record.kind != Kind::Outage {
+                return false;
+            }
+            let is_new_outage = !alert.record.has_group();
+            if is_new_outage {
+                self.try_join(alert, subject, subjects, delivery, wall);
+            }
+            self.add_to_wait_if_change(sink, delivery, alert, subject, wall)
+        };
+        alerts.extract_if(.., is_change).collect()
     }
 
     /// If `alert` is a change of an existing group, extends that group's wait and returns true.
@@ -219,17 +241,20 @@ impl Groups {
         subject: &Subject,
         wall: Wall,
     ) -> bool {
-        if delivery.is_attempted(alert) {
+        let is_retry = delivery.is_attempted(alert);
+        if is_retry {
             return false;
         }
         let Some(group) = self.by_key.get_mut(&alert.record.group) else {
+            // The group has no delivery records, as for its first message.
             return false;
         };
+        let sink_delay = sink.after;
 
         match alert.act {
-            Act::Begins => group.extend_alert_wait(alert, subject, sink.after),
+            Act::Begins => group.try_extend_alert_wait(alert, subject, sink_delay),
             Act::Ends => {
-                let Some(at) = recovered_at(alert, subject, delivery, wall) else {
+                let Some(at) = note_recovery_if_may_wait(alert, subject, delivery, wall) else {
                     return false;
                 };
                 group.extend_recovery_wait(subject, at);
@@ -247,23 +272,10 @@ impl Groups {
             return;
         }
 
-        // A group is closing if it is no longer open and one of its recoveries has been attempted
-        // or is in flight. The sink may then have closed the key already, and a key is never opened
-        // twice, so a new outage must not join.
-        let attempted = alerts.iter().filter(|alert| delivery.is_attempted(alert));
-        let closing: BTreeSet<u64> = attempted
-            .chain(delivery.in_flight())
-            .filter(|alert| alert.act == Act::Ends)
-            .map(|alert| alert.record.group)
-            .filter(|key| !delivery.is_open(*key))
-            .collect();
-
-        let is_joinable = |key| {
-            // A group gives out its ring until its recheck is due.
-            let accepts_joiners = self.by_key[&key].sharing.ring_for_joiner(wall).is_some();
-            accepts_joiners && !closing.contains(&key)
-        };
-        self.by_cause.index(is_joinable);
+        let closing = closing_groups(delivery, alerts);
+        let is_joinable =
+            |key| self.by_key[&key].sharing.accepts_joiners(wall) && !closing.contains(&key);
+        self.by_cause.retain_and_sort(is_joinable);
     }
 
     /// Lets a new outage join a group that may have the same cause, by giving `alert` that group's
@@ -276,64 +288,90 @@ impl Groups {
         delivery: &Delivery,
         wall: Wall,
     ) {
-        // A member gets another first alert only when it must ring again, so it must not rejoin its
-        // own group. Nor may a target join if another explanation for its failure, such as a
-        // silence, has ended since the group's first message.
         let own_records = delivery.records(&alert.id);
-        let may_join = |key: &u64| {
-            let is_member = own_records.iter().any(|record| record.group == *key);
-            !is_member && !self.by_key[key].sharing.has_resumed_since_ring(subject)
-        };
         let Some(key) = self
             .by_cause
-            .find(subject, subjects, self.defect)
-            .find(may_join)
+            .groups_with_same_cause(subject, subjects, self.defect)
+            .find(|key| self.may_join(*key, own_records, subject))
         else {
             return;
         };
 
         let group = &self.by_key[&key];
-        // The index has only groups that it is not too late to join, so there is a ring.
+        // Always `Some`: `index_joinable_groups` has dropped the groups that it is too late to
+        // join.
         if let Some(ring) = group.sharing.ring_for_joiner(wall) {
             alert.record.group = key;
             alert.record.ring = ring;
-            alert.record.is_acknowledged = needs_spare_key(&alert.record, group);
+            // For rollbacks: an acknowledged gap is stored with an unused second key, so that an
+            // older release still rings if the target then goes down.
+            alert.record.is_acknowledged = is_gap_joining_acknowledged_group(&alert.record, group);
         }
     }
 
-    /// Finds the groups whose sharing has ended, but whose joined targets have no time for their
-    /// recheck yet. Puts that time into [`Delivery::rechecks`], from where the next evaluation
-    /// copies it into their delivery records.
+    /// Whether `subject`, whose delivery records are `own_records`, may join the group `key`, which
+    /// may have the same cause.
+    fn may_join(&self, key: u64, own_records: &[DeliveryRecord], subject: &Subject) -> bool {
+        // A member is alerted as new only when it must ring, such as after a failed recheck.
+        // Rejoining its old group would prevent that.
+        let is_member = own_records.iter().any(|record| record.group == key);
+        // A target that still fails after its silence, or its dependency's outage, has ended must
+        // ring too.
+        !is_member
+            && !self.by_key[&key]
+                .sharing
+                .has_suppression_ended_since_ring(subject)
+    }
+
+    /// Schedules the recheck of each group whose sharing has ended, and that has a joined target
+    /// with no recheck scheduled. The next evaluation copies the time from [`Delivery::rechecks`]
+    /// into the delivery records.
     ///
     /// Returns the next time at which the sharing of a group ends, or its recheck is due.
     fn schedule_rechecks(&self, delivery: &mut Delivery, wall: Wall) -> Option<Wall> {
-        let mut next = None;
+        // A `Defect` is a deliberate bug that only tests turn on.
+        if Defect::SharingNeverEnds.is_in(self.defect) {
+            return None;
+        }
         for (key, group) in &self.by_key {
-            let sharing = &group.sharing;
-            // The end of the sharing matters only to a target that has joined but has no time for
-            // its recheck yet, or whose alert still waits and may join.
-            let needs_recheck_time = sharing.has_joiner_without_recheck();
-            let has_waiting_alert = group.alert_wait.is_some();
-            let does_end_matter = needs_recheck_time || has_waiting_alert;
-            // A `Defect` is a deliberate bug, which tests enable to prove that they would notice
-            // it.
-            if !does_end_matter || Defect::SharingNeverEnds.is_in(self.defect) {
-                continue;
-            }
-
-            // This is `None` while the sharing lasts.
-            let recheck_at = sharing.recheck_at(wall);
-            if needs_recheck_time && let Some(at) = recheck_at {
+            if group.sharing.has_joiner_without_recheck()
+                && let Some(at) = group.sharing.recheck_at(wall)
+            {
                 delivery.rechecks.insert(*key, at);
             }
-
-            let changes_at = recheck_at.unwrap_or_else(|| sharing.ends_at(wall));
-            if changes_at > wall {
-                next = earlier(next, Some(changes_at));
-            }
         }
-        next
+        self.next_sharing_deadline(wall)
     }
+
+    /// The earliest future time at which a group's sharing ends or, if it has ended, its recheck is
+    /// due. A group counts only if a joined target has no recheck scheduled, or an alert is held
+    /// back.
+    fn next_sharing_deadline(&self, wall: Wall) -> Option<Wall> {
+        self.by_key
+            .values()
+            .filter(|group| {
+                group.sharing.has_joiner_without_recheck() || group.alert_wait.is_some()
+            })
+            .map(|Group { sharing, .. }| {
+                sharing
+                    .recheck_at(wall)
+                    .unwrap_or_else(|| sharing.ends_at(wall))
+            })
+            .filter(|deadline| *deadline > wall)
+            .min()
+    }
+}
+
+/// The groups that are no longer open, and of which a recovery has been attempted or is in flight.
+/// The sink may have closed their keys already. A key is never opened twice, so no outage may join.
+fn closing_groups(delivery: &Delivery, alerts: &[Alert]) -> BTreeSet<u64> {
+    let attempted = alerts.iter().filter(|alert| delivery.is_attempted(alert));
+    attempted
+        .chain(delivery.in_flight())
+        .filter(|alert| alert.act == Act::Ends)
+        .map(|alert| alert.record.group)
+        .filter(|key| !delivery.is_open(*key))
+        .collect()
 }
 
 /// Whether the record of a target that joins `group` must be marked as acknowledged from the start,
@@ -342,7 +380,7 @@ impl Groups {
 /// Only a gap needs that. After a rollback, an older release would reuse the gap's key if the
 /// target then went down, and an acknowledged key wakes nobody. With a spare key, it uses that one
 /// instead. Any other record is marked only when its own acknowledgement is delivered.
-const fn needs_spare_key(joiner: &DeliveryRecord, group: &Group) -> bool {
+const fn is_gap_joining_acknowledged_group(joiner: &DeliveryRecord, group: &Group) -> bool {
     joiner.is_gap && group.is_acknowledged
 }
 
@@ -355,14 +393,14 @@ fn forget_ended_gaps(delivery: &mut Delivery, subjects: &BTreeMap<Arc<str>, Arc<
     });
 }
 
-/// When the target of the due recovery `alert` recovered, which is when that recovery begins to
-/// wait. For a gap, this time is also noted in `delivery.gaps_ended`.
+/// Returns when the target recovered. The wait of `recovery` counts from that time. The end of a
+/// gap is noted in `delivery.gaps_ended`, so that later evaluations get the same time.
 ///
 /// Returns `None` if the recovery must not wait, because the target was deleted, is not up, or is
 /// in a new gap. If it has failed again, for example, its next alert cannot be sent before this
 /// recovery.
-fn recovered_at(
-    alert: &Alert,
+fn note_recovery_if_may_wait(
+    recovery: &Alert,
     subject: &Subject,
     delivery: &mut Delivery,
     wall: Wall,
@@ -372,13 +410,13 @@ fn recovered_at(
     }
 
     // After an ordinary outage, the status says since when the target is up.
-    let came_up_after_alert = subject.since >= alert.record.began;
-    if came_up_after_alert {
+    let came_up_since_incident_began = subject.since >= recovery.record.began;
+    if came_up_since_incident_began {
         return Some(subject.since);
     }
 
-    // The target has counted as up all along, so the alert was about a gap. A gap does not change
-    // the state, so an outage of a target that is up is another gap.
+    // The state has been `Up` throughout, so the incident was a gap, which leaves the state
+    // unchanged. Gaps have the kind `Outage`. The target is up, so such an incident is a new gap.
     let is_in_new_gap = subject.incident(Kind::Outage).is_some();
     if is_in_new_gap {
         return None;
@@ -387,7 +425,7 @@ fn recovered_at(
     // No status records the end of a gap, so use the time at which this node first saw it.
     let ended_at = delivery
         .gaps_ended
-        .entry(Arc::clone(&alert.id))
+        .entry(Arc::clone(&recovery.id))
         .or_insert(wall);
     Some(*ended_at)
 }
@@ -405,23 +443,17 @@ impl Group {
         self.recovery_wait = Some(wait.merged_with(self.recovery_wait));
     }
 
-    /// Extends the wait of the group's alerts by `alert`, and returns true, if that alert may wait:
-    /// its target joins the group, or is confirmed as down while other members may still follow.
-    /// Reminders and alerts about jobs never wait.
+    /// If `alert` may wait for more changes of this group, adds it to the group's wait and returns
+    /// true. Alerts about jobs, which are targets that send heartbeats, never wait.
     ///
     /// `sink_delay` is the time by which the sink delays the first alert about an outage.
-    fn extend_alert_wait(
+    fn try_extend_alert_wait(
         &mut self,
         alert: &Alert,
         subject: &Subject,
         sink_delay: Duration,
     ) -> bool {
-        // A first alert that already has a group is joining it.
-        let is_joining = alert.is_first;
-        // `delivery_count` is reset when an unconfirmed outage is confirmed.
-        let is_confirmation = !is_joining && alert.record.delivery_count == 0;
-        let may_wait = is_joining || (is_confirmation && self.has_unconfirmed_member);
-        if !may_wait {
+        if !self.may_alert_wait(alert) {
             return false;
         }
         // The deadline counts from the first failed check, which is not known for a job.
@@ -429,7 +461,8 @@ impl Group {
             return false;
         };
 
-        let delay = if is_joining {
+        // The sink delays only the first alert about an outage, not its confirmation.
+        let delay = if alert.is_first {
             sink_delay
         } else {
             Duration::ZERO
@@ -445,6 +478,16 @@ impl Group {
         };
         self.alert_wait = Some(wait.merged_with(self.alert_wait));
         true
+    }
+
+    /// Whether the target of `alert`, which has this group's key, is joining the group, or is
+    /// confirmed as down while other members are still unconfirmed. Reminders never wait.
+    fn may_alert_wait(&self, alert: &Alert) -> bool {
+        // A first alert has the key of an existing group only if it is joining that group.
+        let is_joining = alert.is_first;
+        // Confirming an outage resets `delivery_count` to 0, whereas a reminder has a higher count.
+        let is_confirmation = !is_joining && alert.record.delivery_count == 0;
+        is_joining || (is_confirmation && self.has_unconfirmed_member)
     }
 
     /// Estimates when the group's cause began: at the first failed check of any member, or of a
@@ -476,27 +519,45 @@ impl Group {
     }
 }
 
-/// The latest time until which an alert about `subject` waits for alerts about other targets with
-/// the same cause and the same settings. `delay` is by how much the sink delays those alerts.
-fn alert_deadline(subject: &Subject, cause_began: Wall, became_due: Wall, delay: Duration) -> Wall {
-    // `down_within` is the longest time from a failure until the target is marked as down. The
-    // nodes then report within `GATHER`.
-    let all_due_by = after(cause_began, subject.down_within + GATHER + delay);
-    // If even this alert is later than that, checks were missed, and the others may be late too.
-    // Give them a short time for one more check, which has a result within `falls_in`.
-    let one_more_check = subject.falls_in.min(BATCH_WAIT_MAX);
-    let were_checks_missed = all_due_by < became_due;
-    let expected_by = if were_checks_missed {
-        after(became_due, one_more_check)
-    } else {
-        all_due_by
-    };
+/// Until when an alert waits for those of other targets that broke at `cause_began`, so that one
+/// message covers them all. The others are assumed to have the settings of `subject`.
+///
+/// `became_due` is when this alert could first have been sent, and `sink_delay` is by how much the
+/// sink delays alerts.
+fn alert_deadline(
+    subject: &Subject,
+    cause_began: Wall,
+    became_due: Wall,
+    sink_delay: Duration,
+) -> Wall {
+    let expected_by = others_expected_by(subject, cause_began, became_due, sink_delay);
+    expected_by.min(after(became_due, longest_useful_wait(subject)))
+}
 
-    // `down_within` allows for long timeouts. But targets that fail in the same way go down within
-    // one interval of each other, so a longer wait would be useless. That limit is never
-    // shorter than `OVERDUE`.
-    let longest_wait = (subject.interval + GATHER).max(OVERDUE);
-    expected_by.min(after(became_due, longest_wait))
+/// When the alerts about the other targets should be due. The parameters are those of
+/// [`alert_deadline`].
+fn others_expected_by(
+    subject: &Subject,
+    cause_began: Wall,
+    became_due: Wall,
+    sink_delay: Duration,
+) -> Wall {
+    // A broken target is marked as down within `down_within`, and the nodes report within `GATHER`.
+    let all_due_by = after(cause_began, subject.down_within + GATHER + sink_delay);
+    let were_checks_missed = became_due > all_due_by;
+    if !were_checks_missed {
+        return all_due_by;
+    }
+    // This alert is late, so the others may be late too. Give them the time for one more check, but
+    // no longer than any alert waits for a batch.
+    let time_for_one_more_check = subject.falls_in;
+    after(became_due, time_for_one_more_check.min(BATCH_WAIT_MAX))
+}
+
+/// Targets that fail in the same way go down within one interval of each other, so a longer wait
+/// gains nothing. With a short interval, an alert may still wait until it counts as [`OVERDUE`].
+fn longest_useful_wait(subject: &Subject) -> Duration {
+    (subject.interval + GATHER).max(OVERDUE)
 }
 
 fn earlier(one: Option<Wall>, other: Option<Wall>) -> Option<Wall> {

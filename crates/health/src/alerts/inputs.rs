@@ -277,23 +277,11 @@ impl Alerts {
     /// Applies the current values of a store key. `entries` is empty if the key was deleted, and
     /// has several values if nodes wrote it concurrently.
     pub(super) fn apply_stored(&mut self, now: Time, wall: Wall, key: Key, entries: &[Vec<u8>]) {
-        let newest = entries.last();
+        let newest = entries.last().map(Vec::as_slice);
         match key {
             Key::Delivery(sink, id) => self.apply_records(now, wall, sink, id, entries),
-            // A pager has received some recoveries for the incidents of one message (a group), but
-            // not the one that closes the group. The value is the last of them.
-            Key::OpenGroup(sink, group) => {
-                let left_open = &mut self.deliveries.entry(sink).or_default().left_open;
-                match newest.and_then(|bytes| Alert::decode_recovery(bytes)) {
-                    Some(alert) => left_open.insert(group, alert),
-                    None => left_open.remove(&group),
-                };
-            }
-            Key::Failure(sink, node) => {
-                let failure = newest.and_then(|bytes| Failure::decode(bytes).ok());
-                let delivery = self.deliveries.entry(sink).or_default();
-                delivery.failures.set(&node, failure, now);
-            }
+            Key::OpenGroup(sink, group) => self.apply_open_group(sink, group, newest),
+            Key::Failure(sink, node) => self.apply_failure(now, sink, &node, newest),
             Key::Silence(id) => self.apply_silence(now, id, entries),
             // Other components apply these keys.
             Key::Warnings(_)
@@ -305,6 +293,24 @@ impl Alerts {
             | Key::Faults(_)
             | Key::Gaps(_) => {}
         }
+    }
+
+    /// Remembers the last recovery that was sent for a group that is still open at the sink, or
+    /// forgets it if the key was deleted. A *group* is the incidents that a sink tracks as one. If
+    /// all of them end and no node has closed the group, this recovery is sent again to close it.
+    fn apply_open_group(&mut self, sink: Arc<str>, group: u64, value: Option<&[u8]>) {
+        let left_open = &mut self.deliveries.entry(sink).or_default().left_open;
+        match value.and_then(Alert::decode_recovery) {
+            Some(alert) => left_open.insert(group, alert),
+            None => left_open.remove(&group),
+        };
+    }
+
+    /// Applies or clears a node's stored failure to reach a sink.
+    fn apply_failure(&mut self, now: Time, sink: Arc<str>, node: &Arc<str>, value: Option<&[u8]>) {
+        let failure = value.and_then(|bytes| Failure::decode(bytes).ok());
+        let delivery = self.deliveries.entry(sink).or_default();
+        delivery.failures.set(node, failure, now);
     }
 
     /// Replaces a sink's delivery records about the target or node `id` with the stored ones, and

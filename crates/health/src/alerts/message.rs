@@ -44,7 +44,7 @@ impl Alerts {
     ) -> Message {
         let mut items = Vec::with_capacity(batch.alerts.len());
         for alert in &batch.alerts {
-            let mut item = self.item(delivery, alert, wall);
+            let mut item = self.describe_alert(delivery, alert, wall);
             if alert.act == Act::Begins {
                 item.held_by = delivery.silenced_by.remove(&alert.id);
             }
@@ -79,41 +79,31 @@ impl Alerts {
             .map(|alert| alert.record.group)
             .collect();
         let members = groups.into_iter().flat_map(|group| {
-            let ids = delivery.members.get(&group).into_iter().flatten();
+            let ids = delivery.members_by_group.get(&group).into_iter().flatten();
             ids.map(move |id| (id, group))
         });
 
-        // `listed` has the members that must not be described again, beginning with those in the
-        // batch. It does not need the subjects of first alerts, which are not members yet, and of
-        // which a mass outage has thousands.
-        let in_batch = batch.alerts.iter().filter(|alert| !alert.is_first);
-        let mut listed: BTreeSet<&Arc<str>> = in_batch.map(|alert| &alert.id).collect();
+        // A subject that is alerted on for the first time is not a member yet, so it can be left
+        // out of this set. That saves thousands of insertions in a mass outage.
+        let members_in_batch = batch.alerts.iter().filter(|alert| !alert.is_first);
+        let mut already_in_message: BTreeSet<&Arc<str>> =
+            members_in_batch.map(|alert| &alert.id).collect();
         let mut places_left = OTHERS_MAX;
         let mut only_counted = 0;
 
         for (id, group) in members {
-            if listed.contains(id) {
+            if already_in_message.contains(id) {
                 continue;
             }
             if places_left == 0 {
                 only_counted += 1;
                 continue;
             }
-            listed.insert(id);
+            already_in_message.insert(id);
             places_left -= 1;
-
-            // The record is gone if the member's recovery was delivered since the last evaluation.
-            let Some(record) = delivery.record_in(group, id) else {
-                continue;
-            };
-            let alert = Alert {
-                id: Arc::clone(id),
-                // Describe the member as an incident that is still open.
-                act: Act::Repeats,
-                record: record.clone(),
-                is_first: false,
-            };
-            message.others.push(self.item(delivery, &alert, wall));
+            if let Some(item) = self.describe_member(delivery, group, id, wall) {
+                message.others.push(item);
+            }
         }
 
         message
@@ -122,38 +112,52 @@ impl Alerts {
         message.other_count = message.others.len() + only_counted;
     }
 
+    /// Describes a member of `group` as an incident that is still open. Returns `None` if its
+    /// recovery was delivered since the last evaluation.
+    fn describe_member(
+        &self,
+        delivery: &Delivery,
+        group: u64,
+        id: &Arc<str>,
+        wall: Wall,
+    ) -> Option<Item> {
+        let record = delivery.record_in(group, id)?;
+        let alert = Alert {
+            id: Arc::clone(id),
+            act: Act::Repeats,
+            record: record.clone(),
+            is_first: false,
+        };
+        Some(self.describe_alert(delivery, &alert, wall))
+    }
+
     /// Describes one alert for a message: when its incident began and ended, and how it relates to
     /// its group.
-    fn item(&self, delivery: &Delivery, alert: &Alert, wall: Wall) -> Item {
+    fn describe_alert(&self, delivery: &Delivery, alert: &Alert, wall: Wall) -> Item {
         let Alert { id, record, .. } = alert;
         // A deleted target may still need its recovery, for which a placeholder stands in.
         let tracked = self.subjects.get(id).cloned();
         let subject = tracked.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
 
-        // A gap is recorded as an outage, but has no time at which the target went down. If the
-        // target's history has no outage for the record, its level decides: a gap is never
-        // confirmed.
-        let is_outage = record.kind == Kind::Outage;
-        let went_down = if is_outage {
+        // Gaps and real outages are both recorded as `Kind::Outage`. Only a real outage has a time
+        // at which the target went down.
+        let is_outage_or_gap = record.kind == Kind::Outage;
+        let went_down = if is_outage_or_gap {
             subject.outage_start(record.began, record.level)
         } else {
             None
         };
-        let is_gap = is_outage && went_down.is_none();
+        let is_gap = is_outage_or_gap && went_down.is_none();
 
         let is_recovery = alert.act == Act::Ends;
         let ended = is_recovery.then(|| {
-            // A gap ends without a state change, so use the time at which this node noticed its end.
-            let at = if is_gap {
-                delivery.gaps_ended.get(id).copied()
-            } else {
-                outage_end(record, &subject)
-            };
+            let at = ended_at(delivery, alert, &subject, is_gap);
             (at.unwrap_or(wall), how_it_ended(&subject))
         });
 
-        let rings_again =
-            alert.is_first && is_outage && has_outlasted_shared_ring(delivery, alert, &subject);
+        let rings_again = alert.is_first
+            && is_outage_or_gap
+            && has_outlasted_shared_ring(delivery, alert, &subject);
 
         Item {
             kind: record.kind,
@@ -169,6 +173,7 @@ impl Alerts {
             rings_again,
             closes_group: is_recovery && closes_group(delivery, record),
             ended,
+            // `Self::message` fills this in.
             held_by: None,
             subject,
         }
@@ -187,6 +192,21 @@ fn has_outlasted_shared_ring(delivery: &Delivery, alert: &Alert, subject: &Subje
 /// Lists the targets of a first message first, because they show the cause.
 fn listing_order(item: &Item) -> (bool, Wall, &str) {
     (item.shares_ring, item.began, &item.subject.name)
+}
+
+/// When the outage or gap of `recovery` ended, if that is known. A gap ends without a state change,
+/// so its end is the time at which this node noticed it.
+fn ended_at(
+    delivery: &Delivery,
+    recovery: &Alert,
+    subject: &Subject,
+    is_gap: bool,
+) -> Option<Wall> {
+    if is_gap {
+        delivery.gaps_ended.get(&recovery.id).copied()
+    } else {
+        outage_end(&recovery.record, subject)
+    }
 }
 
 /// When the outage of `record` ended; `None` for a warning, or if the state has not changed since it began.

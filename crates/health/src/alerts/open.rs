@@ -19,6 +19,7 @@ use std::sync::Arc;
 use base::{Time, Wall};
 
 use super::acknowledgements::Acknowledgements;
+use super::delivery::Delivery;
 use super::{
     AlertId, AlertKind, Alerts, CERTAIN, DeliveryRecord, FLAPS_FOR, Fault, Kind, PENDING, Subject,
     after, fault_id, node_id, zone_as_node,
@@ -108,15 +109,17 @@ impl OpenAlert {
         !self.keys.is_empty()
     }
 
-    /// Adds the key of a delivery record that is about this alert, and updates both start times. An
-    /// existing acknowledgement is compared with `earliest_start`, and a new one stores `began`.
+    /// Adds the key of a delivery record about this alert, and reconciles this node's start of the
+    /// incident with the record's. Both starts are chosen so that an acknowledgement applies.
     fn add_record(&mut self, record: &DeliveryRecord) {
         self.keys.push(record.group);
+        // An existing acknowledgement applies if, according to any node, the incident had begun
+        // when it was made.
         self.earliest_start = self.earliest_start.min(record.began);
 
-        // No shared status gives the start of these incidents, so each node has its own. The sender
-        // ignores an acknowledgement whose stored `began` is too early for the sender's incident,
-        // so use the record's start if that is later.
+        // Each node dates a gap or a lost node or zone by itself, and the record has the sender's
+        // date. A new acknowledgement stores `began`. If that were too early, the sender would take
+        // it for the acknowledgement of a previous incident.
         let is_dated_by_each_node = matches!(
             self.id.kind,
             AlertKind::Gap | AlertKind::Node | AlertKind::Zone
@@ -127,7 +130,7 @@ impl OpenAlert {
     }
 
     /// Whether `record` is about this alert, and not about an earlier incident or another kind.
-    fn has_record(&self, record: &DeliveryRecord) -> bool {
+    fn matches_record(&self, record: &DeliveryRecord) -> bool {
         let kind = self.id.kind.incident();
         if let Some(incident) = self.subject.incident(kind) {
             return record.is_about(&self.subject, incident);
@@ -200,10 +203,12 @@ impl Alerts {
             .filter(|alert| alert.id == *id)
     }
 
-    /// The open alert about the incident of this kind of the subject `id`, with the keys under
-    /// which the configured sinks know it.
+    /// The open alert of one `kind` about the subject `id`, with the keys under which the
+    /// configured sinks know it. Returns `None` if no such alert is open.
     pub(super) fn alert_of(&self, id: &str, kind: Kind, wall: Wall) -> Option<OpenAlert> {
         let subject = self.subjects.get(id)?;
+        // This node may see no incident although a peer has sent an alert, because each node
+        // detects gaps and lost nodes by itself.
         let mut alert = OpenAlert::of(subject, kind, wall)
             .or_else(|| self.alert_sent_by_peer(id, subject, kind))?;
 
@@ -213,7 +218,7 @@ impl Alerts {
             .filter(|delivery| delivery.is_configured())
             .flat_map(|delivery| delivery.records(id));
         for record in records {
-            if alert.has_record(record) {
+            if alert.matches_record(record) {
                 alert.add_record(record);
             }
         }
@@ -244,21 +249,24 @@ impl Alerts {
     /// The alert about a gap or a lost node that another node has sent, although this one sees no
     /// such incident. Each node detects these by itself, so they can disagree. The operator has
     /// been notified all the same, and must be able to acknowledge the alert on any node.
+    ///
+    /// Call this only if `subject` has no incident of this `kind`.
     fn alert_sent_by_peer(
         &self,
         id: &str,
         subject: &Arc<Subject>,
         kind: Kind,
     ) -> Option<OpenAlert> {
+        // Gaps and lost nodes are both recorded as `Kind::Outage`.
         if kind != Kind::Outage || subject.is_gone {
             return None;
         }
 
-        let sent_by_peers = self
+        let sinks_served_by_peers = self
             .deliveries
             .values()
-            .filter(|delivery| !delivery.senders.is_empty() && !self.is_sender(delivery));
-        let record = sent_by_peers
+            .filter(|delivery| self.is_served_by_peer(delivery));
+        let record = sinks_served_by_peers
             .flat_map(|delivery| delivery.records(id))
             .find(|record| record.kind == kind)?;
 
@@ -270,10 +278,17 @@ impl Alerts {
             ));
         }
 
-        // Tell a gap from an outage that has ended. A gap is never confirmed (`CERTAIN`), and the
-        // target's state has not changed since it began.
-        let is_gap = record.level < CERTAIN && record.began >= subject.since;
+        // Tell a gap from an outage that has ended.
+        let is_unconfirmed = record.level < CERTAIN;
+        let state_changed_at = subject.since;
+        let is_gap = is_unconfirmed && state_changed_at <= record.began;
         is_gap.then(|| OpenAlert::new(subject, AlertKind::Gap, record.began))
+    }
+
+    /// Whether another node currently sends to the sink.
+    fn is_served_by_peer(&self, delivery: &Delivery) -> bool {
+        let can_any_node_send = !delivery.senders.is_empty();
+        can_any_node_send && !self.is_sender(delivery)
     }
 }
 
@@ -332,20 +347,26 @@ impl Search<'_> {
             return;
         };
 
-        // A flapping target has an outage alert even while it is up. The alert about a gap or a
-        // lost node has another `AlertKind`, and its acknowledgement suppresses no warning.
-        let mut has_outage_alert = false;
-        if let Some(alert) = self.alerts.alert_of(id, Kind::Outage, self.wall) {
-            has_outage_alert = alert.id.kind == AlertKind::Outage;
+        // This is the alert about an outage, a gap or a lost node. A flapping target has one even
+        // while it is up.
+        let outage_alert = self.alerts.alert_of(id, Kind::Outage, self.wall);
+        // Only the acknowledgement of a target's outage suppresses warnings, and not that of a gap
+        // or a lost node.
+        let can_suppress_warnings = outage_alert
+            .as_ref()
+            .is_some_and(|alert| alert.id.kind == AlertKind::Outage);
+        if let Some(alert) = outage_alert {
             self.add(alert);
         }
 
         // While the target is down, the acknowledgement of its outage suppresses all its warnings.
         // While a flapping target is up, it suppresses only the warning about the flapping.
-        let is_down = subject.incident(Kind::Outage).is_some() && !subject.is_unchecked;
+        let is_in_gap = subject.is_unchecked;
+        let is_down = subject.incident(Kind::Outage).is_some() && !is_in_gap;
         let warning_kinds = Kind::ALL.iter().filter(|kind| **kind != Kind::Outage);
         for &kind in warning_kinds {
-            let is_suppressed_with_outage = has_outage_alert && (is_down || kind == Kind::Flapping);
+            let is_suppressed_with_outage =
+                can_suppress_warnings && (is_down || kind == Kind::Flapping);
             if is_suppressed_with_outage {
                 continue;
             }

@@ -159,9 +159,11 @@ impl Alerts {
     ) {
         delivery.requested_pause.take_if(|pause| pause.until <= now);
 
+        // A pause that `answer` asks for is not in `requested_pause` yet.
         let is_paused = delivery.requested_pause.is_some() || matches!(answer, Answer::Later(..));
-        // The retries still include `batch` if it was one. For a first attempt they do not, so this
-        // overlooks as many other retries as the batch has alerts.
+        // Do not count this batch's own alerts, which are still among the retries if it was a
+        // retry. After a first attempt this subtracts too many, so the mark may be cleared while a
+        // few retries remain.
         let has_other_retries = delivery.retries.count() > batch.alerts.len();
         if !is_paused && !has_other_retries {
             self.clear_failure(sink, delivery, now, THROTTLED_MARK.into());
@@ -204,54 +206,49 @@ impl Alerts {
         failed: Failed<'_>,
     ) {
         let diagnosis = self.schedule_retries(delivery, now, &failed);
-        let failure = Failure {
-            at: delivery.failures.timestamp(wall),
-            since: delivery.failing_since().unwrap_or(wall),
-            why: Arc::clone(failed.why).into(),
-            times: delivery.retries.failures_in_a_row,
-            // If only some messages are at fault, the sink does not count as failing.
-            spares_sink: !delivery.retries.is_sink_to_blame(),
-        };
+        let failure = describe_failure(delivery, wall, failed.why);
 
-        // A *resend* goes only to the recipients that an earlier attempt has missed. If they ask
-        // for a pause, it is ignored, because it must not hold up the alerts for the others.
+        // Honour a request for a pause, unless the message went only to the recipients that an
+        // earlier attempt has missed. They must not hold up the alerts for the others.
         if let Answer::Later(wait, _) = failed.answer
             && !failed.is_resend()
         {
-            // The sink asks for a pause, which replaces the back-off. It would throttle other nodes
-            // too, so this node remains the sender.
-            delivery.retries.cancel_back_off(now);
-            delivery.requested_pause = Some(RequestedPause {
-                until: now + *wait,
-                failure: failure.clone(),
-            });
-            // Store the pause, so that peers also stop reporting to external monitors that alerting works.
-            self.set_failure(sink, delivery, now, THROTTLED_MARK.into(), failure);
+            self.start_requested_pause(sink, delivery, now, now + *wait, failure);
             return;
         }
 
         if diagnosis == Diagnosis::Message {
-            // Store the rejection, so that readers see which alert the sink does not accept. The id
-            // of a node begins with a control character, which is not shown.
-            let name = failed.batch.alerts[0]
-                .id
-                .trim_start_matches(char::is_control);
-            let rejected = Failure {
-                // `failure.at` may be moved ahead to order the senders. Readers need the real time.
-                at: wall,
-                why: format!("{name}: {}", failed.why).into(),
-                ..failure
-            };
-            self.set_failure(sink, delivery, now, REJECTED_MARK.into(), rejected);
+            // Store the rejection, so that readers see which alert the sink does not accept.
+            let rejection = describe_rejection(&failed, &failure, wall);
+            self.set_failure(sink, delivery, now, REJECTED_MARK.into(), rejection);
         }
 
-        // Store this node's failure, so that another node takes over. Do so even if the sink
-        // rejected the message: the other node may have different secrets or routes. But remain the
-        // sender while the halves of a message are tried, to find the alert that causes the error.
+        // Let another node take over, even after a rejection: it may have different secrets or
+        // routes. The exception is a message that is being split, which another node would send
+        // whole again.
         if diagnosis != Diagnosis::Splitting {
             self.set_own_failure(sink, delivery, now, failure);
         }
         self.mark_failing_if_all_failed(sink, delivery, now);
+    }
+
+    /// Replaces the back-off with the pause that the sink has asked for. Stores it as a mark, so
+    /// that peers also stop reporting to external monitors that alerting works. This node remains
+    /// the sender, because the sink would throttle the others too.
+    fn start_requested_pause(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        until: Time,
+        failure: Failure,
+    ) {
+        delivery.retries.cancel_back_off(now);
+        delivery.requested_pause = Some(RequestedPause {
+            until,
+            failure: failure.clone(),
+        });
+        self.set_failure(sink, delivery, now, THROTTLED_MARK.into(), failure);
     }
 
     /// Schedules the retries of a failed message, and returns the likely cause of the failure.
@@ -306,16 +303,25 @@ impl Alerts {
             self.update_record(sink, delivery, wall, alert, answer);
         }
 
+        if sink.is_keyed && *answer == Answer::Delivered {
+            self.track_group_closure(sink, delivery, batch);
+        }
+    }
+
+    /// If the delivered `batch` holds recoveries, notes whether it has closed its group at the
+    /// sink, which only the group's last recovery does. Until then, a copy of a recovery is kept.
+    /// After a partition, no node may see itself as sending the last one, and the copy then closes
+    /// the group.
+    fn track_group_closure(&mut self, sink: &Sink, delivery: &mut Delivery, batch: &Batch) {
         // Each message to a keyed sink is about one group, so any of its alerts names that group.
-        if sink.is_keyed
-            && *answer == Answer::Delivered
-            && let Some(recovery) = batch.alerts.last()
+        if let Some(recovery) = batch.alerts.last()
             && recovery.act == Act::Ends
         {
             let group = recovery.record.group;
             // Another incident of the group may have been delivered while this message was in
             // flight, so check again that no recovery is outstanding.
-            if batch.closes_group && !delivery.awaits_recovery(group) {
+            let is_group_closed = batch.closes_group && !delivery.awaits_recovery(group);
+            if is_group_closed {
                 self.forget_closing_recovery(sink, delivery, group);
             } else {
                 self.keep_closing_recovery(sink, delivery, recovery);
@@ -336,9 +342,8 @@ impl Alerts {
     /// Updates the delivery record of one alert, given the sink's `answer`, and stores it if it has
     /// changed.
     ///
-    /// A delivered problem also opens its group. A delivered recovery may make the sink close
-    /// everything of that kind about the subject, such as a new outage that has begun since. The
-    /// subject's other records of that kind are therefore marked to be sent again.
+    /// A delivered problem also opens its group, and [`Self::after_delivery`] has the further
+    /// effects of a delivery.
     fn update_record(
         &mut self,
         sink: &Sink,
@@ -348,14 +353,18 @@ impl Alerts {
         answer: &Answer,
     ) {
         let stored = delivery.record_of(alert);
-        // A message that did not arrive changes nothing, unless the record was created for it.
+        // If the message has certainly not arrived, a record that was created for it is deleted
+        // below, so that the sink gets no recovery for an alert that it never saw. Any other record
+        // stays as it is.
         let has_not_arrived = matches!(
             answer,
             Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..)
         );
-        let is_from_this_attempt = alert.is_first && stored == Some(&alert.record);
-        let may_delete = is_from_this_attempt && !Defect::UnsentAlertsRecover.is_in(self.defect);
-        if has_not_arrived && !may_delete {
+        // The record was written just for this attempt, and nothing has changed it since.
+        let was_created_for_attempt = alert.is_first && stored == Some(&alert.record);
+        let must_keep_record =
+            !was_created_for_attempt || Defect::UnsentAlertsRecover.is_in(self.defect);
+        if has_not_arrived && must_keep_record {
             return;
         }
 
@@ -373,16 +382,26 @@ impl Alerts {
         }
 
         if is_delivered {
-            if alert.act == Act::Ends {
-                has_changed |= self.mark_others_for_resend(delivery, alert);
-            } else if sink.repeat.is_some() {
-                // The current round of periodic repeats can skip this incident.
-                delivery.repeated.insert(alert.incident());
-            }
+            has_changed |= self.after_delivery(sink, delivery, alert);
         }
         if has_changed {
             self.write_records(sink, delivery, &alert.id);
         }
+    }
+
+    /// Applies the side effects of a delivered `alert`, and returns whether a record has changed.
+    ///
+    /// At a recovery, a sink may close all of the subject's incidents of that kind, even an outage
+    /// that has begun since, so those are marked to be sent again. Any other alert counts as the
+    /// incident's periodic repeat in this round.
+    fn after_delivery(&self, sink: &Sink, delivery: &mut Delivery, alert: &Alert) -> bool {
+        if alert.act == Act::Ends {
+            return self.mark_others_for_resend(delivery, alert);
+        }
+        if sink.repeat.is_some() {
+            delivery.repeated.insert(alert.incident());
+        }
+        false
     }
 
     /// Deletes the recovery that was kept for closing `group` at the sink
@@ -508,17 +527,47 @@ impl Alerts {
     }
 }
 
+/// The failure to store for the error `why`. Call this after the retries have been scheduled.
+fn describe_failure(delivery: &Delivery, wall: Wall, why: &Arc<str>) -> Failure {
+    Failure {
+        // This may be moved ahead of `wall`, because the order of the failures decides which node
+        // sends next.
+        at: delivery.failures.timestamp(wall),
+        since: delivery.failing_since().unwrap_or(wall),
+        why: Arc::clone(why).into(),
+        times: delivery.retries.failures_in_a_row,
+        // If only some messages are at fault, the sink does not count as failing.
+        spares_sink: !delivery.retries.is_sink_to_blame(),
+    }
+}
+
+/// A copy of `failure` for readers, with the real time and the name of the message's first subject.
+fn describe_rejection(failed: &Failed<'_>, failure: &Failure, wall: Wall) -> Failure {
+    // The id of a node begins with a control character, which is not shown.
+    let name = failed.batch.alerts[0]
+        .id
+        .trim_start_matches(char::is_control);
+    Failure {
+        at: wall,
+        why: format!("{name}: {}", failed.why).into(),
+        ..*failure
+    }
+}
+
 /// The record that replaces the `stored` one, given the sink's `answer` to `alert`; `None` if the
-/// record is to be deleted. If the message did not arrive, call this only for a record that was
-/// created for this attempt.
+/// record is to be deleted.
+///
+/// The result is always `None` if the message did not arrive. The caller must then skip this
+/// function for a record from an earlier attempt, which the sink may have received.
 fn record_after_answer(
     alert: &Alert,
     stored: Option<&DeliveryRecord>,
     answer: &Answer,
     wall: Wall,
 ) -> Option<DeliveryRecord> {
-    let mut record = match answer {
+    let record = match answer {
         Answer::Delivered => record_after_delivery(alert, stored, Reach::All, wall),
+        // Some recipients are known to have the message.
         Answer::Partial(reached, _) | Answer::Doubtful(reached, _) if !reached.is_empty() => {
             record_after_delivery(alert, stored, Reach::Only(reached), wall)
         }
@@ -526,9 +575,11 @@ fn record_after_answer(
         Answer::Lost(_) | Answer::Partial(..) | Answer::Doubtful(..) => {
             record_after_unknown_result(alert, stored)
         }
-        // The sink must get no recovery for an alert that it never saw.
+        // The message did not arrive. Delete the record, so that the sink gets no recovery for an
+        // alert that it never saw.
         Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => None,
-    }?;
+    };
+    let mut record = record?;
 
     // Count a doubtful attempt, so that its repeats slow down; see `doubt.rs`.
     if matches!(answer, Answer::Doubtful(..)) {
@@ -546,15 +597,51 @@ enum Reach<'a> {
 
 /// The record that replaces the `stored` one after `alert` has reached all or some of its remaining
 /// recipients; `None` if the record is to be deleted.
+///
+/// `alert.record` is the record as it was sent. `stored` is the one in the store now, which another
+/// node may have changed or deleted meanwhile.
 fn record_after_delivery(
     alert: &Alert,
     stored: Option<&DeliveryRecord>,
     reach: Reach<'_>,
     wall: Wall,
 ) -> Option<DeliveryRecord> {
-    let mut record = alert.record.clone();
+    let sent = &alert.record;
+    match alert.act {
+        // Everyone has the recovery, so the incident needs no record any more.
+        Act::Ends if reach == Reach::All => None,
+        // Keep the record, marked as not delivered, until the other recipients have the recovery.
+        Act::Ends => Some(DeliveryRecord {
+            is_delivered: false,
+            reached_is_for_recovery: true,
+            ..with_recipients(sent, reach)
+        }),
+        Act::Acknowledges => stored.map(|stored| DeliveryRecord {
+            is_acknowledged: true,
+            ..stored.clone()
+        }),
+        // Leave the record unchanged, so that periodic repeats cause no store writes.
+        Act::Repeats if stored.is_some() => stored.cloned(),
+        // Record the delivery. This also recreates a record that another node has deleted after
+        // sending the recovery: the sink got this alert last, so it needs the recovery again.
+        Act::Begins | Act::Repeats => {
+            // Resending to the recipients that a message missed does not postpone the next reminder.
+            let is_resend = sent.is_partly_delivered();
+            Some(DeliveryRecord {
+                is_delivered: true,
+                sent_at: if is_resend { sent.sent_at } else { wall },
+                delivery_count: sent.delivery_count.saturating_add(1),
+                ..with_recipients(sent, reach)
+            })
+        }
+    }
+}
+
+/// A copy of `sent` without its doubt, which lists the recipients that have the message, so that a
+/// resend can skip them. The list is empty once all have it.
+fn with_recipients(sent: &DeliveryRecord, reach: Reach<'_>) -> DeliveryRecord {
+    let mut record = sent.clone();
     record.doubt = None;
-    // `reached` lists the recipients that a resend can skip. It is empty if none is needed.
     match reach {
         Reach::All => record.reached.clear(),
         Reach::Only(recipients) => {
@@ -563,36 +650,7 @@ fn record_after_delivery(
             record.reached.dedup();
         }
     }
-
-    match alert.act {
-        // Everyone has the recovery, so the incident needs no record any more.
-        Act::Ends if reach == Reach::All => None,
-        // Keep the record until the other recipients have the recovery too.
-        Act::Ends => Some(DeliveryRecord {
-            is_delivered: false,
-            reached_is_for_recovery: true,
-            ..record
-        }),
-        Act::Acknowledges => stored.map(|stored| DeliveryRecord {
-            is_acknowledged: true,
-            ..stored.clone()
-        }),
-        // Leave the record unchanged, so that periodic repeats cause no store writes.
-        Act::Repeats if stored.is_some() => stored.cloned(),
-        // Return a record even if none is stored (`stored` is `None`). In that case, this alert
-        // reached the sink after another node's recovery, and the new record causes the recovery to
-        // be sent again.
-        Act::Begins | Act::Repeats => {
-            // Resending to the recipients that a message missed does not postpone the next reminder.
-            let is_resend = alert.record.is_partly_delivered();
-            Some(DeliveryRecord {
-                is_delivered: true,
-                sent_at: if is_resend { record.sent_at } else { wall },
-                delivery_count: record.delivery_count.saturating_add(1),
-                ..record
-            })
-        }
-    }
+    record
 }
 
 /// The record after a request that may or may not have reached the sink.
@@ -621,6 +679,6 @@ fn mark_group_open(delivery: &mut Delivery, alert: &Alert) {
         .record_of(alert)
         .is_some_and(|record| record.delivery_count > 0);
     if !was_member {
-        add_member(&mut delivery.members, &alert.id, &alert.record);
+        add_member(&mut delivery.members_by_group, &alert.id, &alert.record);
     }
 }

@@ -14,6 +14,8 @@
 //! Releases up to 0.4.0, called *older releases* here, know neither rings nor flags. They must
 //! still be able to read these values during an upgrade, and after a rollback.
 
+use std::iter::Peekable;
+
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Wall, hash64};
 
@@ -236,7 +238,8 @@ impl DeliveryRecord {
         })
     }
 
-    /// Writes the values that every release reads.
+    /// Writes the record's main field, whose values are identified by their position. The ring and
+    /// the flags go into a field of their own.
     fn encode(&self, w: &mut Writer) {
         w.number(self.kind.number());
         w.signed(self.began.0);
@@ -251,8 +254,9 @@ impl DeliveryRecord {
         w.number(u64::from(self.delivery_count));
         w.number(self.group);
 
-        // Write `reached_is_for_recovery`, `reached` and `doubt` last, because each release ignores
-        // trailing values that it does not know.
+        // The remaining values are optional. They come last, because a release ignores trailing
+        // values that it does not know. `doubt` follows the recipients, so those must be written
+        // before it even if there are none.
         if self.is_partly_delivered() || self.doubt.is_some() {
             w.number(u64::from(self.reached_is_for_recovery));
             w.number(self.reached.len() as u64);
@@ -349,57 +353,64 @@ impl DeliveryRecord {
         }))
     }
 
-    /// Decodes the records of one value, and skips those that are damaged or unknown.
+    /// Decodes the records of one value. Skips those that are damaged, unknown or
+    /// [spare](Self::spare).
     ///
-    /// The field of each record is followed by one with its ring, by one that marks it as a
-    /// [spare](Self::spare), or by neither if an older release wrote it.
+    /// A value is a list of tagged fields. A [`RECORD_TAG`] field is followed by a [`RING_TAG`]
+    /// field, or by a [`SPARE_TAG`] field if it is a spare. An older release writes neither.
     fn decode_value(value: &[u8]) -> impl Iterator<Item = Self> {
-        let mut r = Reader::new(value);
-        let mut fields = std::iter::from_fn(move || r.field().ok()?).peekable();
-        std::iter::from_fn(move || {
-            loop {
-                let (_, field) = fields.find(|(tag, _)| *tag == RECORD_TAG)?;
-                let Ok(Some(mut record)) = Self::decode(field) else {
-                    continue;
-                };
+        let mut fields = tagged_fields(value).peekable();
+        std::iter::from_fn(move || Self::decode_next(&mut fields))
+    }
 
-                // A spare is a copy that only older releases need.
-                let is_spare = fields.next_if(|(tag, _)| *tag == SPARE_TAG).is_some();
-                if is_spare {
-                    continue;
-                }
-                // If the ring is damaged, assume that it is shared. The target then gets a recheck
-                // and may ring twice, which is better than not at all.
-                if let Some((_, field)) = fields.next_if(|(tag, _)| *tag == RING_TAG)
-                    && record.decode_ring_and_flags(field).is_err()
-                {
-                    record.ring = Ring::Shared;
-                }
-                return Some(record);
+    /// Takes the next usable record from `fields`, with its ring.
+    fn decode_next<'a>(
+        fields: &mut Peekable<impl Iterator<Item = (u64, Reader<'a>)>>,
+    ) -> Option<Self> {
+        while let Some((_, record_field)) = fields.find(|(tag, _)| *tag == RECORD_TAG) {
+            let Ok(Some(mut record)) = Self::decode(record_field) else {
+                continue;
+            };
+            // A spare is a copy that only older releases need.
+            let is_spare = fields.next_if(|(tag, _)| *tag == SPARE_TAG).is_some();
+            if is_spare {
+                continue;
             }
-        })
+            // If the ring is damaged, assume that it is shared. The target then gets a recheck and
+            // may ring twice, which is better than not at all.
+            if let Some((_, ring_field)) = fields.next_if(|(tag, _)| *tag == RING_TAG)
+                && record.decode_ring_and_flags(ring_field).is_err()
+            {
+                record.ring = Ring::Shared;
+            }
+            return Some(record);
+        }
+        None
     }
 
     /// Merges a record of the same incident and group, which another node has written concurrently,
-    /// into this one. Most values keep the greater of the two, but `is_restored` is not merged.
-    fn absorb(&mut self, other: &Self) {
+    /// into this one. Counts and times keep the greater value, and a flag is set if either record
+    /// has it. `is_restored` keeps this record's value.
+    fn merge_concurrent(&mut self, other: &Self) {
         self.level = self.level.max(other.level);
-        self.is_delivered |= other.is_delivered;
-        if self.reached != other.reached
-            || self.reached_is_for_recovery != other.reached_is_for_recovery
-        {
-            // The values disagree on which recipients were reached, so send to all again.
+        self.doubt = self.doubt.max(other.doubt);
+        self.sent_at = self.sent_at.max(other.sent_at);
+        self.delivery_count = self.delivery_count.max(other.delivery_count);
+        // `Recheck` wins over `Shared`, and that over `Own`. Within a variant, the later time wins.
+        self.ring = self.ring.max(other.ring);
+        self.is_gap |= other.is_gap;
+        self.is_acknowledged |= other.is_acknowledged;
+
+        let agree_on_recipients = self.reached == other.reached
+            && self.reached_is_for_recovery == other.reached_is_for_recovery;
+        if agree_on_recipients {
+            self.is_delivered |= other.is_delivered;
+        } else {
+            // Count the message as undelivered, so that it is sent to all recipients again.
             self.reached = Vec::new();
             self.reached_is_for_recovery = false;
             self.is_delivered = false;
         }
-
-        self.doubt = self.doubt.max(other.doubt);
-        self.sent_at = self.sent_at.max(other.sent_at);
-        self.delivery_count = self.delivery_count.max(other.delivery_count);
-        self.ring = self.ring.max(other.ring);
-        self.is_gap |= other.is_gap;
-        self.is_acknowledged |= other.is_acknowledged;
     }
 
     /// Merges concurrently written values of the store into one value.
@@ -415,7 +426,7 @@ impl DeliveryRecord {
                 .iter_mut()
                 .find(|record| record.identity() == decoded.identity())
             {
-                Some(record) => record.absorb(&decoded),
+                Some(record) => record.merge_concurrent(&decoded),
                 None => {
                     // Every node keeps this list for each open incident, and it rarely grows.
                     all.reserve_exact(1);
@@ -425,6 +436,12 @@ impl DeliveryRecord {
         }
         all
     }
+}
+
+/// The fields of a value with their tags, up to its end or the first malformed field.
+fn tagged_fields(value: &[u8]) -> impl Iterator<Item = (u64, Reader<'_>)> {
+    let mut r = Reader::new(value);
+    std::iter::from_fn(move || r.field().ok().flatten())
 }
 
 #[cfg(test)]

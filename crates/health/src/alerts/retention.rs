@@ -106,6 +106,7 @@ impl Alerts {
     /// the age.
     pub(super) fn forget_old_silences(&mut self, now: Time, wall: Wall) {
         let kept_until = |silence: &Silence| after(silence.until, KEPT);
+        // Begin with the silences that are old according to the wall clock.
         let mut old: Vec<Arc<Silence>> = self
             .quiet
             .silences
@@ -117,21 +118,31 @@ impl Alerts {
             return;
         }
 
-        let time_by_silences = self.time_proven_by_silences();
+        // The wall clock may be ahead, so a proven time must confirm it.
+        let proven_by_silences = self.time_proven_by_silences();
         old.retain(|silence| {
-            let known_for = now.since(self.silences_received[&silence.id]);
-            // If the silence was written after its end, count from the end, which is more cautious.
-            let time_by_clock = after(silence.updated.min(silence.until), known_for);
-            kept_until(silence) < time_by_clock
-                || time_by_silences.is_some_and(|at| kept_until(silence) < at)
+            kept_until(silence) < self.time_proven_by_age(silence, now)
+                || proven_by_silences.is_some_and(|at| kept_until(silence) < at)
                 || Defect::WallClockDeletesSilences.is_in(self.defect)
         });
-
         for silence in old {
-            let key = Key::Silence(Arc::clone(&silence.id));
-            self.apply_stored(now, wall, key.clone(), &[]);
-            self.write(key, None);
+            self.delete_silence(now, wall, &silence.id);
         }
+    }
+
+    /// A time that has certainly been reached: when `silence` was written, plus how long this
+    /// process has known it. If it was written after its end, this counts from the end, which is
+    /// more cautious.
+    fn time_proven_by_age(&self, silence: &Silence, now: Time) -> Wall {
+        let known_for = now.since(self.silences_received[&silence.id]);
+        after(silence.updated.min(silence.until), known_for)
+    }
+
+    /// Deletes a silence here, by applying its key without any values, and in the store.
+    fn delete_silence(&mut self, now: Time, wall: Wall, id: &Arc<str>) {
+        let key = Key::Silence(Arc::clone(id));
+        self.apply_stored(now, wall, key.clone(), &[]);
+        self.write(key, None);
     }
 
     /// Whether this node is the one that deletes old silences.

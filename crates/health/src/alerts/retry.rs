@@ -247,30 +247,49 @@ impl Retries {
         defect: Option<Defect>,
         now: Time,
     ) -> Diagnosis {
-        // The alerts of one message share their retry state, so the first stands for all.
-        let mut retry = self.get(&batch.alerts[0]).copied().unwrap_or_default();
-        // A partial delivery shows that the sink works, so the message becomes suspect.
-        retry.is_suspect |= matches!(answer, Answer::Partial(..));
-        retry.failures = retry.failures.saturating_add(1);
-        self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
-
+        let mut retry = self.count_failure(batch, answer);
         let message_fault = MessageFault::of(answer, &retry);
-        let will_split =
-            should_split(batch, answer, &retry) && !Defect::FailedBatchesStayWhole.is_in(defect);
-
         retry.counts_against_sink = counts_against_sink(message_fault, &retry, batch.act());
 
+        let will_split =
+            should_split(batch, answer, &retry) && !Defect::FailedBatchesStayWhole.is_in(defect);
         let diagnosis = self.diagnose(message_fault, will_split, &retry);
         self.back_off(diagnosis, retry.failures, now);
         // Outage alerts go first in the queue. If they keep failing, they must not use up every
         // retry, so let one other message skip the back-off.
         self.may_skip_back_off |= batch.priority == Priority::Outage;
 
+        self.schedule_retry(batch, retry, message_fault, will_split, now);
+        diagnosis
+    }
+
+    /// Counts a failure of `batch`, and returns the updated retry state that its alerts share.
+    fn count_failure(&mut self, batch: &Batch, answer: &Answer) -> Retry {
+        let mut retry = self.get(&batch.alerts[0]).copied().unwrap_or_default();
+        // A partial delivery shows that the sink works, so the message becomes suspect.
+        retry.is_suspect |= matches!(answer, Answer::Partial(..));
+        retry.failures = retry.failures.saturating_add(1);
+        self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
+        retry
+    }
+
+    /// Schedules the alerts of `batch` for a retry, in one message or in two halves.
+    fn schedule_retry(
+        &mut self,
+        batch: &Batch,
+        mut retry: Retry,
+        message_fault: Option<MessageFault>,
+        will_split: bool,
+        now: Time,
+    ) {
         match message_fault {
-            // Nothing points to the message, so the back-off is the only delay.
+            // Nothing points to the message, so the back-off is the only delay. Even halves keep
+            // their count of failures, so that the back-off keeps growing.
             None => {}
-            // The halves get no delay of their own.
+            // Either half may be fine, so each starts with no failures and gets no delay of its
+            // own.
             Some(_) if will_split => retry.mark_untried(),
+            // The message is at fault and stays whole, so delay only this message.
             Some(message_fault) => retry.postpone(message_fault, now),
         }
 
@@ -279,7 +298,6 @@ impl Retries {
         for part in batch.alerts.chunks(part_size) {
             self.retry_together(part, retry);
         }
-        diagnosis
     }
 
     /// The likely cause of a failure. `message_fault` is `None` if nothing points to the message,

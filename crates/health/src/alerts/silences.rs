@@ -55,7 +55,10 @@ pub(super) struct Acknowledged {
 /// A question about one incident of a subject: whether a silence suppresses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Query {
+    /// Whether an incident of this kind is suppressed now.
     Now(Kind),
+    /// Whether an outage that began at this time was *planned*: covered by a silence or a
+    /// maintenance window.
     PastOutage(Wall),
 }
 
@@ -83,6 +86,7 @@ impl Query {
 #[derive(Debug, PartialEq, Eq)]
 struct Rule {
     silence: Arc<Silence>,
+    /// Whether the silence was in effect when the rules were last refreshed.
     is_active: bool,
 }
 
@@ -91,18 +95,20 @@ impl Rule {
     fn suppresses(&self, subject: &Subject, query: Query, patterns: Patterns) -> bool {
         let silence = &self.silence;
         match query {
-            // `Silence::suppresses` tests both the time and the matchers. `is_active` has settled
-            // the time already, so pass one that is certain to be within the silence.
-            Query::Now(kind) => {
-                self.is_active && silence.suppresses(subject, kind, silence.from, patterns)
-            }
-            // This asks whether the outage was expected. An acknowledged outage was not, and so
-            // still counts towards flapping.
+            Query::Now(kind) => self.is_active && self.matches(subject, kind, patterns),
             Query::PastOutage(began) => {
-                let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
-                is_planned && silence.suppresses(subject, Kind::Outage, began, patterns)
+                // An acknowledgement does not make an outage planned.
+                let is_acknowledgement = matches!(silence.kind, Quieting::Acknowledgement(_));
+                !is_acknowledgement && silence.suppresses(subject, Kind::Outage, began, patterns)
             }
         }
+    }
+
+    /// Whether the silence applies to this incident, even if the silence has ended by now.
+    fn matches(&self, subject: &Subject, kind: Kind, patterns: Patterns) -> bool {
+        let time_within_silence = self.silence.from;
+        self.silence
+            .suppresses(subject, kind, time_within_silence, patterns)
     }
 }
 
@@ -201,7 +207,8 @@ impl Silences {
         }
     }
 
-    /// Rebuilds the index. A silence without a matcher that requires a substring cannot be indexed.
+    /// Rebuilds the index. Each rule is listed under one substring that it requires in a label. A
+    /// rule that requires none goes to `unindexed`, and is tried for every incident.
     fn reindex(&mut self) {
         self.indexed.clear();
         self.unindexed.clear();
@@ -209,19 +216,18 @@ impl Silences {
         for (number, rule) in &self.rules {
             // All matchers must hold, so the rule can be listed under any one that requires a
             // substring.
-            let places = rule.silence.of.iter().filter_map(|matcher| {
+            let possible_keys = rule.silence.of.iter().filter_map(|matcher| {
                 let text = matcher.required_text().as_bytes();
+                // The length tells a search how long the substrings to look up are.
                 let label_and_length = (matcher.name.clone(), text.len());
                 (!text.is_empty()).then_some((label_and_length, text))
             });
-            // Choose the place with the fewest other rules. A common matcher such as
+            // Choose the key with the fewest other rules. A common matcher such as
             // `env="production"` would not narrow the search.
-            let emptiest = places.min_by_key(|(label_and_length, text)| {
-                let by_text = self.indexed.get(label_and_length);
-                by_text.and_then(|by_text| by_text.get(*text)).map(Vec::len)
+            let least_used_key = possible_keys.min_by_key(|(label_and_length, text)| {
+                self.rule_count_under(label_and_length, text)
             });
-
-            match emptiest {
+            match least_used_key {
                 Some((label_and_length, text)) => {
                     let by_text = self.indexed.entry(label_and_length).or_default();
                     by_text.entry(text.into()).or_default().push(*number);
@@ -229,6 +235,14 @@ impl Silences {
                 None => self.unindexed.push(*number),
             }
         }
+    }
+
+    /// How many rules the index lists under this substring of a label.
+    fn rule_count_under(&self, label_and_length: &(Box<str>, usize), text: &[u8]) -> usize {
+        self.indexed
+            .get(label_and_length)
+            .and_then(|by_text| by_text.get(text))
+            .map_or(0, Vec::len)
     }
 
     /// Drops the cached results of a subject that has changed or is gone.
@@ -242,7 +256,7 @@ impl Silences {
 
     /// Answers the queries in the backlog, until this turn's [`BUDGET`] is spent. The answers only
     /// go into the cache, where the next search for due alerts finds them.
-    pub(super) fn resume(&mut self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) {
+    pub(super) fn match_backlog(&mut self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) {
         while self.spent < BUDGET
             && let Some((id, query)) = self.backlog.pop()
         {
@@ -255,7 +269,7 @@ impl Silences {
 
     /// Whether a silence suppresses an incident of the subject `id`. Caches the answer. If the
     /// cache has none and this turn's budget is spent, adds the query to the backlog for
-    /// [`Self::resume`], and returns [`Suppression::Unknown`].
+    /// [`Self::match_backlog`], and returns [`Suppression::Unknown`].
     pub(super) fn suppression(
         &mut self,
         id: &Arc<str>,
@@ -284,7 +298,7 @@ impl Silences {
             return Suppression::Unknown;
         }
 
-        match self.search(subject, query, checked_up_to) {
+        match self.find_suppressing_rule(subject, query, checked_up_to) {
             Some(number) => {
                 self.remember(id, query, Cached::SilencedBy(number));
                 silenced(&self.rules[&number])
@@ -309,13 +323,14 @@ impl Silences {
         results.push((query, result));
     }
 
-    /// The title of an entry in `acknowledged` that suppresses an incident of the subject `id` at
-    /// one sink. [`Self::suppression`] does not consider those entries.
+    /// The title of an acknowledgement that suppresses the `kind` incident of the subject `id` at a
+    /// sink, if there is one. `receives` tells whether that sink gets the alert about a given
+    /// subject. This covers the acknowledgements that [`Self::suppression`] cannot match.
     ///
     /// The operator may have acknowledged the alert itself, or that of a dependency or zone. The
     /// latter counts only if the sink `receives` the alert of that dependency or zone. Any other
     /// sink may belong to another team, which knows of neither the outage nor its acknowledgement.
-    pub(super) fn acknowledgement(
+    pub(super) fn acknowledgement_title(
         &self,
         id: &Arc<str>,
         subject: &Subject,
@@ -323,7 +338,9 @@ impl Silences {
         receives: impl Fn(&str) -> bool,
     ) -> Option<&Arc<str>> {
         let acknowledgements_of = |id: &Arc<str>| self.acknowledged.get(&(Arc::clone(id), kind));
-        let own = acknowledgements_of(id)
+        // These are for the subject's own alert, or are inherited from a `cause` that was
+        // acknowledged while this alert was open.
+        let listed_for_subject = acknowledgements_of(id)
             .into_iter()
             .flatten()
             .filter(|acknowledged| acknowledged.cause.as_deref().is_none_or(&receives));
@@ -331,48 +348,46 @@ impl Silences {
         // A target that only a lost zone can check has that zone as a dependency. Its own alert
         // arises later than the zone's, so it may not have existed when the operator acknowledged
         // the zone. The zone's acknowledgement therefore covers it too.
-        let of_zones = subject
+        // A zone is tracked under the id of a node.
+        let listed_for_its_zones = subject
             .depends_on
             .iter()
             .filter(|dependency| is_node(dependency) && receives(dependency))
             .filter_map(acknowledgements_of)
             .flatten();
-        own.chain(of_zones)
+        listed_for_subject
+            .chain(listed_for_its_zones)
             .next()
             .map(|acknowledged| &acknowledged.title)
     }
 
     /// Returns the number of a rule that suppresses the incident, among those with a number above
     /// `checked_up_to`. Adds the work to `spent`.
-    fn search(&mut self, subject: &Subject, query: Query, checked_up_to: u64) -> Option<u64> {
+    fn find_suppressing_rule(
+        &mut self,
+        subject: &Subject,
+        query: Query,
+        checked_up_to: u64,
+    ) -> Option<u64> {
         let labels = Labels::of(subject, query.kind());
 
-        // Collect the rules that could match, as lists of ascending numbers. The set removes a list
-        // that is found twice.
+        // This is declared here so that it outlives the reference in `candidate_lists`.
         let all_unchecked: Vec<u64>;
-        let mut lists = BTreeSet::new();
-        if self.last_number - checked_up_to <= FEW {
+        // The rules that could match, as lists of ascending numbers.
+        let mut candidate_lists = BTreeSet::new();
+        // Trying a few rules one by one is cheaper than the index.
+        let are_few_unchecked = self.last_number - checked_up_to <= FEW;
+        if are_few_unchecked {
             let unchecked = self.rules.range(checked_up_to + 1..);
             all_unchecked = unchecked.map(|(number, _)| *number).collect();
-            lists.insert(&all_unchecked);
+            candidate_lists.insert(&all_unchecked);
         } else {
-            lists.insert(&self.unindexed);
-            // If some rules require a text of 4 bytes in the label `env`, for example, look up
-            // every 4 consecutive bytes of the subject's `env`.
-            for ((label, length), by_text) in &self.indexed {
-                self.spent += 1;
-                let substrings = labels
-                    .values(label)
-                    .flat_map(|value| value.as_bytes().windows(*length));
-                for text in substrings {
-                    self.spent += 1;
-                    lists.extend(by_text.get(text));
-                }
-            }
+            candidate_lists.insert(&self.unindexed);
+            self.spent += add_lists_from_index(&mut candidate_lists, &self.indexed, &labels);
         }
 
         // Try the rules in those lists that have not been checked before.
-        let candidates = lists.into_iter().flat_map(|list| {
+        let candidates = candidate_lists.into_iter().flat_map(|list| {
             let first_unchecked = list.partition_point(|number| *number <= checked_up_to);
             &list[first_unchecked..]
         });
@@ -382,4 +397,29 @@ impl Silences {
             rule.suppresses(subject, query, self.patterns)
         })
     }
+}
+
+/// Adds the lists of the rules whose required text occurs in `labels`, and returns the work done.
+/// `lists` is a set, because a text may occur more than once in a label.
+fn add_lists_from_index<'a>(
+    lists: &mut BTreeSet<&'a Vec<u64>>,
+    indexed: &'a BTreeMap<(Box<str>, usize), ByText>,
+    labels: &Labels<'_>,
+) -> usize {
+    let mut work = 0;
+    // If some rules require a text of 4 bytes in the label `env`, for example, look up every 4
+    // consecutive bytes of the subject's `env`.
+    for ((label, length), by_text) in indexed {
+        work += 1;
+        let substrings = labels
+            .values(label)
+            .flat_map(|value| value.as_bytes().windows(*length));
+        for text in substrings {
+            work += 1;
+            if let Some(list) = by_text.get(text) {
+                lists.insert(list);
+            }
+        }
+    }
+    work
 }

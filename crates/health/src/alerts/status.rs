@@ -78,29 +78,31 @@ impl Alerts {
 
     /// The state of one sink, as readers see it.
     fn standing(&self, name: &Arc<str>, delivery: &Delivery) -> Standing {
-        // After a start or a long failure, the calls to a dead man's switch are suspended, for this
-        // sink or for all, so that the backlog is sent first. It may remain until a search for due
-        // alerts has begun after the suspension.
-        let suspended_until = delivery
-            .switches_suspended_until
-            .max(self.all_switches_suspended_until);
-        let may_have_backlog = self.evaluated_at < suspended_until;
-
-        // `sink` is `None` if only other nodes can send to it.
-        let must_skip_switch_call = delivery.sink.as_ref().is_some_and(|sink| {
-            let is_unreachable_now = self.bad_links.error(sink).is_some();
-            // This also covers a lossy link, and lasts until an evaluation has seen the link
-            // recover.
-            let was_link_bad = delivery.bad_link_since.is_some();
-            is_unreachable_now || was_link_bad || may_have_backlog
-        });
-
         Standing {
             name: Arc::clone(name),
             sender: delivery.sender().cloned(),
             failure: delivery.failure_of_sink().cloned(),
             rejected: delivery.failures.get(sender::REJECTED_MARK).cloned(),
-            is_avoided: must_skip_switch_call,
+            is_avoided: self.must_avoid_switch(delivery),
         }
+    }
+
+    /// If this sink is a dead man's switch, whether this node must not call it now: its link is
+    /// bad, or alerts may still be waiting to be sent.
+    fn must_avoid_switch(&self, delivery: &Delivery) -> bool {
+        // After a start or a long failure, the calls are suspended so that the backlog is sent
+        // first. The backlog counts as sent only once an evaluation has begun after the suspension.
+        let suspended_until = delivery
+            .switch_suspended_until
+            .max(self.all_switches_suspended_until);
+        let may_have_backlog = self.evaluated_at < suspended_until;
+
+        // `sink` is `None` if only other nodes can send to it.
+        delivery.sink.as_ref().is_some_and(|sink| {
+            let is_unreachable_now = self.bad_links.error(sink).is_some();
+            // This is set for a link that is down or lossy, until an evaluation sees it recover.
+            let was_link_bad = delivery.bad_link_since.is_some();
+            is_unreachable_now || was_link_bad || may_have_backlog
+        })
     }
 }

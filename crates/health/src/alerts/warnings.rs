@@ -12,7 +12,7 @@
 //! An *evaluation* is one search for the alerts that are due. It finds a waiting alert again each
 //! time, so only the start of each wait has to be remembered.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Time};
 
@@ -40,30 +40,46 @@ impl Alerts {
 
         // Forget the start of each wait that has no alerts left, so that the next one begins
         // afresh.
-        let mut waits = self.shortest_waits(delivery, alerts);
-        let started = &mut delivery.warnings_waiting_since;
-        started.retain(|collection, _| waits.contains_key(collection));
+        let waits = self.shortest_waits(delivery, alerts);
+        delivery
+            .warnings_waiting_since
+            .retain(|collection, _| waits.contains_key(collection));
 
-        // A collection begins to wait when it is first seen here. Keep those whose wait is not
-        // over.
-        waits.retain(|collection, wait| {
-            let until = *started.entry(*collection).or_insert(now) + *wait;
-            if now < until {
-                self.evaluate_at(until);
-            }
-            now < until
-        });
-
+        let still_waiting = self.collections_still_waiting(delivery, &waits, now);
         alerts.retain(|alert| {
             let is_waiting = self
                 .collection(delivery, alert)
-                .is_some_and(|collection| waits.contains_key(&collection));
+                .is_some_and(|collection| still_waiting.contains(&collection));
             !is_waiting
         });
     }
 
-    /// How long each collection waits, which is the shortest wait of those of its alerts that
-    /// others may follow. A collection without such an alert is left out, and does not wait.
+    /// Starts the wait of each collection in `waits` that has not begun to wait, and returns those
+    /// whose wait is not over. Schedules an evaluation for the end of each.
+    fn collections_still_waiting(
+        &mut self,
+        delivery: &mut Delivery,
+        waits: &BTreeMap<Collection, Duration>,
+        now: Time,
+    ) -> BTreeSet<Collection> {
+        let mut still_waiting = BTreeSet::new();
+        for (&collection, &wait) in waits {
+            let began = *delivery
+                .warnings_waiting_since
+                .entry(collection)
+                .or_insert(now);
+            let until = began + wait;
+            if now < until {
+                self.evaluate_at(until);
+                still_waiting.insert(collection);
+            }
+        }
+        still_waiting
+    }
+
+    /// How long each collection waits for more alerts: the shortest `warning_wait` among its
+    /// alerts. Only alerts after which more are expected count, so a collection without one is left
+    /// out, and does not wait.
     fn shortest_waits(
         &self,
         delivery: &Delivery,
@@ -71,16 +87,15 @@ impl Alerts {
     ) -> BTreeMap<Collection, Duration> {
         let mut waits = BTreeMap::new();
         for alert in alerts {
-            let Some((act, kind)) = self.collection(delivery, alert) else {
+            let Some(collection @ (act, _)) = self.collection(delivery, alert) else {
                 continue;
             };
-            // Further recoveries can follow only while the group is open, which means that it has a
-            // warning that has not ended. The warning of this recovery has ended, and does not
-            // count.
-            let may_be_followed = act == Act::Begins || delivery.is_open(alert.record.group);
-            if may_be_followed {
+            // More warnings may always come. More recoveries come only while another warning of the
+            // group still lasts.
+            let expects_more = act == Act::Begins || delivery.is_open(alert.record.group);
+            if expects_more {
                 let wait = self.warning_wait(alert);
-                let shortest = waits.entry((act, kind)).or_insert(wait);
+                let shortest = waits.entry(collection).or_insert(wait);
                 *shortest = wait.min(*shortest);
             }
         }

@@ -25,7 +25,7 @@ use crate::alerts::{
 use crate::history::journal::{IncidentKind, Topic};
 
 /// How long an acknowledgement lasts, so that a forgotten incident is notified again.
-const DURATION: Duration = Duration::from_hours(7 * 24);
+const ACKNOWLEDGEMENT_LASTS: Duration = Duration::from_hours(7 * 24);
 const KIND_LABEL: &str = "__alert__";
 const CAUSE_LABEL: &str = "__cause__";
 
@@ -82,6 +82,11 @@ impl AlertKind {
             Self::Outage | Self::Gap | Self::Node | Self::Zone => Kind::Outage,
             Self::Warning(kind) => kind,
         }
+    }
+
+    /// Whether the alert warns that a certificate or a domain expires.
+    pub(super) fn is_expiry_warning(self) -> bool {
+        self.incident().asset().is_some()
     }
 
     /// Whether the alert is about a target.
@@ -218,21 +223,28 @@ impl OpenAlert {
         }
     }
 
-    /// When an acknowledgement that is made `now` expires.
+    /// When an acknowledgement that is made `now` ends: after [`ACKNOWLEDGEMENT_LASTS`], or at the
+    /// next repeat of an expiry warning if that is sooner.
     fn acknowledgement_end(&self, now: Wall) -> Wall {
-        let latest = after(now, DURATION);
-        let is_expiry_warning = self.id.kind.incident().asset().is_some();
-        if !is_expiry_warning {
-            return latest;
-        }
+        let latest_end = after(now, ACKNOWLEDGEMENT_LASTS);
+        let Some(expiry) = self.expiry() else {
+            return latest_end;
+        };
 
-        // The warning about a certificate or a domain is repeated 14, 7, 3 and 1 days before the
-        // expiry. End at the next repeat, or one acknowledgement could hide all remaining warnings.
-        let expiry = self.began;
-        let repeats = STEPS.map(|days| Wall(expiry.0.saturating_sub_unsigned(days * 86_400_000)));
+        // The warning is repeated 14, 7, 3 and 1 days (`STEPS`) before the expiry. End at the next
+        // repeat, or one acknowledgement could hide all remaining warnings.
+        let days_before_expiry =
+            |days: u64| Wall(expiry.0.saturating_sub_unsigned(days * 86_400_000));
+        let repeats = STEPS.map(days_before_expiry);
         repeats
             .into_iter()
             .filter(|at| *at > now)
-            .fold(latest, Wall::min)
+            .fold(latest_end, Wall::min)
+    }
+
+    /// When the certificate or domain expires, if this is a warning about that. Such a warning
+    /// keeps that time in `began`.
+    fn expiry(&self) -> Option<Wall> {
+        self.id.kind.is_expiry_warning().then_some(self.began)
     }
 }

@@ -50,7 +50,7 @@ impl Evaluation<'_> {
                 if let Some(subject) = subject
                     && record.kind == Kind::Outage
                 {
-                    self.add_to_group(id, record, subject, &delivery.rechecks);
+                    self.add_to_group_summary(id, record, subject, &delivery.rechecks);
                 }
                 // Every group that has a record gets an entry, even if all of its incidents have ended.
                 let open_kind = delivery.open_kinds.entry(record.group).or_default();
@@ -68,12 +68,15 @@ impl Evaluation<'_> {
                 // alert. If a retry succeeds later, that reopens the group.
                 let was_ever_delivered = record.delivery_count > 0;
                 if was_ever_delivered {
+                    // The most severe `Kind` sorts first.
                     let most_severe = open_kind.map_or(record.kind, |kind| kind.min(record.kind));
                     *open_kind = Some(most_severe);
-                    add_member(&mut delivery.members, id, record);
+                    add_member(&mut delivery.members_by_group, id, record);
                 }
 
-                // Some sinks need each open incident once in every round of repeats.
+                // Some sinks need each open incident once in every round of repeats. Unlike
+                // `delivery_count`, `is_delivered` is reset when the alert must be sent again, and
+                // that resend takes the place of the repeat.
                 let needs_repeats = self.sink.repeat.is_some() && record.is_delivered;
                 if needs_repeats && !delivery.repeated.contains(&(Arc::clone(id), record.kind)) {
                     self.push(id, Act::Repeats, record.clone());
@@ -97,27 +100,25 @@ impl Evaluation<'_> {
         self.push(id, Act::Ends, record);
     }
 
-    /// Adds the record of an outage to the summary of its group.
-    ///
-    /// `rechecks` has the time of the recheck for each group whose sharing has just ended. A record
-    /// that has shared such a group's ring gets that time first, and is listed in `Due::rechecks`
-    /// to be stored.
-    fn add_to_group(
+    /// Adds the record of an outage to the summary of its group. If the record shares the group's
+    /// ring and that sharing has just ended, adds a copy with the time of the recheck instead, and
+    /// queues the copy for storing.
+    fn add_to_group_summary(
         &mut self,
         id: &Arc<str>,
         record: &DeliveryRecord,
         subject: &Subject,
-        rechecks: &BTreeMap<u64, Wall>,
+        recheck_time_by_group: &BTreeMap<u64, Wall>,
     ) {
         if record.ring == Ring::Shared
-            && let Some(recheck_at) = rechecks.get(&record.group)
+            && let Some(recheck_at) = recheck_time_by_group.get(&record.group)
         {
             let updated = DeliveryRecord {
                 ring: Ring::Recheck(*recheck_at),
                 ..record.clone()
             };
             self.due.groups.add(&updated, subject);
-            self.due.rechecks.push((Arc::clone(id), updated));
+            self.due.records_to_store.push((Arc::clone(id), updated));
         } else {
             self.due.groups.add(record, subject);
         }
@@ -167,13 +168,16 @@ impl Evaluation<'_> {
         subject: &Subject,
         record: &DeliveryRecord,
     ) -> bool {
-        // `floor` separates the outage that made the target flap, and all later ones, from those
-        // before.
+        // Only the alert about a confirmed outage is kept open.
+        let is_confirmed = record.level >= CERTAIN;
+        if !is_confirmed {
+            return false;
+        }
+        // An outage from before the flapping began, at `floor`, is not part of it.
         let is_part_of_flapping = subject
             .flapping
             .is_some_and(|flapping| record.began >= flapping.floor);
-        let is_confirmed = record.level >= CERTAIN;
-        if !is_confirmed || !is_part_of_flapping {
+        if !is_part_of_flapping {
             return false;
         }
         // The target is down again or cannot be checked. That has an alert of its own, but a
@@ -182,12 +186,13 @@ impl Evaluation<'_> {
             return true;
         }
 
-        // The target is up. Outages during a silence or maintenance are expected, and do not delay
-        // the recovery.
+        // The target is up. If one of its last outages began during a silence or maintenance, the
+        // flapping was expected, and does not delay the recovery.
         let Some(flapping) = self.unsilenced_flapping(id, subject) else {
             return false;
         };
-        let is_stable = self.has_lasted(flapping.changed_at, FLAPS_FOR);
+        let time_to_become_stable = FLAPS_FOR;
+        let is_stable = self.has_lasted(flapping.changed_at, time_to_become_stable);
         !is_stable
     }
 }

@@ -5,7 +5,7 @@
 //! is sent with the same key, and wakes nobody.
 //!
 //! An outage may join only if it is related to an outage of the group, and the two may have begun
-//! at the same instant ([`OutagesByCause::find`]). They are related if they have a
+//! at the same instant ([`OutagesByCause`]). They are related if they have a
 //! [`CorrelationKey`] in common, such as a subnet. That cannot prove a common cause, so the sharing
 //! always ends:
 //!
@@ -41,22 +41,12 @@ impl OnsetRange {
     /// The range in which the target of an outage or gap began to fail; `None` if it is not known.
     fn of(subject: &Subject) -> Option<Self> {
         let onset = subject.onset?;
-        // An outage that follows a gap takes over the gap's start, and so begins before the first
-        // failed check. The target may have been failing since that start, unless it has passed a
-        // check afterwards. `passed_at` includes a pass that another node is assumed to have seen.
-        let start_without_later_pass = subject
-            .incident(Kind::Outage)
-            .map(|outage| outage.began)
-            .filter(|began| *began >= onset.passed_at);
-        let failed_at = match start_without_later_pass {
-            Some(began) => began.min(onset.failed_at),
-            None => onset.failed_at,
-        };
+        let failed_at = failing_since(subject, onset.passed_at, onset.failed_at);
 
         Some(Self {
             passed_at: onset.passed_at,
-            // A node that takes over a failing target only estimates the first failed check,
-            // perhaps too early. The range must not end before it begins.
+            // A target's new owner only estimates the first failed check, and may put it before the
+            // last pass. Keep the two ends in order.
             failed_at: failed_at.max(onset.passed_at),
         })
     }
@@ -65,6 +55,17 @@ impl OnsetRange {
     /// ways.
     fn begins_by_end_of(self, other: Self) -> bool {
         self.passed_at <= other.failed_at
+    }
+}
+
+/// The time from which a target counts as failing, given its last passed check and its first failed
+/// one. Normally that is `failed_at`. An outage that follows a gap is dated from the start of the
+/// gap, and that earlier time counts unless the target has passed a check since, or another node is
+/// assumed to have seen it pass.
+fn failing_since(subject: &Subject, passed_at: Wall, failed_at: Wall) -> Wall {
+    match subject.incident(Kind::Outage) {
+        Some(outage) if outage.began >= passed_at => outage.began.min(failed_at),
+        _ => failed_at,
     }
 }
 
@@ -143,6 +144,11 @@ impl Sharing {
         stored.or(computed)
     }
 
+    /// Whether a new outage may still join the group, which it may until the recheck is due.
+    pub(super) fn accepts_joiners(&self, wall: Wall) -> bool {
+        self.ring_for_joiner(wall).is_some()
+    }
+
     /// The ring of a target that joins now; `None` if it is too late to join.
     pub(super) fn ring_for_joiner(&self, wall: Wall) -> Option<Ring> {
         match self.recheck_at(wall) {
@@ -154,7 +160,7 @@ impl Sharing {
     /// Whether another explanation for the target's failure has ended since the group's first
     /// message: a silence, a dependency's outage, or another shared ring. A target that still fails
     /// after that must ring, instead of joining this group.
-    pub(super) fn has_resumed_since_ring(&self, subject: &Subject) -> bool {
+    pub(super) fn has_suppression_ended_since_ring(&self, subject: &Subject) -> bool {
         subject.resumed > self.rang_at
     }
 }
@@ -162,7 +168,8 @@ impl Sharing {
 /// The notified outages that a new one is compared with, by their possible causes. Each is given by
 /// the range in which it began, and the key of its group.
 ///
-/// After [`Self::index`], each list is sorted by start, and no range lies within an earlier one.
+/// After [`Self::retain_and_sort`], each list is sorted by start, and no range lies within an
+/// earlier one.
 /// The ends are therefore ascending too.
 #[derive(Debug, Default)]
 pub(super) struct OutagesByCause(BTreeMap<CorrelationKey, Vec<(OnsetRange, u64)>>);
@@ -187,8 +194,8 @@ impl OutagesByCause {
         }
     }
 
-    /// Keeps the outages of the groups that can be joined, and prepares them for [`Self::find`].
-    pub(super) fn index(&mut self, is_joinable: impl Fn(u64) -> bool) {
+    /// Keeps the outages of the groups that can be joined, and prepares them for searching.
+    pub(super) fn retain_and_sort(&mut self, is_joinable: impl Fn(u64) -> bool) {
         for outages in self.0.values_mut() {
             outages.retain(|(_, group)| is_joinable(*group));
             outages.sort_unstable_by_key(|(range, group)| (range.passed_at, *group));
@@ -202,10 +209,10 @@ impl OutagesByCause {
     /// The keys of the groups that `subject` may join, at most one for each of its possible causes.
     /// Such a group has an outage with the same possible cause, and an [`OnsetRange`] that overlaps
     /// that of `subject`.
-    pub(super) fn find<'a>(
+    pub(super) fn groups_with_same_cause<'a>(
         &'a self,
         subject: &Subject,
-        subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
+        all_subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
         defect: Option<Defect>,
     ) -> impl Iterator<Item = u64> + use<'a> {
         let onset = OnsetRange::of(subject);
@@ -213,19 +220,25 @@ impl OutagesByCause {
             .into_iter()
             .filter_map(move |cause| {
                 // A target whose onset is not known joins no group.
-                let own = onset?;
+                let onset = onset?;
                 let outages = self.0.get(&cause)?;
-                // A shared dependency is ruled out unless it is down.
-                if !cause.may_be_cause(subjects) {
+                // A dependency that the targets share can be the cause only while it is down.
+                if !cause.may_be_cause(all_subjects) {
                     return None;
                 }
-
-                // Both the starts and the ends of `outages` are ascending. Of the ranges that begin
-                // early enough, the last thus ends latest, so it suffices to test that one.
-                let count = outages.partition_point(|(other, _)| other.begins_by_end_of(own));
-                let (other, group) = outages[..count].last()?;
-                let overlaps = own.begins_by_end_of(*other);
+                let (other, group) = last_begun_by_end_of(outages, onset)?;
+                let overlaps = onset.begins_by_end_of(*other);
                 (overlaps || Defect::JoinsWithoutTest.is_in(defect)).then_some(*group)
             })
     }
+}
+
+/// The last of the sorted `outages` whose range begins no later than `onset` ends. Later ones
+/// cannot overlap `onset`, and earlier ones end sooner. So if any overlaps it, this one does.
+fn last_begun_by_end_of(
+    outages: &[(OnsetRange, u64)],
+    onset: OnsetRange,
+) -> Option<&(OnsetRange, u64)> {
+    let begun = outages.partition_point(|(other, _)| other.begins_by_end_of(onset));
+    outages[..begun].last()
 }
