@@ -125,8 +125,8 @@ impl Node {
 
         // Delete nothing while this node's knowledge may be incomplete. A node or sink that seems
         // gone may exist on the other side of a partition, or in a config that is still arriving.
-        // That also happens briefly when a node joins. So only the deletion is suspended, and the
-        // timers keep running. Otherwise frequent joins would prevent the deletion for ever.
+        // Only the deletion is suspended, and the timers keep running. Otherwise frequent joins
+        // would prevent the deletion for ever.
         let may_delete = cluster.is_informed() && self.shared.continuity.is_current(now);
         if may_delete {
             Expiry::After(kept_for + delay)

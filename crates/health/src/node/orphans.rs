@@ -101,7 +101,7 @@ impl Orphans {
 
     /// Deletes and returns the statuses of the targets that are undefined after a config file has
     /// been applied. Call this only on a node that never had peers, where none can send a
-    /// definition later, and before ending the boot.
+    /// definition later. For the first file, call it before ending the boot.
     ///
     /// The deletion happens once per start, for the first file with a `targets` key. Until then,
     /// the statuses are only counted.

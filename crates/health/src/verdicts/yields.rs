@@ -382,10 +382,6 @@ impl Verdicts {
         without_result_for: Option<Duration>,
     ) {
         let now = cx.now;
-        // The next owner needs time to check the target and to yield it too.
-        let definition = cx.row(slot).definition();
-        let next_yield_due = now + PASS_ON_MAX + definition.timeout;
-
         let relay = match (self.yields.relays.entry(slot), without_result_for) {
             (Entry::Occupied(entry), _) => entry.into_mut(),
             (Entry::Vacant(entry), Some(without_result_for)) => entry.insert(Relay {
@@ -394,13 +390,16 @@ impl Verdicts {
                     without_result_for,
                     ..cause
                 },
-                expires_at: next_yield_due,
+                expires_at: now,
                 is_gap: false,
             }),
             // The yielding node cannot tell when the results stopped, so it cannot begin a relay.
             (Entry::Vacant(_), None) => return,
         };
-        relay.expires_at = next_yield_due;
+
+        // The next owner needs time to check the target and to yield it too.
+        let definition = cx.row(slot).definition();
+        relay.expires_at = now + PASS_ON_MAX + definition.timeout;
 
         // Even a target that is simply failing has no verdict until `fall` checks have failed. The
         // relay amounts to a gap only once it has lasted clearly longer than that.
