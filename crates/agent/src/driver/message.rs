@@ -38,7 +38,7 @@ pub enum Message {
     /// The resolved join addresses.
     Found(Vec<SocketAddr>),
     /// The resolved join addresses, taken as the complete list of the cluster's nodes. `None` if
-    /// the lookup failed.
+    /// the lookup failed or did not list this node.
     Listed(Option<Vec<SocketAddr>>),
     /// `cluster.advertise` resolves to a new address.
     Moved(SocketAddr),

@@ -217,8 +217,8 @@ impl Driver {
     }
 
     /// Passes a target to the thread that reads files, which responds with
-    /// [`Message::TargetFilesRead`].
-    /// Starts that thread if it is not running, and fails if it cannot be started.
+    /// [`Message::TargetFilesRead`]. Starts that thread if it is not running, and fails if it
+    /// cannot be started.
     fn compile_in_background(&mut self, slot: Slot, encoded: &Encoded) -> std::io::Result<()> {
         let mut job = (slot, Arc::clone(encoded));
         if let Some(jobs) = &self.preparer.jobs {

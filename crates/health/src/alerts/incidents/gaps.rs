@@ -146,8 +146,8 @@ impl Waits {
             may_join_after: GAP_GRACE,
         };
 
-        // A job's gap means that its heartbeat is overdue, unless this node is cut off from its
-        // peers and so has a gap for every job.
+        // A job with a gap has usually missed its heartbeat already. The exception is a node that
+        // is cut off from its peers, which has a gap for every job.
         let is_job = definition.probe.is_push();
         let is_late_job = is_job && !is_cut_off_detail(cause.detail.as_deref());
         let is_domain = ProbeSpec::is_domain_tag(definition.probe.tag());
