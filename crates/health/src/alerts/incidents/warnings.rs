@@ -173,7 +173,7 @@ fn warning_of_topic(
 /// Completes an expiry warning with the name of its certificate or domain. Returns any other
 /// warning unchanged.
 ///
-/// If the `stored` warning is about the same expiry, its name stays until the target's probe or
+/// If the `stored` warning is about the same expiry, its name stays until the target's check or
 /// owner changes. Servers behind a load balancer can present different certificates with the same
 /// expiry, and the name would otherwise be rewritten after every check.
 fn with_asset_name(
@@ -189,7 +189,7 @@ fn with_asset_name(
         .filter(|stored| matches!(stored, Warning::Expiry(warned, ..) if *warned == expiry))
         .and_then(Warning::asset_name);
 
-    // `had_result` is reset when the target comes to this node, and when its probe changes.
+    // `had_result` is reset when the target comes to this node, and when its check changes.
     let is_first_result_here = !cx.active[probed.slot.index()].had_result;
     let may_rename = name_stored_for_same_expiry.is_none() || is_first_result_here;
 
