@@ -347,8 +347,8 @@ impl Silences {
 
         // A target that only a lost zone can check has that zone as a dependency. Its own alert
         // arises later than the zone's, so it may not have existed when the operator acknowledged
-        // the zone. The zone's acknowledgement therefore covers it too.
-        // A zone is tracked under the id of a node.
+        // the zone. The zone's acknowledgement therefore covers it too. A zone is tracked under an
+        // id of the same form as a node's.
         let listed_for_its_zones = subject
             .depends_on
             .iter()

@@ -91,8 +91,8 @@ impl Evaluation<'_> {
         // reads it.
         for component in graph.components() {
             // Read `is_reported_or_explained` for the whole component before writing it for any of
-            // its targets. The
-            // targets of a cycle would otherwise suppress each other, and none would be reported.
+            // its targets. The targets of a cycle would otherwise suppress each other, and none
+            // would be reported.
             let mut parents = component.iter().flat_map(|index| graph.parents(*index));
             // A `Defect` is a deliberate bug that only tests turn on.
             let cycle_explains_itself =

@@ -173,7 +173,8 @@ impl Evaluation<'_> {
         if !is_confirmed {
             return false;
         }
-        // An outage from before the flapping began, at `floor`, is not part of it.
+        // `floor` separates the outage that made the target flap, and all later ones, from those
+        // before.
         let is_part_of_flapping = subject
             .flapping
             .is_some_and(|flapping| record.began >= flapping.floor);

@@ -169,8 +169,7 @@ impl Sharing {
 /// the range in which it began, and the key of its group.
 ///
 /// After [`Self::retain_and_sort`], each list is sorted by start, and no range lies within an
-/// earlier one.
-/// The ends are therefore ascending too.
+/// earlier one. The ends are therefore ascending too.
 #[derive(Debug, Default)]
 pub(super) struct OutagesByCause(BTreeMap<CorrelationKey, Vec<(OnsetRange, u64)>>);
 
