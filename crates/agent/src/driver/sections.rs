@@ -1,8 +1,8 @@
 //! Applies the cluster-wide sections other than `targets` with this node's secrets.
 //!
 //! Items of this node's file were resolved when it was read. Those of other nodes are resolved on a
-//! separate thread, because they may refer to files. Items from the API apply unless a file has their name
-//! in an item that has its secrets.
+//! separate thread, because they may refer to files. An item of a file takes precedence over an
+//! item of the same name from the API, unless the file's item lacks its secrets.
 //!
 //! An *item* is one entry of a section, such as a sink. *Resolving* it fills in its secrets and
 //! parses it. An item is *foreign* if it comes from another node's file, and this node's file does

@@ -67,8 +67,9 @@ impl Alerts {
         self.discard_previous_evaluation(delivery);
         // Stop waiting for incidents that a peer's record has announced, but that have not come.
         self.expire_awaited_incidents(sink, delivery, now);
-        // Alerts pile up during a failure. Until they are sent, the calls to dead man's switches
-        // must not claim that alerting works.
+        // Both calls act only when a long failure has just ended: the first for this node's link,
+        // the second for the sink itself. Alerts have piled up meanwhile. Until they are sent, the
+        // calls to dead man's switches must not claim that alerting works.
         self.suspend_switch_after_bad_link(sink, delivery, now);
         self.suspend_all_switches_after_failure(delivery, now, wall);
 

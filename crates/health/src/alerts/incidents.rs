@@ -515,9 +515,11 @@ impl Incidents {
         self.with_unseen_deliveries(key, &peer_entries, value)
     }
 
-    /// Notes which of the peers' entries under `key` the next write may replace: those that the
-    /// state machine has seen, which it does once they are on this node's disk.
-    /// [`Self::with_unseen_deliveries`] copies the records of all others into the write.
+    /// Notes which of the peers' entries under `key` the next write may replace.
+    ///
+    /// The state machine is shown an entry once it is on this node's disk, so only those entries
+    /// are replaceable. Replacing any other would lose a peer's record of a delivery, which is why
+    /// [`Self::with_unseen_deliveries`] copies their records into the write.
     ///
     /// The note lasts until this node's write is on disk too ([`Self::entry_stored`]).
     fn note_replaceable_peer_entries(

@@ -203,7 +203,8 @@ impl Scheduler {
     ) -> bool {
         let mut owned = cx.owned(slot);
 
-        // Every new status updates the checksum. There is a new epoch if that changes it.
+        // The checksum includes a status only if a node other than the owner wrote it. There is a
+        // new epoch if the checksum changes.
         let new_epoch = update_checksum(cx, slot, owned);
 
         let [owner_index, ..] = owned.owner_and_standbys;

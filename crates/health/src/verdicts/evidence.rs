@@ -857,9 +857,9 @@ impl Verdicts {
         let mut tests_needed = BTreeSet::new();
         for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
             let (attempt, _) = self.unproven[&slot];
-            // A target that has often responded while the witnesses were silent does not depend on
-            // them, so their silence does not excuse its failure. `evaluate` resets that count if
-            // it is too low to show this, or if the path is lossy.
+            // This counts the target's responses while the witnesses were silent. After many, the
+            // target evidently does not depend on them, so their silence does not excuse its
+            // failure. After too few, or on a lossy path, `evaluate` starts the count again.
             let responses_in_silence = &mut cx.active[slot.index()].responses_in_silence;
             let proof = self.uplink.evaluate(cx.now, &attempt, responses_in_silence);
 

@@ -271,7 +271,9 @@ impl Verdicts {
         }
     }
 
-    /// Writes `unknown` with the cause as its detail, unless the target is paused or already shows it.
+    /// Declares a target `unknown` because of a cause that lasts until the config changes, such as
+    /// a denied address. The status has no reason, because no check has failed, and gives `why` as
+    /// its detail. Does nothing if the target is paused or already shows this cause.
     pub(super) fn declare_permanent_gap(
         &mut self,
         cx: &mut Context<'_>,

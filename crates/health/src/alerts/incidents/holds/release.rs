@@ -343,6 +343,8 @@ impl Holds {
             return;
         }
 
+        // An owner on an older release never confirms an outage. If it has checked the target again
+        // and still shows the outage, the hold has nothing left to wait for, so the alert goes out.
         if has_peer_seen_outage_continue(cx, verdicts, slot, held_since) {
             self.end_hold(slot);
         } else if needs_early_check(cx, slot, held_since) {
