@@ -357,7 +357,7 @@ mod tests {
         assert_eq!(count("pause.rs", ""), 1);
     }
 
-    /// The errors of a crate with the layers `high` and `low`, if `low.rs` has this text.
+    /// The errors of a crate with the layers `high` and `low`, if the lower one has this text.
     fn errors_of(root: &str, low: &str) -> Vec<String> {
         errors_with([("lib.rs", root), ("low.rs", low)])
     }
