@@ -7,7 +7,7 @@
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use model::Phase;
 use net::connect::{connect, upgrade};
@@ -51,10 +51,20 @@ pub(super) async fn run(run: &Run<'_>, probe: &Prepared<MySql>) -> Result<(), Pr
 
     run.enter(Phase::Transfer);
     let statements = async {
-        if &*probe.query != DEFAULT_QUERY {
-            query::limit_time(&mut connection, is_mariadb, run.timeout).await?;
+        if &*probe.query == DEFAULT_QUERY {
+            return query::execute(&mut connection, &probe.query).await;
         }
-        query::execute(&mut connection, &probe.query).await
+
+        query::limit_time(&mut connection, is_mariadb, run.timeout).await?;
+        let started = Instant::now();
+        let rows = query::execute(&mut connection, &probe.query).await;
+
+        // The server's limit can expire before the check's own timer is polled. A function that it
+        // interrupts, such as `BENCHMARK`, still returns a row, which must not pass the check.
+        if started.elapsed() >= run.timeout {
+            return Err(run.trace.timed_out(run.timeout));
+        }
+        rows
     };
     let rows = in_time(run, pin!(statements)).await.flatten();
 
