@@ -218,7 +218,7 @@ impl Alerts {
     }
 
     /// The acknowledgements to forward to a sink that supports them, such as a pager: one for each
-    /// member of a group that the sink has not been told about yet.
+    /// member of a group that has not been sent to the sink yet.
     ///
     /// The sink acknowledges a whole group at once. A group is therefore skipped unless operators
     /// have acknowledged all of its members, and none is an [unmarked gap](is_unmarked_gap).

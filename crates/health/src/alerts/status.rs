@@ -3,7 +3,7 @@
 //! A [`Delivery`] is the internal state of one sink, and a [`Standing`] is what readers see of it.
 //!
 //! The status also controls the calls to a *dead man's switch*. That is an external monitor which
-//! raises an alarm unless it is regularly told that alerting works. The calls stop while this node
+//! raises an alarm unless regular calls confirm that alerting works. The calls stop while this node
 //! cannot reach it, and while there may be a *backlog*: alerts that have piled up during a failure
 //! or a restart, and have not been sent yet. They also stop while any sink is failing.
 

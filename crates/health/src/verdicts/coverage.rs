@@ -17,7 +17,7 @@
 //! target is *masked*, which shows it as `unknown`, while its zones have no live node. An *outage*
 //! is the state `down`, or `unknown` because too few voters have confirmed a failure.
 //!
-//! The alerts ask for a target's gap when told that it may have changed. In a *review*, which
+//! The alerts ask for a target's gap whenever it may have changed. In a *review*, which
 //! [`Effect::AllGapsChanged`] requests, they ask for that of every target.
 
 use std::sync::Arc;

@@ -205,7 +205,7 @@ fn earliest_valid_test_start(cx: &Context<'_>, probed: &Probed) -> Time {
     }
 }
 
-/// The result that the agent is told, which does not affect the status. A failure that waits for
+/// The result to report to the agent, which does not affect the status. A failure that waits for
 /// its proof is reported as a failure, and one whose proof is missing or outdated as inconclusive.
 fn reported_result(result: CheckResult, proof: Proof) -> CheckResult {
     match proof {

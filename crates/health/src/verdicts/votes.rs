@@ -351,7 +351,7 @@ impl Verdicts {
     /// Decides `down` without a vote for each open round whose only possible voter is gone. The survivor of a
     /// two-node cluster has no majority, and would otherwise never write `down`.
     pub(crate) fn decide_alone(&mut self, cx: &mut Context<'_>) {
-        // If this process was stalled, it could not hear the peer, so only the silence since the
+        // If this process was stalled, it could not receive anything, so only the silence since the
         // end of that stall counts.
         let stall_ended_at = cx.continuity.stalled();
         let has_lost_only_peer = |round: &&VoteRound| {

@@ -41,7 +41,7 @@ impl Error for CertificateProblem {}
 pub(crate) struct Cause {
     pub(crate) reason: Reason,
     pub(crate) finding: String,
-    /// A hint for whoever configured the target. The CLI gives its own.
+    /// A hint on how to correct the target's config. The CLI gives its own.
     advice: Option<String>,
 }
 

@@ -126,7 +126,7 @@ impl Absences {
     }
 
     /// Replaces the absences with those in `absent`. Returns the id and the subject of each absence
-    /// that the alerts state machine must be told of: it is new, or its zone or whether it is
+    /// that must be reported to the state machine: it is new, or its zone or whether it is
     /// notifiable has changed. Absences that have ended are dropped and not returned.
     ///
     /// `restored_start` looks up, by subject id, the start of an absence that began before this
