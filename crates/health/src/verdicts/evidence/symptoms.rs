@@ -1,0 +1,164 @@
+//! Classifies a check's result by how this node or its network could have caused it.
+//!
+//! - A *path* is the way that a check travels, such as public IPv4 or a proxy. A [`Route`](crate::uplink::Route) is a
+//!   path and one host on it.
+//! - A [`Symptom`] says how this node's network could have caused a failure: by `Silence` (no
+//!   response at all), a `Stall` (a response, then packet loss), a `Refusal` (by an offline router)
+//!   or in an `Unknown` way. A failure without a symptom, such as a 404, needs no proof.
+//! - An [`Excuse`] makes a check *inconclusive* (neither passed nor failed) without a test of its
+//!   path.
+
+use std::sync::Arc;
+
+use model::outcome::Probed;
+use model::{CheckResult, Connection, InconclusiveReason, PROMPT, Reason};
+
+use super::Excuse;
+use crate::context::Context;
+use crate::uplink::{self, Path, PathId, Symptom};
+use crate::verdicts::Verdicts;
+
+const NO_ROUTE: &str = "only other nodes have a route to this network";
+const STALE_ADDRESS: &str = "the last known address responds, but the name does not resolve";
+
+/// Whether a check never left this machine. Such a check has no `path`. Neither has one whose
+/// address is unknown, so the probe must also have reported that it was local, or an address.
+fn has_stayed_on_machine(probed: &Probed, path: Option<PathId>) -> bool {
+    path.is_none() && (probed.local || probed.address.is_some())
+}
+
+/// Classifies a failure by how this node's own network could have caused it. Returns `None` if the
+/// network cannot be to blame: the check has not failed, has not left this machine, or has failed
+/// because of the target's own response.
+pub(super) fn symptom_of(
+    probed: &Probed,
+    result: CheckResult,
+    path: Option<PathId>,
+) -> Option<Symptom> {
+    let CheckResult::Failed(reason) = result else {
+        return None;
+    };
+    let transit = &probed.transit;
+
+    // The check was a query to the system's name servers, which forward it. The address of such a
+    // server does not show where the query was lost.
+    if transit.is_forwarded {
+        return Some(Symptom::Unknown);
+    }
+    if has_stayed_on_machine(probed, path) {
+        return None;
+    }
+    // The proxy is unreachable or refuses this node, so no host behind it can respond.
+    if failed_at_proxy(probed) {
+        return Some(Symptom::Silence);
+    }
+    // The resolver reports `NameServer` only after the servers have answered for another name. They
+    // are reachable, so only packet loss could be to blame.
+    if reason == Reason::NameServer {
+        return Some(Symptom::Stall);
+    }
+    // The address is unknown, as with a plugin, so the path is too.
+    let Some(path) = path else {
+        return Some(Symptom::Unknown);
+    };
+
+    // A quick TCP handshake shows that the target was reachable when the check began. Behind a
+    // proxy, the handshake is the proxy's and shows nothing about the target.
+    let is_proxied = transit.proxy.is_some();
+    let had_quick_handshake = transit.handshake.is_some_and(|took| took <= PROMPT);
+    let has_reached_target = !is_proxied && had_quick_handshake;
+    match reason {
+        // The target has responded at first, and then stopped.
+        Reason::Timeout(_) if has_reached_target => Some(Symptom::Stall),
+        // Any other timeout, and also `Unreachable`, which `is_timeout` includes.
+        _ if reason.is_timeout() => Some(Symptom::Silence),
+        // The proxy has responded, but the error page may be its own and not the target's.
+        Reason::Status(500 | 502..=504) if is_proxied => Some(Symptom::Unknown),
+        // A router that is offline may refuse connections to the internet.
+        Reason::Refused if uplink::is_outward(path) => Some(Symptom::Refusal),
+        _ => None,
+    }
+}
+
+/// Whether the check did not get past its proxy, which says nothing about the target.
+pub(super) fn failed_at_proxy(probed: &Probed) -> bool {
+    match probed.result {
+        CheckResult::Failed(Reason::Status(407)) => probed.transit.proxy.is_some(),
+        CheckResult::Failed(reason) => {
+            probed.transit.is_proxy_unreachable && reason != Reason::Denied
+        }
+        CheckResult::Passed | CheckResult::Inconclusive(_) => false,
+    }
+}
+
+/// Describes a check that has [failed at its proxy](failed_at_proxy). Such a check always names its
+/// proxy, and has a detail if that was unreachable, so `None` is not expected.
+fn describe_proxy_failure(probed: &Probed, reason: Reason) -> Option<Arc<str>> {
+    match reason {
+        // A proxy that sends a status is reachable, so the status must be 407, Proxy Authentication
+        // Required.
+        Reason::Status(_) => {
+            let (proxy, _host) = probed.transit.proxy.as_ref()?;
+            Some(format!("the proxy {} rejects the credentials", proxy.name).into())
+        }
+        // The proxy is unreachable, and the probe has described why.
+        _ => probed.detail.clone(),
+    }
+}
+
+fn is_prompt(probed: &Probed) -> bool {
+    probed.transit.handshake.is_none_or(|took| took <= PROMPT)
+}
+
+/// What a probe with this symptom shows about the connection to a target that serves as a witness.
+pub(super) fn witness_connection(probed: &Probed, symptom: Option<Symptom>) -> Connection {
+    match symptom {
+        Some(Symptom::Silence) => Connection::Failed("".into()),
+        Some(Symptom::Refusal) => Connection::Refused,
+        Some(Symptom::Stall | Symptom::Unknown) => Connection::Untestable,
+        None if is_prompt(probed) => Connection::Prompt,
+        None => Connection::Slow,
+    }
+}
+
+pub(super) fn is_timeout(result: CheckResult) -> bool {
+    matches!(result, CheckResult::Failed(reason) if reason.is_timeout())
+}
+
+impl Verdicts {
+    /// Returns why a pass must not end the target's outage, or `None` if the pass counts.
+    pub(super) fn excuse_for_pass(&self, cx: &Context<'_>, probed: &Probed) -> Option<Excuse> {
+        // The name did not resolve, so the probe fell back to the last known address. Users still
+        // cannot reach the target by its name.
+        if probed.transit.is_address_stale && cx.row(probed.slot).is_outage() {
+            return Some(Excuse {
+                reason: InconclusiveReason::NameServer,
+                detail: STALE_ADDRESS.into(),
+            });
+        }
+
+        // A target may fail only from other nodes, such as those on another continent.
+        let detail = self.outage_elsewhere(cx, probed.slot);
+        detail.map(Excuse::node_cannot_check)
+    }
+
+    /// Returns why a failure is inconclusive without any test of its path: the proxy has failed, or
+    /// this node has no route to the target. Returns `None` otherwise.
+    pub(super) fn excuse_for_failure(
+        &self,
+        cx: &Context<'_>,
+        probed: &Probed,
+        reason: Reason,
+    ) -> Option<Excuse> {
+        if failed_at_proxy(probed) {
+            return describe_proxy_failure(probed, reason).map(Excuse::node_cannot_check);
+        }
+
+        // A path is *foreign* if peers reach targets on it, but no host on it has ever responded to
+        // this node. It probably belongs to another site, so a timeout says nothing.
+        let path_id = cx.active[probed.slot.index()].path;
+        let path = self.uplink.get(path_id);
+        let has_no_route = reason.is_timeout() && path.is_some_and(Path::is_foreign);
+        has_no_route.then(|| Excuse::node_cannot_check(NO_ROUTE.into()))
+    }
+}
