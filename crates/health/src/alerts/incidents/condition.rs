@@ -12,7 +12,7 @@
 //!   again when it has a result or the wait ends.
 //! - The *uplink* is this node's own connection to the network.
 //!
-//! `targets.rs` collects the [`Facts`]. Start reading at [`decide_condition`].
+//! `targets/facts.rs` collects the [`Facts`]. Start reading at [`decide_condition`].
 
 use base::{Duration, Time, Wall};
 use model::Reason;

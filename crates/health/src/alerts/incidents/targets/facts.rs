@@ -1,0 +1,285 @@
+//! Collects the [`Facts`] from which `condition.rs` decides on a target's condition, and opens or
+//! closes the target's gap according to them.
+//!
+//! - A *gap* is a time in which no node can check a target. Once it has lasted long enough, it is
+//!   an incident like an outage. Its [`Cause`] says why.
+//! - A target's *owner* is the node that writes its status. A target that is checked from each zone
+//!   has one *per-zone check* for each, with a row of its own. The owner *reports* a failure in a
+//!   zone through the target's status or a warning.
+//! - The *uplink* is this node's own connection to the network.
+
+use base::{Slot, Time, Wall};
+use model::{Reason, State, Transition};
+
+use crate::alerts::incidents::Incidents;
+use crate::alerts::incidents::condition::{Facts, Gap, OutageFacts, Watch};
+use crate::alerts::{self, after};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::targets::{OpenRow, Role};
+use crate::timing::{CLOCK_AHEAD, CONFIRM_MAX, OLD_NEWS};
+use crate::verdicts::{Cause, Verdicts};
+
+impl Incidents {
+    /// Collects the facts about a target, and opens or closes its gap according to them. The result
+    /// includes the new state of the gap.
+    pub(super) fn collect_facts_and_update_gap(
+        &mut self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        row: &OpenRow,
+        gap_cause: Option<&Cause>,
+        previous_watch: Watch,
+    ) -> Facts {
+        let mut facts = self.collect_facts(cx, verdicts, slot, row, gap_cause, previous_watch);
+        // The other facts decide whether the gap may close, so the gap comes last.
+        facts.gap = self.update_gap(cx, slot, row, gap_cause, &facts);
+        facts
+    }
+
+    /// Collects what `condition.rs` needs to know about a target. [`Facts::gap`] is left for the
+    /// caller to fill in. `gap_cause` is set if the target cannot be checked.
+    fn collect_facts(
+        &self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        row: &OpenRow,
+        gap_cause: Option<&Cause>,
+        previous_watch: Watch,
+    ) -> Facts {
+        let outage = row
+            .is_outage()
+            .then(|| self.outage_facts(cx, verdicts, slot, row, gap_cause));
+        let is_confirmed = is_status_confirmed(
+            cx,
+            verdicts,
+            slot,
+            outage.is_some(),
+            gap_cause,
+            previous_watch,
+        );
+
+        let notified_start = self.alerts.notified_outage_start(row.name());
+        let lasting_failure = notified_start
+            .and_then(|began| self.failure_that_prolongs_outage(cx, verdicts, slot, row, began));
+        // If a result or a pause has changed the state since, the notified alert is about an
+        // earlier incident.
+        let has_changed_since_notified =
+            notified_start.is_some_and(|began| began < last_incident_boundary(row));
+
+        // After a gap that the uplink has caused, one result on a link that still loses packets may
+        // be luck, and must not end the gap's incident.
+        let is_lossy =
+            verdicts.uplink().loses_packets(cx.now) && self.alerts.lacks_uplink(row.name());
+
+        Facts {
+            interval: row.definition.interval,
+            timeout: row.definition.timeout,
+            rise: row.definition.rule.rise,
+            outage,
+            gap: Gap::None,
+            is_confirmed,
+            notified_start,
+            has_changed_since_notified,
+            lasting_failure,
+            is_lossy,
+        }
+    }
+
+    /// The failure in one of a target's zones that keeps open the notified outage that `began` at
+    /// this time. A target that is checked from each zone can turn `up` merely because healthy
+    /// zones have come back online, so a zone that still fails prolongs the outage. That does not
+    /// apply if an operator has since changed the target's zones or paused it.
+    fn failure_that_prolongs_outage(
+        &self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        row: &OpenRow,
+        began: Wall,
+    ) -> Option<Reason> {
+        if self.zones_changed_in_outage.contains(&slot) || row.is_paused() {
+            return None;
+        }
+        verdicts.lasting_failure(cx, slot, began)
+    }
+
+    /// Collects the facts from which `condition.rs` decides whether the outage in a target's row
+    /// may be over, and so must wait for another check. `gap_cause` is why the target could not be
+    /// checked, if it could not.
+    fn outage_facts(
+        &self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        row: &OpenRow,
+        gap_cause: Option<&Cause>,
+    ) -> OutageFacts {
+        // Measure the age from the outage's start, not from its verdict, because a partition can
+        // delay the verdict.
+        let began = alerts::outage(&row.status).map_or(row.status.since, |outage| outage.began);
+        let wall = cx.wall();
+        let outdated_at = after(began, OLD_NEWS);
+        let began_long_ago = outdated_at < wall;
+        let is_from_wrong_clock = began > after(wall, CLOCK_AHEAD);
+
+        // The target could not be checked because this node had lost its network, which is back.
+        let is_reconnected =
+            gap_cause.is_some_and(Cause::is_lost_path) && !verdicts.uplink().is_lost();
+
+        // The state machine treats a gap as a kind of outage, so exclude that.
+        let is_known_to_alerts =
+            self.alerts.has_outage(row.name()) && !self.alerts.has_gap(row.name());
+
+        // The owner's checks keep the status up to date. If this node is the owner and was
+        // disconnected, the target may have recovered unnoticed, so even a known outage is as
+        // doubtful as a new one.
+        let may_have_missed_recovery = is_reconnected && cx.owns(slot);
+
+        let active = &cx.active[slot.index()];
+        let is_checked_here = active.role != Role::None;
+        let last_check_passed = active.counters.successes > 0;
+        OutageFacts {
+            may_be_outdated: began_long_ago || is_from_wrong_clock,
+            is_newly_learned: !is_known_to_alerts || may_have_missed_recovery,
+            is_reconnected,
+            last_check_passed: is_checked_here.then_some(last_check_passed),
+        }
+    }
+
+    /// Opens or keeps a target's gap if there is a `cause` for one, and records for the journal
+    /// when the target first had no result. Without a cause, closes the gap if it can. Returns the
+    /// state of the gap.
+    fn update_gap(
+        &mut self,
+        cx: &Context<'_>,
+        slot: Slot,
+        row: &OpenRow,
+        cause: Option<&Cause>,
+        facts: &Facts,
+    ) -> Gap {
+        let Some(cause) = cause else {
+            return self.close_gap_if_answered(slot, facts);
+        };
+
+        // Neither the journal's start of the gap nor its own may reach into an earlier incident.
+        let wall = cx.wall();
+        let boundary = last_incident_boundary(row);
+        self.findings
+            .record_without_result_since(slot, wall, boundary, cause.without_result_for);
+        let earliest_start = earliest_gap_start(cx, slot, boundary, wall);
+
+        let start_if_incident =
+            self.gaps
+                .open_or_update(cx.now, wall, slot, earliest_start, &row.definition, cause);
+        match start_if_incident {
+            Some(since) => Gap::Lasting {
+                since,
+                returned_at: self.uplink_or_zone_returned_at(cx, slot, cause),
+            },
+            None => Gap::Young,
+        }
+    }
+
+    /// Closes any gap of a target that has no cause for one, unless the target has neither a recent
+    /// result, a pause nor an outage yet. Returns the state of the gap.
+    fn close_gap_if_answered(&mut self, slot: Slot, facts: &Facts) -> Gap {
+        let is_answered = facts.is_confirmed || facts.outage.is_some();
+        if self.gaps.is_open(slot) && !is_answered {
+            return Gap::Ending;
+        }
+        self.gaps.close(slot);
+        Gap::None
+    }
+
+    /// When the lost uplink or zone that caused a target's gap returned, if it has. The gap keeps a
+    /// `cause` until the next check. That check may end the gap, so the alert waits for it.
+    fn uplink_or_zone_returned_at(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        cause: &Cause,
+    ) -> Option<Time> {
+        let uplink_returned = if cause.is_lost_path() {
+            cx.continuity.reconnected()
+        } else {
+            None
+        };
+        let zone_returned = self.gaps.zone_returned_at(slot);
+        // Take the later time if there are two, or else the one that there is.
+        uplink_returned.max(zone_returned)
+    }
+
+    /// When this node's zone was lost, if the target's outage directly follows that loss. That is
+    /// assumed if the target is checked from only one zone, this node owns it and has just started,
+    /// and no check has passed since.
+    pub(super) fn preceding_zone_loss(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        row: &OpenRow,
+    ) -> Option<Wall> {
+        let follows_zone_loss = cx.zones_of(slot).is_some_and(|zones| zones.len() == 1)
+            && cx.owns(slot)
+            && !cx.active[slot.index()].has_passed
+            && cx.now.since(cx.members().began()) < row.definition.verdict_time() + CONFIRM_MAX;
+        self.zone_lost_at.filter(|_| follows_zone_loss)
+    }
+}
+
+/// Whether a recent check supports a target's status, or none can be expected because the target is
+/// paused.
+fn is_status_confirmed(
+    cx: &Context<'_>,
+    verdicts: &Verdicts,
+    slot: Slot,
+    has_outage: bool,
+    gap_cause: Option<&Cause>,
+    watch: Watch,
+) -> bool {
+    // Only a check that has run since this node learned of an outage confirms it. A running wait
+    // has that time, and otherwise it is now. Without an outage, any recent check will do.
+    let needs_check_since = has_outage.then(|| watch.needs_check_since().unwrap_or(cx.now));
+    let has_result = gap_cause.is_none() && verdicts.has_result(cx, slot, needs_check_since);
+    has_result || cx.row(slot).is_paused() || Defect::IncidentsNeedNoEvidence.is_in(cx.defect)
+}
+
+/// How far a new gap may be dated back if it continues a gap from before this node's restart. A
+/// result ends a gap, so if this node has had one for the target, the gap starts now, at `wall`.
+/// Otherwise, it may reach back to the target's [`last_incident_boundary`].
+fn earliest_gap_start(cx: &Context<'_>, slot: Slot, boundary: Wall, wall: Wall) -> Wall {
+    let last_settled_check = cx.active[slot.index()].passed_or_settled.get();
+    let has_had_result_here = last_settled_check.is_some();
+    if has_had_result_here { wall } else { boundary }
+}
+
+/// The time that separates a target's current gap from its earlier incidents. The gap cannot have
+/// begun before it, and an alert with an earlier start is about another incident.
+///
+/// Usually that is the last change of state that a result or a pause caused. For a permanent gap,
+/// it is the last recovery. If the target is `unknown` and has no such change, there is no
+/// boundary, and this returns `Wall(i64::MIN)`.
+pub(super) fn last_incident_boundary(row: &OpenRow) -> Wall {
+    // A permanent gap has a cause that lasts until the config changes, such as a denied address. If
+    // it has interrupted an outage, nothing has recovered, so the two count as one incident.
+    if row.status.permanent_gap_cause().is_some() {
+        return row.status.last_recovery();
+    }
+
+    let mut changes = row.status.recent.iter();
+    match changes.rfind(|change| is_caused_by_result_or_pause(change)) {
+        Some(change) => change.at,
+        // No result is known, so the gap may have begun at any time.
+        None if row.status.state == State::Unknown => Wall(i64::MIN),
+        // The state is known, but `recent` lacks the change that led to it.
+        None => row.status.since,
+    }
+}
+
+/// Whether a check result or a pause made this change. Only a change to `unknown` that has no
+/// reason comes from neither.
+fn is_caused_by_result_or_pause(change: &Transition) -> bool {
+    change.to != State::Unknown || change.reason != Reason::None
+}

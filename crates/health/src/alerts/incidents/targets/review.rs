@@ -1,0 +1,202 @@
+//! Does the work on the incidents of targets that depends on time.
+//!
+//! - To *touch* a target is to mark it for examination. A turn examines one *slice* of the touched
+//!   targets, and the rest is the *backlog*.
+//! - A *gap* is a time in which no node can check a target.
+//! - An *absence* is a time in which a node or a zone is missing.
+//! - A *pending* incident lacks evidence, so *sinks* (the destinations of notifications) get
+//!   neither an alert nor a recovery. A [`Watch`](crate::alerts::incidents::condition::Watch) is the state of the wait for that evidence.
+
+use std::sync::Arc;
+
+use base::{NodeId, Slot, Time, Wall};
+use model::{State, split_zone};
+
+use crate::alerts::incidents::absences::name_in_id;
+use crate::alerts::incidents::gaps::{unseen_member_key, zone_loss_key};
+use crate::alerts::incidents::{Effect, Incidents};
+use crate::alerts::{self, Absences, Key};
+use crate::context::Context;
+use crate::targets::Role;
+use crate::timing::{CONFIRM_MAX, ZONE_LOSS_KEPT};
+use crate::verdicts::Verdicts;
+
+impl Incidents {
+    /// Does the work that depends on time: turns due gaps into incidents, stores the start times of
+    /// gaps and absences, requests early checks, and touches the targets whose waits are over.
+    /// Called once a second.
+    pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
+        self.alerts
+            .set_revision_pending(cx.cluster.revision.is_pending);
+        self.touched.extend(self.gaps.promote_due(cx.now));
+
+        self.update_zone_losses(cx.now);
+        self.store_gaps_entry(cx);
+
+        self.review_waiting_targets(cx, verdicts);
+        self.touch_overdue_reports(cx.now);
+        self.request_early_checks(cx);
+    }
+
+    /// Remembers the time at which each absent zone was lost, so that its nodes can read it when
+    /// they return.
+    fn update_zone_losses(&mut self, now: Time) {
+        for (id, since) in self.absences.starts() {
+            if let Some(zone) = alerts::node_as_zone(name_in_id(&id)) {
+                let expiry = now + ZONE_LOSS_KEPT;
+                self.zone_losses
+                    .insert(zone_loss_key(zone), (since, expiry));
+            }
+        }
+        self.zone_losses.retain(|_, (_, expiry)| *expiry > now);
+    }
+
+    /// Writes this node's store entry with the start times of its gaps, if it has changed. The
+    /// entry also has *extras*: values about absences that a restarted node or a peer needs.
+    fn store_gaps_entry(&mut self, cx: &mut Context<'_>) {
+        let mut extras = Vec::new();
+
+        // Store when each absence began, but only if the live nodes are not a majority. In a
+        // majority, the other live nodes remember those times while this node restarts.
+        let cluster_size = cx.members().others() + 1;
+        let in_any_zone = None;
+        let live_nodes = cx.cluster.living_in(in_any_zone);
+        // Both numbers include this node.
+        let has_live_majority = live_nodes * 2 > cluster_size;
+        if !has_live_majority {
+            extras.extend(self.absences.starts());
+        }
+
+        // Store when each zone was lost, so that its nodes can read that when they return.
+        for (key, (lost_at, _expiry)) in &self.zone_losses {
+            extras.push((Arc::clone(key), *lost_at));
+        }
+
+        // Store the absent members that this node knows only from its disk. A node that has joined
+        // since has never heard of them, and would end their incidents as if they had been removed.
+        for (NodeId(id), name) in cx.members().unseen_members() {
+            let has_absence_incident = self.is_node_out(name);
+            if has_absence_incident {
+                // The entry can hold only times, so the member's id is stored as one.
+                extras.push((unseen_member_key(name), Wall(id.cast_signed())));
+            }
+        }
+
+        if let Some(encoded) = self.gaps.take_change(cx.now, extras) {
+            let key = Key::Gaps(Arc::clone(&cx.members().name));
+            let value = (!encoded.is_empty()).then_some(encoded);
+            self.write_entry(cx, key, value);
+        }
+    }
+
+    /// Goes through the targets whose incidents are pending. Touches those that wait for a
+    /// dependency's verdict. Of those with a watch, requests an early check where needed, and
+    /// touches the ones that have a result or have waited long enough.
+    fn review_waiting_targets(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
+        // Touch nothing while there is a backlog, which may still contain the targets of the last
+        // review. If they were added again every second, the backlog might never end, and no alert
+        // is sent until it does.
+        let has_backlog = self.has_backlog();
+        if !has_backlog {
+            let dependents = std::mem::take(&mut self.waiting_dependents);
+            self.touched.extend(dependents);
+        }
+
+        for (&slot, watch) in &self.watches {
+            let is_removed = cx.targets.rows().get(slot).is_none();
+            if is_removed {
+                continue;
+            }
+
+            // If this is `None`, any recent check will do, and no early one is needed.
+            let needs_check_since = watch.needs_check_since();
+            if needs_check_since.is_some_and(|since| needs_early_check(cx, slot, since)) {
+                self.effects.push_back(Effect::CheckSoon(slot));
+            }
+
+            let has_expired = watch.until.is_some_and(|until| until <= cx.now);
+            if !has_backlog && (has_expired || verdicts.has_result(cx, slot, needs_check_since)) {
+                self.touched.push(slot);
+            }
+        }
+    }
+
+    /// Whether the last turn has left work undone, and touched targets remain. Targets that were
+    /// touched after a complete turn are no backlog.
+    fn has_backlog(&self) -> bool {
+        self.backlog_at.is_some() && !self.touched.is_empty()
+    }
+
+    /// Touches the targets whose owners should have reported a zone's failure by now.
+    fn touch_overdue_reports(&mut self, now: Time) {
+        let overdue = self.reports_due.extract_if(.., |_, due| *due <= now);
+        self.touched.extend(overdue.map(|(slot, _)| slot));
+    }
+
+    /// Requests the early checks that [`Self::schedule_early_checks`] has scheduled.
+    fn request_early_checks(&mut self, cx: &Context<'_>) {
+        self.early_checks
+            .retain(|_, returned_at| cx.now.since(*returned_at) < CONFIRM_MAX);
+        for (&slot, &returned_at) in &self.early_checks {
+            if needs_early_check(cx, slot, returned_at) {
+                self.effects.push_back(Effect::CheckSoon(slot));
+            }
+        }
+    }
+
+    /// Schedules an early check of each down target that this node checks and that some sink has
+    /// not been told about. Call it when a node returns, which may be the end of a partition.
+    ///
+    /// The status may be outdated then, so the alert waits for a check to confirm the outage. It
+    /// waits only [`CONFIRM_MAX`], and the next regular check may come later than that.
+    pub(in crate::alerts::incidents) fn schedule_early_checks(&mut self, cx: &Context<'_>) {
+        for (slot, active) in cx.active.iter() {
+            // Include the targets that this node checks without owning them. Their new owner may
+            // have just rejoined, and passes them back to this node if it cannot check them.
+            let is_checked_here = active.role != Role::None;
+            let is_down = active.counters.state == State::Down;
+            if !(is_checked_here && is_down) {
+                continue;
+            }
+
+            // The alerts about a per-zone check are those of its target.
+            let (target, _) = split_zone(cx.row(slot).name());
+            if !self.do_all_sinks_know_outage(target) {
+                self.early_checks.entry(slot).or_insert(cx.now);
+            }
+        }
+    }
+
+    /// Whether every sink is known to have received an alert about the outage of `target`.
+    fn do_all_sinks_know_outage(&self, target: &str) -> bool {
+        self.alerts.has_outage_by_sink(target).all(|knows| knows)
+    }
+
+    /// Makes all outages wait for a new check after a long stall, because they may have ended
+    /// meanwhile. For the same reason, forgets the absences.
+    pub(in crate::alerts::incidents) fn make_outages_pending(&mut self, cx: &Context<'_>) {
+        self.absences = Absences::default();
+        self.have_members_changed = true;
+
+        for entry in self.alerts.outages().filter_map(|name| cx.known(name)) {
+            self.watches.entry(entry.slot).or_default().until = Some(cx.now + CONFIRM_MAX);
+            self.touched.push(entry.slot);
+        }
+    }
+}
+
+/// Whether to check a down target ahead of its schedule, because its alert waits for a check that
+/// begins at or after `since`. One is needed if none has begun yet, or if the target has begun to
+/// recover and needs more passes. A target with a short interval is checked soon enough anyway.
+fn needs_early_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
+    let active = &cx.active[slot.index()];
+    if active.role == Role::None || !cx.row(slot).is_outage() {
+        return false;
+    }
+
+    let has_long_interval = active.interval > CONFIRM_MAX / 2;
+    let was_just_checked = cx.now.since(active.last_start) < CONFIRM_MAX / 4;
+    let is_unchecked = active.last_start < since;
+    let is_recovering = active.counters.successes > 0;
+    has_long_interval && !was_just_checked && (is_unchecked || is_recovering)
+}
