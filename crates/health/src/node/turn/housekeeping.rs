@@ -1,0 +1,182 @@
+//! Runs the node's *housekeeping*: the work that is done once a second.
+//!
+//! - A *watermark* is a time since which an owner has checked all its targets of one interval. It
+//!   tells the peers that the statuses are fresh.
+//! - The *journal* is the stored record of past and open incidents.
+//! - An *origin* is an ID under which one process has written to the replicated store.
+
+use crate::alerts::Fault;
+use crate::cluster::origins;
+use crate::config::ConfigSync;
+use crate::heartbeats::Heartbeats;
+use crate::node::Node;
+use crate::node::input::Output;
+use crate::schedule::{Load, Scheduler};
+use crate::verdicts::Verdicts;
+
+impl Node {
+    /// Runs the periodic work of all components, once a second.
+    pub(super) fn housekeeping(&mut self) {
+        let now = self.shared.now;
+        if !self.shared.members().is_sole {
+            self.cluster_housekeeping();
+        }
+        // Repeat the checks that had no result.
+        self.with_verdicts(Verdicts::retry);
+        self.review_members_and_incidents();
+
+        // A target whose check hangs would hold back this node's watermark, and all targets that it
+        // covers would look stale. List such targets as exceptions instead.
+        self.with_scheduler(Scheduler::exclude_hanging_targets);
+        // Queue the early checks of targets on which a failing or recovered target depends.
+        self.with_scheduler(Scheduler::review_dependencies);
+
+        // Drop what has expired.
+        self.origins.retire_earlier(&mut self.shared.cluster, now);
+        self.with_scheduler(Scheduler::expire_streaks);
+        self.scheduler.forget_stopped(now);
+        let wall = self.shared.clock.wall(now);
+        self.notices
+            .delete_expired(&mut self.shared.cluster, (now, wall));
+
+        // Bring the other entries of the store up to date.
+        self.review_journal();
+        self.sweep_orphans();
+        self.sweep_leftovers();
+        self.with_heartbeats(Heartbeats::add_timestamps);
+        self.pauses.expire(&mut self.shared.cluster, (now, wall));
+
+        // Look after this node itself.
+        self.review_own_warnings();
+        self.confirm_overdue_writes();
+        let are_alerts_settled = self.incidents.is_settled();
+        self.lifecycle
+            .finish_leave(&mut self.shared.context(), are_alerts_settled);
+    }
+
+    /// Records which members are reachable, and then reviews the incidents, which depend on that.
+    fn review_members_and_incidents(&mut self) {
+        let members = self.shared.cluster.members();
+        let suspects = self.scheduler.suspects();
+        self.shared
+            .continuity
+            .review(self.shared.now, members, suspects);
+        self.update_absences();
+
+        let cx = &mut self.shared.context();
+        self.incidents.review(cx, &self.verdicts);
+        self.apply_effects();
+    }
+
+    /// Deletes the store entries that have belonged to no target for long enough.
+    fn sweep_orphans(&mut self) {
+        for (name, status, since) in self.orphans.sweep_statuses(&mut self.shared.context()) {
+            let cx = &mut self.shared.context();
+            self.journal.target_deleted(cx, &name, &status, since);
+        }
+        for name in self.orphans.take_expired(&self.shared.context()) {
+            self.delete_orphans(&name);
+        }
+    }
+
+    /// Raises or clears the warnings about this node itself, such as overload.
+    fn review_own_warnings(&mut self) {
+        match self.scheduler.review_overload(self.shared.now) {
+            Load::Undecided => {}
+            Load::KeepsUp => self.report_overload(None),
+            Load::Overloaded(warning) => self.report_overload(Some(&warning)),
+        }
+
+        let cx = &mut self.shared.context();
+        self.incidents
+            .update_own_warnings(cx, self.verdicts.uplink(), self.pauses.pauses());
+        self.apply_effects();
+    }
+
+    /// Raises the warning about overload with this text, or clears it.
+    fn report_overload(&mut self, warning: Option<&str>) {
+        self.with_incidents(|incidents, cx| incidents.report_fault(cx, Fault::Overload, warning));
+    }
+
+    /// Treats each write that no peer has confirmed in time as confirmed by the local disk alone.
+    fn confirm_overdue_writes(&mut self) {
+        // During a full resync of the store from a peer, writes do not reach the local disk either.
+        if self.shared.cluster.store.is_resetting() {
+            return;
+        }
+        for write in self.commits.timed_out(self.shared.now) {
+            self.write_confirmed(write);
+        }
+    }
+
+    fn review_journal(&mut self) {
+        let cx = &mut self.shared.context();
+        let observed = self.incidents.observed(cx);
+        self.journal.review(cx, observed, |cx, topic| {
+            self.incidents.end_of(cx, &self.verdicts, topic)
+        });
+        self.journal.flush(cx);
+    }
+
+    /// The housekeeping that only a node with present or past peers needs.
+    fn cluster_housekeeping(&mut self) {
+        let now = self.shared.now;
+        // End the vote rounds whose only possible voter is gone, as in a two-node cluster.
+        self.with_verdicts(Verdicts::decide_alone);
+
+        self.publish_to_peers();
+        self.review_watermarks_and_flush_log();
+
+        // Take back the targets whose yields have expired.
+        self.with_verdicts(Verdicts::expire_yields);
+        // Yield targets on behalf of the members whose older release cannot run their probes.
+        self.with_verdicts(Verdicts::yield_for_older);
+
+        // Clean up after the nodes that are gone, and after the IDs that nodes no longer use.
+        self.origins
+            .finish_retirements(&mut self.shared.cluster, now);
+        origins::delete_former_identities(&mut self.shared.cluster, now);
+
+        // Keep the cluster's ID and size current in the stored config, and save the members if they
+        // have changed.
+        self.with_config_sync(ConfigSync::update_cluster_identity);
+        self.save_members();
+    }
+
+    /// Tells the peers about this node's origins, notification sinks, isolation and watermarks.
+    fn publish_to_peers(&mut self) {
+        // Publish the list of origins before the watermarks below. A peer accepts a watermark only
+        // once it has this node's earlier writes. It then also has the list, which it needs to find
+        // this node's writes from before a restart.
+        let now = self.shared.now;
+        self.origins
+            .publish(&mut self.shared.cluster, now, self.config.release);
+
+        // Publish which notification sinks this node can send to, and whether it is *isolated*: no
+        // target responds to it, although the peers reach them.
+        self.incidents
+            .publish_sinks_and_isolation(&mut self.shared.context(), self.verdicts.uplink());
+        self.apply_effects();
+
+        // Publish how fresh the statuses of this node's targets are.
+        self.with_scheduler(Scheduler::publish_watermarks);
+    }
+
+    /// Works out whose watermarks are late. Logs how many targets have moved and how many log lines
+    /// were suppressed in the past second, and then the findings about the watermarks.
+    fn review_watermarks_and_flush_log(&mut self) {
+        // A node is *out* if it has an incident, or if a sink may have been notified of one.
+        let has_alert = |node: &str| self.incidents.is_node_out(node);
+        let watermark_events = self
+            .verdicts
+            .review_watermarks(&self.shared.context(), has_alert);
+        for event in self.log_limiter.flush().chain(watermark_events) {
+            self.outputs.push_back(Output::Log(Box::new(event)));
+        }
+    }
+
+    pub(super) fn save_members(&mut self) {
+        let write = self.commits.take_members(self.shared.members());
+        self.shared.staging.open.writes.extend(write);
+    }
+}
