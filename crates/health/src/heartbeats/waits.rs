@@ -1,6 +1,7 @@
 //! A job's wait for its first run after a cover, such as a maintenance window, has ended.
 //!
-//! `incidents/holds.rs` decides which jobs wait, and has the owner store the end in `Status::resumed`.
+//! `incidents/holds/jobs.rs` decides which jobs wait, and has the owner store the end in
+//! `Status::resumed`.
 
 use base::{Slot, Wall};
 use model::alerting::after;

@@ -12,8 +12,9 @@
 //! - A *recheck* is due. The target's outage was only added to an earlier alert, so that a pager
 //!   did not ring again (it *shared the ring*). Now it gets an alert of its own if it still fails.
 //!
-//! Every node finds the same ends, and puts the affected targets on hold here. `holds/release.rs`
-//! then obtains the result. Start reading at [`Holds::advance`].
+//! Every node finds the same ends, and puts the affected targets on hold (`holds/ends.rs`, and
+//! `holds/jobs.rs` for jobs). `holds/release.rs` then obtains the result. Start reading at
+//! [`Holds::advance`].
 //!
 //! Other terms:
 //!
@@ -28,6 +29,8 @@
 //!   sinks get neither an alert nor a recovery.
 //! - `resumed`, in a status or a subject, is the time of the latest end that has been acted on.
 
+mod ends;
+mod jobs;
 mod release;
 mod suppressions;
 
@@ -36,16 +39,16 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
-use model::{ProbeKinds, Push, between, split_zone};
+use model::{ProbeKinds, Push, split_zone};
 
 use crate::alerts::{Alerts, Condition, Kind, PENDING, Subject, after};
 use crate::context::Context;
-use crate::heartbeats::{Heartbeats, Runs};
+use crate::heartbeats::Heartbeats;
 use crate::targets::{OpenRow, Row};
-use crate::timing::{BOOT_WAIT, NEWS_MAX};
+use crate::timing::NEWS_MAX;
 use crate::verdicts::Verdicts;
 use release::Hold;
-use suppressions::{End, EndTime, Suppressions, is_window};
+use suppressions::{End, EndTime, Suppressions};
 
 /// The work of examining a target, where matching it against one suppression counts as 1.
 const TARGET_COST: usize = 16;
@@ -338,42 +341,6 @@ impl Holds {
         candidate
     }
 
-    /// Records that a target has recovered at `time`, if it had an outage or a gap `before`.
-    fn record_recovery(&mut self, name: &str, before: &Candidate, time: EndTime) {
-        if let Some(from) = before.incident_began() {
-            let recovery = Recovery {
-                end: End::of_recovery(from, time),
-                is_from_gap: before.outage_began.is_none(),
-            };
-            self.pass_on_recovery(name.into(), recovery);
-        }
-    }
-
-    /// Makes a recovery known to the targets that depend on `name`, and queues them for
-    /// examination. The recovery is that of `name` itself, or of one of its dependencies: this is
-    /// called again for each failing dependent, so that a recovery travels along a chain such as
-    /// db, api, shop.
-    fn pass_on_recovery(&mut self, name: Arc<str>, mut recovery: Recovery) {
-        // Ignore a recovery that is no later than the last. This also stops one from circling in a
-        // dependency cycle.
-        let latest = self.recoveries.get(&name);
-        if latest.is_some_and(|latest| latest.end.at >= recovery.end.at) {
-            return;
-        }
-
-        let dependents = self
-            .dependents
-            .range(pairs_with(&name))
-            .map(|(_, slot)| *slot);
-        self.queue.extend(dependents);
-
-        // A dependent applies only the ends whose number is above its `applied_up_to`. Give the
-        // recovery a new number, so that none skips it. `suppressions` has the counter for both
-        // kinds of end.
-        recovery.end.number = self.suppressions.next_number();
-        self.recoveries.insert(name, recovery);
-    }
-
     /// Brings one target's hold up to date.
     ///
     /// If the target has recovered, passes that on to its dependents. If it is no longer a
@@ -423,305 +390,6 @@ impl Holds {
         self.advance_hold(cx, sources, slot);
     }
 
-    /// Passes a target's recovery on to its dependents, if it had an outage or a gap at its
-    /// `previous` examination.
-    fn record_end_of_incident(&mut self, row: &OpenRow, previous: &Candidate, wall: Wall) {
-        // All nodes agree on when an outage ended, because that is in the replicated status. The
-        // end of a gap is only known locally.
-        let time = if previous.outage_began.is_some() {
-            EndTime::Agreed(row.status.since)
-        } else {
-            EndTime::Local(wall)
-        };
-        self.record_recovery(row.name(), previous, time);
-    }
-
-    /// Begins a hold if a new end affects the target. A job waits for its next run, unless its only
-    /// incident is a gap. Any other target waits for its next check.
-    fn hold_if_affected(
-        &mut self,
-        cx: &Context<'_>,
-        sources: &Sources<'_>,
-        row: &OpenRow,
-        subject: &Subject,
-        candidate: &mut Candidate,
-    ) {
-        let has_only_gap = candidate.gap_began.is_some() && candidate.outage_began.is_none();
-        let runs_if_job = sources.jobs.runs(cx, row.slot);
-        if let Some(runs) = runs_if_job
-            && !has_only_gap
-        {
-            self.hold_job_if_run_is_explained(cx, sources, row, subject, candidate, runs);
-        } else {
-            self.hold_for_check_if_affected(cx, sources, row, subject, candidate);
-        }
-    }
-
-    /// Holds the target's alert until its next failed check, if a new end affects it. Rechecks that
-    /// are due count as ends, and are marked as applied in `candidate`.
-    fn hold_for_check_if_affected(
-        &mut self,
-        cx: &Context<'_>,
-        sources: &Sources<'_>,
-        row: &OpenRow,
-        subject: &Subject,
-        candidate: &mut Candidate,
-    ) {
-        let Some(incident_began) = candidate.incident_began() else {
-            return;
-        };
-
-        // Collect the ends since the incident began. The latest of them decides what to wait for.
-        let mut ends =
-            self.collect_ends_and_pass_on_recoveries(row, subject, candidate, incident_began);
-        while let Some(recheck_at) =
-            self.take_due_recheck(cx, sources, row.slot, subject, candidate)
-        {
-            if recheck_at > incident_began {
-                ends.push(End::of_recheck(recheck_at));
-            }
-        }
-        let Some(latest) = ends.iter().max_by_key(|end| end.at) else {
-            return;
-        };
-
-        // The wait after a maintenance window does not count as downtime. That remains so if this
-        // hold replaces an excused one.
-        let is_excused = ends.iter().any(|end| end.is_window) || self.is_excused(row.slot);
-
-        // When the target fails again, its owner writes the time of the end to `resumed` in the
-        // status, which ends the hold. The owner may have dated the end a little earlier than this
-        // node, so an earlier time can count too, but not one that belongs to a previous end.
-        let resumed_floor = self.earliest_time_of_end(latest, incident_began);
-        let hold = Hold::for_check(cx, row, latest, resumed_floor, is_excused);
-        self.begin_hold(row.slot, hold);
-    }
-
-    /// Returns the time of the target's next recheck if it is due, and marks it as applied. If it
-    /// is not due yet, schedules another examination of the target and returns `None`.
-    fn take_due_recheck(
-        &mut self,
-        cx: &Context<'_>,
-        sources: &Sources<'_>,
-        slot: Slot,
-        subject: &Subject,
-        candidate: &mut Candidate,
-    ) -> Option<Wall> {
-        let scheduled_at = sources
-            .alerts
-            .next_recheck(&subject.name, candidate.rechecked_at)?;
-        // A recheck is scheduled at most `BOOT_WAIT` ahead, so a longer wait means that a clock is
-        // wrong. Limit the wait, and fix the deadline on the monotonic clock at the first call, so
-        // that later calls cannot postpone it.
-        let wait = between(cx.wall(), scheduled_at).min(BOOT_WAIT);
-        let deadline = *candidate.recheck_deadline.get_or_insert(cx.now + wait);
-        if cx.now < deadline {
-            self.rechecks.insert((deadline, slot));
-            return None;
-        }
-
-        candidate.recheck_deadline = None;
-        candidate.rechecked_at = Some(scheduled_at);
-        Some(scheduled_at)
-    }
-
-    /// The earliest time that another node may have given to `end`: when its cause began, but no
-    /// earlier than just after the previous suppression that ended during the incident.
-    fn earliest_time_of_end(&self, end: &End, incident_began: Wall) -> Wall {
-        let previous = self
-            .suppressions
-            .ended_after(incident_began)
-            .iter()
-            .map(|(other, _)| other.at)
-            .take_while(|at| *at < end.at)
-            .last();
-        let Some(previous) = previous else {
-            return end.cause_began;
-        };
-        let just_after_previous = after(previous, Duration::from_secs(1)).min(end.at);
-        end.cause_began.max(just_after_previous)
-    }
-
-    /// Holds a job's alert until its next run is overdue, if a suppression or a dependency's outage
-    /// that has just ended explains its missed or failed run. Also updates `candidate.is_excused`.
-    fn hold_job_if_run_is_explained(
-        &mut self,
-        cx: &Context<'_>,
-        sources: &Sources<'_>,
-        row: &OpenRow,
-        subject: &Subject,
-        candidate: &mut Candidate,
-        runs: Runs,
-    ) {
-        let outage_or_run_at = candidate.outage_began.unwrap_or(failed_or_due_at(&runs));
-
-        // If that time is still ahead, the job is on schedule, and an earlier excuse lapses. This
-        // must come first, because `ends_explaining_run` reads `is_excused`.
-        let is_on_schedule = outage_or_run_at > cx.wall();
-        if is_on_schedule {
-            candidate.is_excused = false;
-        }
-
-        let ends = self.ends_explaining_run(row, subject, candidate, &runs);
-        let Some(latest) = ends.iter().max_by_key(|end| end.at) else {
-            return;
-        };
-
-        // A run that was missed during a window is not downtime, unless a sink has been notified of
-        // it.
-        let began_in_window = ends
-            .iter()
-            .any(|end| end.is_window && end.cause_began <= outage_or_run_at);
-        if began_in_window && sources.alerts.notified_outage_start(row.name()).is_none() {
-            candidate.is_excused = true;
-        }
-
-        // `hold_until_next_run` grants only one wait until the job next succeeds. Do not use up
-        // that wait while another suppression still covers the job.
-        if !self.is_still_suppressed(subject, candidate) {
-            self.hold_until_next_run(cx, sources, row, candidate, latest);
-        }
-    }
-
-    /// The new ends of the suppressions and dependencies' outages that explain why a job has missed
-    /// or failed a run. If the job has an incident, also passes recoveries on to its dependents.
-    fn ends_explaining_run(
-        &mut self,
-        row: &Row,
-        subject: &Subject,
-        candidate: &Candidate,
-        runs: &Runs,
-    ) -> Vec<End> {
-        let run_at = failed_or_due_at(runs);
-        // A job is marked as down only some time after its run, and an end in between counts too.
-        // So look back to the earlier of the two times.
-        let look_back_to = candidate
-            .outage_began
-            .map_or(run_at, |began| began.min(run_at));
-        let mut ends =
-            self.collect_ends_and_pass_on_recoveries(row, subject, candidate, look_back_to);
-        ends.retain(|end| explains_missed_run(end, run_at, runs, candidate));
-        ends
-    }
-
-    /// Whether an active suppression selects a job. Once a window has excused the job's run, only
-    /// windows count.
-    fn is_still_suppressed(&mut self, subject: &Subject, candidate: &Candidate) -> bool {
-        let active = self.suppressions.active();
-        let patterns = self.suppressions.quiet().patterns;
-        self.work_done += active.len();
-        active.iter().any(|suppression| {
-            let counts = is_window(suppression) || !candidate.is_excused;
-            counts && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
-        })
-    }
-
-    /// Begins the wait for a job's first run after `end`, unless the job has already had a wait
-    /// since its last success. Without that limit, recurring windows could hide a dead job for
-    /// ever.
-    ///
-    /// There is one exception, a *renewal*: if the run that the earlier wait was for fell into the
-    /// outage of a dependency, the job had no chance, and gets another wait.
-    fn hold_until_next_run(
-        &mut self,
-        cx: &Context<'_>,
-        sources: &Sources<'_>,
-        row: &OpenRow,
-        candidate: &mut Candidate,
-        end: &End,
-    ) {
-        // A job's hold is kept until the job succeeds, even after its alert was released. So any
-        // wait since the last success is still in `holds`.
-        let earlier_wait = self
-            .holds
-            .get(&row.slot)
-            .filter(|hold| hold.waits_for_job_run());
-        let is_renewal = match (earlier_wait, row.definition.probe.push()) {
-            (Some(hold), Some(push)) => hold.awaited_run_during(end, push.grace),
-            _ => false,
-        };
-        if earlier_wait.is_some() && !is_renewal {
-            return;
-        }
-        let Some(deadline) = sources.jobs.deadline_after(cx, row.slot, end.at) else {
-            return;
-        };
-
-        // Move `is_excused` from the candidate to the hold, so that it applies to this wait only.
-        let is_excused = std::mem::take(&mut candidate.is_excused);
-        let mut hold = Hold::for_run(cx, end.at, deadline, is_excused);
-        hold.is_renewal = is_renewal;
-        self.begin_hold(row.slot, hold);
-    }
-
-    /// Returns the ends that affect a target and have not been applied to it yet: the recoveries of
-    /// its dependencies, and the ends of its suppressions. Ends up to `since` are ignored.
-    ///
-    /// If the target has an outage or a gap, also passes those recoveries on to its own dependents.
-    fn collect_ends_and_pass_on_recoveries(
-        &mut self,
-        row: &Row,
-        subject: &Subject,
-        candidate: &Candidate,
-        since: Wall,
-    ) -> Vec<End> {
-        let mut ends = Vec::new();
-        for dependency in &candidate.dependencies {
-            let Some(recovery) = self.new_recovery(dependency, candidate, since) else {
-                continue;
-            };
-            ends.push(recovery.end);
-
-            // File the recovery under this target's name too, so that its own dependents see it. In
-            // shop -> api -> db, the recovery of db may bring back both others.
-            let has_incident = candidate.incident_began().is_some();
-            if has_incident {
-                let own_name = row.shared_name();
-                self.pass_on_recovery(own_name, recovery);
-            }
-        }
-
-        self.add_new_suppression_ends(&mut ends, subject, candidate, since);
-        ends
-    }
-
-    /// The recovery of `dependency`, if it is later than `since` and new to `candidate`. `None` too
-    /// if the dependency was not suppressing the candidate's alert, so there is nothing to hold.
-    fn new_recovery(
-        &self,
-        dependency: &str,
-        candidate: &Candidate,
-        since: Wall,
-    ) -> Option<Recovery> {
-        let recovery = *self.recoveries.get(dependency)?;
-        let applies =
-            candidate.is_new_end(&recovery.end, since) && recovery.was_suppressing(candidate);
-        applies.then_some(recovery)
-    }
-
-    /// Adds to `ends` those of the suppressions that selected a target, if they are later than
-    /// `since` and new to it. Counts the matching in `work_done`.
-    fn add_new_suppression_ends(
-        &mut self,
-        ends: &mut Vec<End>,
-        subject: &Subject,
-        candidate: &Candidate,
-        since: Wall,
-    ) {
-        let ended = self.suppressions.ended_after(since);
-        let patterns = self.suppressions.quiet().patterns;
-        self.work_done += ended.len();
-        for (end, suppression) in ended {
-            // `suppresses` is false outside the time of the suppression, which is over. So ask
-            // whether it selected the target at its start.
-            if candidate.is_new_end(end, since)
-                && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
-            {
-                ends.push(*end);
-            }
-        }
-    }
-
     fn begin_hold(&mut self, slot: Slot, hold: Hold) {
         self.holds.insert(slot, hold);
         self.effects.push_back(Effect::Changed(slot));
@@ -766,23 +434,4 @@ fn parent_row(cx: &Context<'_>, row: &OpenRow) -> Option<OpenRow> {
     let (name, _) = split_zone(row.name());
     let parent = cx.known(name)?;
     Some(cx.row(parent.slot).open())
-}
-
-/// The time of a job's run that has failed, or else of its next one, which may be overdue or still
-/// ahead.
-const fn failed_or_due_at(runs: &Runs) -> Wall {
-    if runs.has_failed { runs.last } else { runs.due }
-}
-
-/// Whether what has ended explains why a job has missed or failed its run at `run_at`.
-fn explains_missed_run(end: &End, run_at: Wall, runs: &Runs, candidate: &Candidate) -> bool {
-    // A run that was due before a suppression, and whose grace ends after it, has not been missed
-    // during it.
-    let was_down_before_end = candidate.outage_began.is_some_and(|began| began < end.at);
-    let was_affected = end.cause_began <= run_at || was_down_before_end || candidate.is_excused;
-
-    // A dependency does not explain a failure that the job reported before its outage.
-    let failed_before_dependency =
-        end.is_recovery && runs.has_failed && runs.last < end.cause_began;
-    was_affected && !failed_before_dependency
 }

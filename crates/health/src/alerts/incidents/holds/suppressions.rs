@@ -1,7 +1,7 @@
 //! Notices when a *suppression* ends: a maintenance window, a silence or an acknowledgement.
 //!
 //! Nothing announces such an end, so [`Suppressions::update`] compares what is active with what was
-//! active before. `holds.rs` then makes the affected alerts wait for a new failure. This file does
+//! active before. `ends.rs` then makes the affected alerts wait for a new failure. This file does
 //! not know which targets a suppression selects.
 //!
 //! A suppression ends in one of two ways:
