@@ -19,16 +19,16 @@
 //! therefore measures how long the target has been passed from owner to owner, so that its gap is
 //! reported sooner.
 //!
-//! A *streak* is a run of results that has not changed the status yet. A *verdict* is the decision
-//! that it has: `fall` failures in a row make a target down. A *registry* is the server that a
-//! `domain` target asks for its expiry date.
+//! `yields/inconclusive.rs` decides when to yield for lack of a result, and `yields/stored.rs`
+//! applies the yields in the store. A *verdict* is the decision that a target's status has changed.
 
-use std::collections::btree_map::Entry;
+mod inconclusive;
+mod stored;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use base::wire::{Reader, Writer};
 use base::{Duration, Slot, Time};
 use model::InconclusiveReason;
 use ownership::Standing;
@@ -38,11 +38,8 @@ use super::{Effect, Verdicts};
 use crate::cluster::unable_key;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::targets::Counters;
-use crate::timing::{
-    PASS_ON_MAX, PASSED_OVER_FOR, REGISTRY_RETRY, REGISTRY_SPREAD, RELAY_MAX, RETRY_AFTER, STALL,
-    UNSTEADY_FOR,
-};
+use crate::timing::{PASSED_OVER_FOR, RETRY_AFTER, STALL, UNSTEADY_FOR};
+use stored::decode_cause;
 
 /// How long an expired yield is extended if it cannot end yet, so that it is not examined every
 /// second.
@@ -205,30 +202,6 @@ impl Yields {
         !self.standby_verdicts.insert(slot)
     }
 
-    /// Records that `node` has yielded `target`, and returns whether that is new.
-    fn add_yielder(&mut self, target: &Arc<str>, node: &Arc<str>) -> bool {
-        let nodes = self.yielders.entry(Arc::clone(target)).or_default();
-        nodes.insert(Arc::clone(node))
-    }
-
-    fn remove_yielder(&mut self, target: &str, node: &str) {
-        if let Some(nodes) = self.yielders.get_mut(target) {
-            nodes.remove(node);
-            if nodes.is_empty() {
-                self.yielders.remove(target);
-            }
-        }
-    }
-
-    /// Adopts a yield that the store has under this node's name, unless this node already knows it.
-    fn adopt_own_yield(&mut self, now: Time, target: &Arc<str>) {
-        let inherited = Yield {
-            until: now + PASSED_OVER_FOR,
-            why: YieldReason::Inherited,
-        };
-        self.own.entry(Arc::clone(target)).or_insert(inherited);
-    }
-
     pub(super) fn retry_at(&mut self, at: Time, slot: Slot) {
         self.retries.insert((at, slot));
     }
@@ -249,187 +222,7 @@ pub(super) fn is_in_contact(cx: &Context<'_>) -> bool {
     cx.now.since(cx.members().last_packet) < STALL
 }
 
-/// When to ask a target's registry again. Time is divided into periods of `REGISTRY_RETRY`, and
-/// each target has a fixed second in them; this returns the one in the next period. That spreads
-/// the targets, and several checks of one target request the same retry.
-fn next_registry_retry(now: Time, slot: Slot) -> Time {
-    let period = now.since(Time(0)).as_secs() / REGISTRY_RETRY.as_secs() + 1;
-    let second = period * REGISTRY_RETRY.as_secs() + u64::from(slot.0) % REGISTRY_RETRY.as_secs();
-    Time(0) + Duration::from_secs(second)
-}
-
-/// Encodes the cause of a yield for the store. Older releases write an empty value and never read it.
-/// `cause.without_result_for` is included only if this node `knows_gap_start`.
-fn encode_cause(cause: &Cause, knows_gap_start: bool) -> Vec<u8> {
-    let mut w = Writer::new();
-    w.bytes(cause.reason.description().as_bytes());
-    w.bytes(cause.detail.as_deref().unwrap_or_default().as_bytes());
-    if knows_gap_start {
-        w.number(cause.without_result_for.as_secs());
-    }
-    w.finish()
-}
-
-/// Decodes the cause of a yield, and its time without a result if [`encode_cause`] included that.
-fn decode_cause(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
-    let mut r = Reader::new(bytes);
-    let reason = model::alerting::AlertReason::of_stored_gap(r.text().ok()?);
-    let detail = r.text().ok().filter(|text| !text.is_empty());
-    let seconds = r
-        .number()
-        .ok()
-        .and_then(|number| u32::try_from(number).ok());
-    let without_result_for = seconds.map(|seconds| Duration::from_secs(seconds.into()));
-    Some((
-        Cause::new(reason, detail.map(Arc::from)),
-        without_result_for,
-    ))
-}
-
-/// Tells `ownership` whether `node` has yielded a target. It then chooses the target's owner again,
-/// among the nodes that have not.
-fn update_ownership(cx: &mut Context<'_>, slot: Slot, node: &Arc<str>, has_yielded: bool) {
-    let input = ownership::Input::Unable(slot, Arc::clone(node), has_yielded);
-    cx.cluster.own_target(cx.now, input);
-}
-
 impl Verdicts {
-    /// Applies a change in the store: `node` has yielded `target`, or has taken it back. `key` is
-    /// the yield's key in the store. Updates the tables of yields, the target's [`Relay`] and its
-    /// owner.
-    pub(crate) fn yield_stored(
-        &mut self,
-        cx: &mut Context<'_>,
-        node: &Arc<str>,
-        target: &Arc<str>,
-        key: &[u8],
-    ) {
-        let is_added = cx.cluster.store.get(key).is_some();
-        if is_added {
-            self.yield_added(cx, node, target, key);
-        } else {
-            self.yield_removed(cx, node, target);
-        }
-    }
-
-    /// Records that `node` has yielded `target`, begins or continues the target's [`Relay`], and
-    /// has its owner chosen again.
-    fn yield_added(
-        &mut self,
-        cx: &mut Context<'_>,
-        node: &Arc<str>,
-        target: &Arc<str>,
-        key: &[u8],
-    ) {
-        let is_new_yield = self.yields.add_yielder(target, node);
-        // A peer may have written the yield on this node's behalf.
-        if *node == cx.members().name {
-            self.yields.adopt_own_yield(cx.now, target);
-        }
-
-        // A yield can arrive before the target's definition. It is then applied when the target is
-        // added.
-        let Some(slot) = cx.slot_of(target) else {
-            return;
-        };
-
-        // Only a node that gets no results stores the cause of a gap with its yield. Any other
-        // yield, as by a node that was outvoted, is not part of a relay.
-        if is_new_yield
-            && let Some((gap_cause, without_result_for)) =
-                cx.cluster.store.get(key).and_then(decode_cause)
-        {
-            self.add_yield_to_relay(cx, slot, gap_cause, without_result_for);
-        }
-
-        let has_yielded = true;
-        update_ownership(cx, slot, node, has_yielded);
-    }
-
-    /// Records that `node` has taken `target` back, ends the target's [`Relay`], and has its owner
-    /// chosen again.
-    fn yield_removed(&mut self, cx: &mut Context<'_>, node: &Arc<str>, target: &Arc<str>) {
-        self.yields.remove_yielder(target, node);
-        // A peer may have deleted this node's yield.
-        if *node == cx.members().name {
-            self.yields.own.remove(target);
-        }
-
-        let Some(slot) = cx.slot_of(target) else {
-            return;
-        };
-
-        // The node probably has a result again, so the target is no longer being passed on.
-        let had_relay = self.yields.end_relay(slot);
-        if had_relay {
-            self.effects.push_back(Effect::GapChanged(slot));
-        }
-
-        let has_yielded = false;
-        update_ownership(cx, slot, node, has_yielded);
-    }
-
-    /// Begins or continues a target's [`Relay`] with a new yield, and updates whether it amounts to
-    /// a gap.
-    ///
-    /// `without_result_for` is how long the yielding node had been without a result, or `None` if
-    /// it has never had one. The decoded `cause` lacks that time, so a new relay adds it.
-    fn add_yield_to_relay(
-        &mut self,
-        cx: &Context<'_>,
-        slot: Slot,
-        cause: Cause,
-        without_result_for: Option<Duration>,
-    ) {
-        let now = cx.now;
-        let relay = match (self.yields.relays.entry(slot), without_result_for) {
-            (Entry::Occupied(entry), _) => entry.into_mut(),
-            (Entry::Vacant(entry), Some(without_result_for)) => entry.insert(Relay {
-                began: now,
-                cause: Cause {
-                    without_result_for,
-                    ..cause
-                },
-                expires_at: now,
-                is_gap: false,
-            }),
-            // The yielding node cannot tell when the results stopped, so it cannot begin a relay.
-            (Entry::Vacant(_), None) => return,
-        };
-
-        // The next owner needs time to check the target and to yield it too.
-        let definition = cx.row(slot).definition();
-        relay.expires_at = now + PASS_ON_MAX + definition.timeout;
-
-        // Even a target that is simply failing has no verdict until `fall` checks have failed. The
-        // relay amounts to a gap only once it has lasted clearly longer than that.
-        let verdict_time = definition.interval * u32::from(definition.rule.fall - 1);
-        let gap_threshold = verdict_time + RELAY_MAX;
-        relay.is_gap = relay.without_result_for(now) > gap_threshold;
-        self.effects.push_back(Effect::GapChanged(slot));
-    }
-
-    /// Applies the yields that concern the member `name`, which can own targets again after an absence.
-    pub(crate) fn member_returned(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
-        // `ownership` dropped the member's own yields when the member left, so tell it of them again.
-        let yielded_by_member = self.yields.targets(name);
-        let slots = Vec::from_iter(yielded_by_member.filter_map(|target| cx.slot_of(target)));
-        for slot in slots {
-            let has_yielded = true;
-            update_ownership(cx, slot, name, has_yielded);
-        }
-
-        // The member may now own targets that this node has yielded. This node may have kept
-        // checking them for lack of an able owner (`must_check_despite_yield`), so have that
-        // decided again.
-        let yielded_here = self.yields.own.keys();
-        for slot in yielded_here.filter_map(|target| cx.slot_of(target)) {
-            if cx.cluster.ownership.is_owner(slot, name) {
-                self.effects.push_back(Effect::RoleChanged(slot));
-            }
-        }
-    }
-
     /// Whether this node must keep checking a target that it has yielded, because the owner cannot
     /// be relied on: it has yielded the target too, or is *draining* (giving up its targets). A
     /// node that is still joining, or is isolated, counts as draining.
@@ -446,173 +239,6 @@ impl Verdicts {
             owner.is_some_and(|owner| owner.standing == Standing::Draining)
         };
         cx.is_yielded_by_all(slot) || is_owner_draining()
-    }
-
-    /// Handles a check that has neither passed nor failed, so that it does not confirm the status:
-    ///
-    /// 1. If the network is lost, forgets the failures before it and any vote on them.
-    /// 2. May schedule an early retry, and records the cause for the target's gap.
-    /// 3. Yields the target if another node may be able to get a result.
-    pub(super) fn count_inconclusive(
-        &mut self,
-        cx: &mut Context<'_>,
-        slot: Slot,
-        reason: InconclusiveReason,
-        detail: Option<Arc<str>>,
-    ) {
-        let gap_cause = self.cause_of_inconclusive(cx, slot, reason, detail);
-
-        let active = &mut cx.active[slot.index()];
-        active.confirms_status = false;
-        let is_network_lost = reason == InconclusiveReason::NothingAnswers;
-        if is_network_lost && active.has_failures() {
-            self.discard_streak(cx, slot);
-        }
-
-        if reason.is_about_registry() {
-            self.schedule_registry_retry(cx, slot);
-        }
-        let first_inconclusive_at = self.record_inconclusive(cx, slot, gap_cause);
-        let inconclusive_for = cx.now.since(first_inconclusive_at);
-
-        // A yield is useless while no peer would learn of it.
-        if self.calls_for_yield(cx, slot, reason, inconclusive_for) && is_in_contact(cx) {
-            self.yield_target(cx, slot, YieldReason::CannotProbe);
-        }
-    }
-
-    /// Forgets this node's failures of a target and any vote on them, because the loss of its
-    /// network may have caused them.
-    ///
-    /// Peers that hold a copy of the streak are not told, unless it has been saved to disk. So they
-    /// usually keep it, and the next owner's check shows whether the failures were real.
-    fn discard_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        let active = &mut cx.active[slot.index()];
-        active.counters = Counters::new(active.counters.state);
-        self.effects.push_back(Effect::CountersReset(slot));
-        self.vote_rounds.close(slot);
-    }
-
-    /// Schedules another request to a domain's registry, if the target's interval is longer than
-    /// `REGISTRY_RETRY`.
-    fn schedule_registry_retry(&mut self, cx: &Context<'_>, slot: Slot) {
-        // Compare whole seconds, because the retries are scheduled in whole seconds.
-        let interval = cx.active[slot.index()].interval;
-        if interval.as_secs() > REGISTRY_RETRY.as_secs() {
-            self.yields
-                .retry_at(next_registry_retry(cx.now, slot), slot);
-        }
-    }
-
-    /// Builds the [`Cause`] that the gap of a target gets from an inconclusive check.
-    fn cause_of_inconclusive(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        inconclusive: InconclusiveReason,
-        detail: Option<Arc<str>>,
-    ) -> Cause {
-        let mut cause = Cause::of(inconclusive, detail);
-
-        // The failures just before this check have led to no verdict, so they count as time without
-        // a result. At most `fall - 1` can be of that kind, since one more makes a verdict.
-        let active = &cx.active[slot.index()];
-        let failures = active.counters.failures.min(active.rule.fall - 1);
-        cause.without_result_for = active.interval * u32::from(failures);
-
-        // If the network is the cause, the uplink can say which part of it is lost.
-        if cause.is_lost_path() {
-            let loss = self.uplink.describe_loss(slot, active.path);
-            cause.reason = loss.reason.into();
-            cause.detail = loss.detail;
-        }
-        cause
-    }
-
-    /// Records an inconclusive check. Returns the time of the first of the target's inconclusive
-    /// checks in a row.
-    fn record_inconclusive(&mut self, cx: &Context<'_>, slot: Slot, cause: Cause) -> Time {
-        let is_first_in_a_row = !self.yields.inconclusive.contains_key(&slot);
-        if is_first_in_a_row {
-            self.handle_first_inconclusive(cx, slot);
-        }
-
-        // A verdict that this node has reached as a standby no longer shows that it can check the
-        // target.
-        self.yields.standby_verdicts.remove(&slot);
-        self.yields.remember_inconclusive(cx.now, slot, cause)
-    }
-
-    /// Reports that a gap may begin, and schedules an early retry unless the next check is near.
-    fn handle_first_inconclusive(&mut self, cx: &Context<'_>, slot: Slot) {
-        self.effects.push_back(Effect::GapChanged(slot));
-        if cx.active[slot.index()].interval > RETRY_AFTER * 2 {
-            self.yields.retry_at(cx.now + RETRY_AFTER, slot);
-        }
-    }
-
-    /// Whether another node should try a target whose checks here have been inconclusive for `lasted`.
-    fn calls_for_yield(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        inconclusive: InconclusiveReason,
-        lasted: Duration,
-    ) -> bool {
-        match inconclusive {
-            // The cause lies in this node's settings or network, so another node may succeed at once.
-            InconclusiveReason::Unable
-            | InconclusiveReason::Denied
-            | InconclusiveReason::NameServer
-            | InconclusiveReason::NothingAnswers => true,
-            // The next node would only send the same requests.
-            InconclusiveReason::RegistryQueued => false,
-            InconclusiveReason::RegistryUnavailable | InconclusiveReason::NoExpiryDate => {
-                // The first owner waits for a retry. A registry fails for all its domains at once,
-                // so each target waits a different extra time, or all would move together.
-                let spread = Duration::from_secs(u64::from(slot.0) % REGISTRY_SPREAD.as_secs());
-                // Later owners do not wait. The first yield would otherwise expire before the last
-                // node has yielded, and the target would go round for ever.
-                let is_relayed = self.yields.is_yielded(cx.row(slot).name());
-                is_relayed || lasted >= REGISTRY_RETRY + spread
-            }
-            // Any other cause may be brief, so wait for one retry.
-            _ => lasted >= RETRY_AFTER,
-        }
-    }
-
-    /// Requests the retries that are due, expires relays, and may probe one yielded target. Call it
-    /// once a second.
-    pub(super) fn retry_inconclusive(&mut self, cx: &mut Context<'_>) {
-        self.request_due_retries(cx.now);
-        self.expire_relays(cx.now);
-
-        // The uplink is *contradicted* if peers keep reaching targets that time out here. This node
-        // may then have yielded all its targets, and no regular check would notice when its network
-        // works again.
-        if self.uplink.is_contradicted() {
-            self.probe_next_yielded_target(cx);
-        }
-    }
-
-    /// Requests the extra checks whose time has come.
-    fn request_due_retries(&mut self, now: Time) {
-        while let Some(&(at, slot)) = self.yields.retries.first()
-            && at <= now
-        {
-            self.yields.retries.pop_first();
-            self.effects.push_back(Effect::CheckSoon(slot));
-        }
-    }
-
-    /// Forgets the [`Relay`]s that no further yield has continued in time, which may end their targets' gaps.
-    fn expire_relays(&mut self, now: Time) {
-        let expired = self
-            .yields
-            .relays
-            .extract_if(.., |_, relay| relay.expires_at <= now);
-        self.effects
-            .extend(expired.map(|(slot, _)| Effect::GapChanged(slot)));
     }
 
     /// Probes one of the targets that this node has yielded. Successive calls take them in turn.
@@ -680,19 +306,6 @@ impl Verdicts {
 
         let value = self.encoded_gap_cause(cx, slot);
         cx.cluster.write(cx.now, yield_key, Some(value));
-    }
-
-    /// The stored value of a yield: the cause of the target's inconclusive checks, or nothing if
-    /// there were none, as when this node was outvoted.
-    fn encoded_gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Vec<u8> {
-        let Some(cause) = self.yields.cause(slot) else {
-            return Vec::new();
-        };
-        // The peers date the gap by how long this node has been without a result. It knows that
-        // only if it has ever had one. Failures that still await a verdict do not count as results.
-        let last_result_at = cx.active[slot.index()].passed_or_settled.get();
-        let knows_gap_start = last_result_at.is_some();
-        encode_cause(cause, knows_gap_start)
     }
 
     /// Takes a yielded target back, for example because its definition has changed.

@@ -1,0 +1,240 @@
+//! Encodes the yields in the store, and applies their changes.
+//!
+//! - A node *yields* a target to pass it on to the next node, and *takes it back* by deleting the
+//!   entry.
+//! - A [`Relay`] measures how long a target has been passed from owner to owner, so that its *gap*
+//!   (the time without a result) is reported sooner.
+
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+
+use base::wire::{Reader, Writer};
+use base::{Duration, Slot, Time};
+
+use super::{Relay, Yield, YieldReason, Yields};
+use crate::context::Context;
+use crate::timing::{PASS_ON_MAX, PASSED_OVER_FOR, RELAY_MAX};
+use crate::verdicts::cause::Cause;
+use crate::verdicts::{Effect, Verdicts};
+
+impl Yields {
+    /// Records that `node` has yielded `target`, and returns whether that is new.
+    fn add_yielder(&mut self, target: &Arc<str>, node: &Arc<str>) -> bool {
+        let nodes = self.yielders.entry(Arc::clone(target)).or_default();
+        nodes.insert(Arc::clone(node))
+    }
+
+    fn remove_yielder(&mut self, target: &str, node: &str) {
+        if let Some(nodes) = self.yielders.get_mut(target) {
+            nodes.remove(node);
+            if nodes.is_empty() {
+                self.yielders.remove(target);
+            }
+        }
+    }
+
+    /// Adopts a yield that the store has under this node's name, unless this node already knows it.
+    fn adopt_own_yield(&mut self, now: Time, target: &Arc<str>) {
+        let inherited = Yield {
+            until: now + PASSED_OVER_FOR,
+            why: YieldReason::Inherited,
+        };
+        self.own.entry(Arc::clone(target)).or_insert(inherited);
+    }
+}
+
+/// Encodes the cause of a yield for the store. Older releases write an empty value and never read it.
+/// `cause.without_result_for` is included only if this node `knows_gap_start`.
+fn encode_cause(cause: &Cause, knows_gap_start: bool) -> Vec<u8> {
+    let mut w = Writer::new();
+    w.bytes(cause.reason.description().as_bytes());
+    w.bytes(cause.detail.as_deref().unwrap_or_default().as_bytes());
+    if knows_gap_start {
+        w.number(cause.without_result_for.as_secs());
+    }
+    w.finish()
+}
+
+/// Decodes the cause of a yield, and its time without a result if [`encode_cause`] included that.
+pub(super) fn decode_cause(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
+    let mut r = Reader::new(bytes);
+    let reason = model::alerting::AlertReason::of_stored_gap(r.text().ok()?);
+    let detail = r.text().ok().filter(|text| !text.is_empty());
+    let seconds = r
+        .number()
+        .ok()
+        .and_then(|number| u32::try_from(number).ok());
+    let without_result_for = seconds.map(|seconds| Duration::from_secs(seconds.into()));
+    Some((
+        Cause::new(reason, detail.map(Arc::from)),
+        without_result_for,
+    ))
+}
+
+/// Tells `ownership` whether `node` has yielded a target. It then chooses the target's owner again,
+/// among the nodes that have not.
+fn update_ownership(cx: &mut Context<'_>, slot: Slot, node: &Arc<str>, has_yielded: bool) {
+    let input = ownership::Input::Unable(slot, Arc::clone(node), has_yielded);
+    cx.cluster.own_target(cx.now, input);
+}
+
+impl Verdicts {
+    /// Applies a change in the store: `node` has yielded `target`, or has taken it back. `key` is
+    /// the yield's key in the store. Updates the tables of yields, the target's [`Relay`] and its
+    /// owner.
+    pub(crate) fn yield_stored(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: &Arc<str>,
+        target: &Arc<str>,
+        key: &[u8],
+    ) {
+        let is_added = cx.cluster.store.get(key).is_some();
+        if is_added {
+            self.yield_added(cx, node, target, key);
+        } else {
+            self.yield_removed(cx, node, target);
+        }
+    }
+
+    /// Records that `node` has yielded `target`, begins or continues the target's [`Relay`], and
+    /// has its owner chosen again.
+    fn yield_added(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: &Arc<str>,
+        target: &Arc<str>,
+        key: &[u8],
+    ) {
+        let is_new_yield = self.yields.add_yielder(target, node);
+        // A peer may have written the yield on this node's behalf.
+        if *node == cx.members().name {
+            self.yields.adopt_own_yield(cx.now, target);
+        }
+
+        // A yield can arrive before the target's definition. It is then applied when the target is
+        // added.
+        let Some(slot) = cx.slot_of(target) else {
+            return;
+        };
+
+        // Only a node that gets no results stores the cause of a gap with its yield. Any other
+        // yield, as by a node that was outvoted, is not part of a relay.
+        if is_new_yield
+            && let Some((gap_cause, without_result_for)) =
+                cx.cluster.store.get(key).and_then(decode_cause)
+        {
+            self.add_yield_to_relay(cx, slot, gap_cause, without_result_for);
+        }
+
+        let has_yielded = true;
+        update_ownership(cx, slot, node, has_yielded);
+    }
+
+    /// Records that `node` has taken `target` back, ends the target's [`Relay`], and has its owner
+    /// chosen again.
+    fn yield_removed(&mut self, cx: &mut Context<'_>, node: &Arc<str>, target: &Arc<str>) {
+        self.yields.remove_yielder(target, node);
+        // A peer may have deleted this node's yield.
+        if *node == cx.members().name {
+            self.yields.own.remove(target);
+        }
+
+        let Some(slot) = cx.slot_of(target) else {
+            return;
+        };
+
+        // The node probably has a result again, so the target is no longer being passed on.
+        let had_relay = self.yields.end_relay(slot);
+        if had_relay {
+            self.effects.push_back(Effect::GapChanged(slot));
+        }
+
+        let has_yielded = false;
+        update_ownership(cx, slot, node, has_yielded);
+    }
+
+    /// Begins or continues a target's [`Relay`] with a new yield, and updates whether it amounts to
+    /// a gap.
+    ///
+    /// `without_result_for` is how long the yielding node had been without a result, or `None` if
+    /// it has never had one. The decoded `cause` lacks that time, so a new relay adds it.
+    fn add_yield_to_relay(
+        &mut self,
+        cx: &Context<'_>,
+        slot: Slot,
+        cause: Cause,
+        without_result_for: Option<Duration>,
+    ) {
+        let now = cx.now;
+        let relay = match (self.yields.relays.entry(slot), without_result_for) {
+            (Entry::Occupied(entry), _) => entry.into_mut(),
+            (Entry::Vacant(entry), Some(without_result_for)) => entry.insert(Relay {
+                began: now,
+                cause: Cause {
+                    without_result_for,
+                    ..cause
+                },
+                expires_at: now,
+                is_gap: false,
+            }),
+            // The yielding node cannot tell when the results stopped, so it cannot begin a relay.
+            (Entry::Vacant(_), None) => return,
+        };
+
+        // The next owner needs time to check the target and to yield it too.
+        let definition = cx.row(slot).definition();
+        relay.expires_at = now + PASS_ON_MAX + definition.timeout;
+
+        // Even a target that is simply failing has no verdict until `fall` checks have failed. The
+        // relay amounts to a gap only once it has lasted clearly longer than that.
+        let verdict_time = definition.interval * u32::from(definition.rule.fall - 1);
+        let gap_threshold = verdict_time + RELAY_MAX;
+        relay.is_gap = relay.without_result_for(now) > gap_threshold;
+        self.effects.push_back(Effect::GapChanged(slot));
+    }
+
+    /// Applies the yields that concern the member `name`, which can own targets again after an absence.
+    pub(crate) fn member_returned(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
+        // `ownership` dropped the member's own yields when the member left, so tell it of them again.
+        let yielded_by_member = self.yields.targets(name);
+        let slots = Vec::from_iter(yielded_by_member.filter_map(|target| cx.slot_of(target)));
+        for slot in slots {
+            let has_yielded = true;
+            update_ownership(cx, slot, name, has_yielded);
+        }
+
+        // The member may now own targets that this node has yielded. This node may have kept
+        // checking them for lack of an able owner (`must_check_despite_yield`), so have that
+        // decided again.
+        let yielded_here = self.yields.own.keys();
+        for slot in yielded_here.filter_map(|target| cx.slot_of(target)) {
+            if cx.cluster.ownership.is_owner(slot, name) {
+                self.effects.push_back(Effect::RoleChanged(slot));
+            }
+        }
+    }
+
+    /// Forgets the [`Relay`]s that no further yield has continued in time, which may end their targets' gaps.
+    pub(super) fn expire_relays(&mut self, now: Time) {
+        let expired = self
+            .yields
+            .relays
+            .extract_if(.., |_, relay| relay.expires_at <= now);
+        self.effects
+            .extend(expired.map(|(slot, _)| Effect::GapChanged(slot)));
+    }
+
+    /// The stored value of a yield: the cause of the target's inconclusive checks, or nothing if
+    /// there were none, as when this node was outvoted.
+    pub(super) fn encoded_gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Vec<u8> {
+        let Some(cause) = self.yields.cause(slot) else {
+            return Vec::new();
+        };
+        // The peers date the gap by how long this node has been without a result. It knows that
+        // only if it has ever had one. Failures that still await a verdict do not count as results.
+        let last_result_at = cx.active[slot.index()].passed_or_settled.get();
+        let knows_gap_start = last_result_at.is_some();
+        encode_cause(cause, knows_gap_start)
+    }
+}
