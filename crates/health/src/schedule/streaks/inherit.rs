@@ -1,0 +1,324 @@
+//! Keeps the streaks from other nodes or from the disk, and continues them when this node checks
+//! their targets.
+//!
+//! - A *streak* consists of the consecutive results that have not changed a target's status yet.
+//! - A target that this node checks has its streak in its [`Counters`]. A [`Streak`] is the form
+//!   that is sent. A streak is *kept* while this node holds it in memory for a later takeover, and
+//!   *saved* while it is on disk.
+//! - A streak is *at rest* if it is empty. Its *onset* has the times of the last pass and the first
+//!   failure.
+//! - A streak belongs to one status, which the number of its *transition* identifies.
+//! - An *active standby* checks a target that it does not own, for example because the owner may be
+//!   dead.
+
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time};
+use model::{Onset, Rule, State};
+
+use super::{KEPT_MAX, KeptStreak, current_streak, interval_of, streak_of, takes_long_to_recount};
+use crate::cluster::Streak;
+use crate::context::Context;
+use crate::schedule::{Effect, Scheduler};
+use crate::targets::encoding::SavedStreak;
+use crate::targets::{ActiveCheck, Counters, Row};
+use crate::timing::{DELAY_MAX, RECHECK};
+
+/// Whether a check has passed on this node that is not known to precede the last pass in another node's `onset`.
+fn may_have_passed_later(cx: &Context<'_>, slot: Slot, onset: Option<Onset>) -> bool {
+    let Some(passed) = cx.active[slot.index()].passed_or_settled.get() else {
+        return false;
+    };
+    match (passed.time(), onset) {
+        (Some(at), Some(onset)) => cx.clock.wall(at) >= onset.passed_at,
+        // The order of the two passes is unknown.
+        _ => true,
+    }
+}
+
+/// Whether `received` has more failures than this node has counted, and they are still current. A
+/// pass ends a streak, so they are outdated if a check here may have passed after they began.
+fn has_more_current_failures(cx: &Context<'_>, slot: Slot, received: &Streak) -> bool {
+    let may_be_outdated = may_have_passed_later(cx, slot, received.onset);
+    received.failures > cx.active[slot.index()].counters.failures && !may_be_outdated
+}
+
+/// Whether the sender of `received` has seen the target pass, and this node's failures are all
+/// inherited. Another node's pass does not end the failures of this node's own checks.
+const fn ends_inherited_failures(active: &ActiveCheck, received: &Streak) -> bool {
+    let has_own_failure = active.has_failed;
+    let has_only_inherited_failures = active.has_failures() && !has_own_failure;
+    received.failures == 0 && has_only_inherited_failures
+}
+
+/// Converts an inherited streak to counters, capped so that a verdict needs a check by this node.
+fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
+    let mut counters = Counters::new(state);
+    counters.failures = streak.failures.min(rule.fall - 1);
+    counters.successes = streak.successes.min(rule.rise - 1);
+    counters.window = streak.window;
+    counters
+}
+
+impl Scheduler {
+    /// Keeps a streak that was read from the disk at boot, until this node starts to check the target.
+    /// `transition` identifies the status that the streak belongs to. Returns whether the record must stay on
+    /// disk, which an empty streak need not.
+    pub(crate) fn restore_streak(
+        &mut self,
+        cx: &Context<'_>,
+        name: &Arc<str>,
+        transition: u32,
+        saved: SavedStreak,
+    ) -> bool {
+        let streak = Streak {
+            onset: saved.onset,
+            ..streak_of(Arc::clone(name), transition, saved.counters)
+        };
+        if streak.is_at_rest() {
+            return false;
+        }
+
+        // On a standalone node the streak's age is irrelevant, because no other node has checked the target.
+        let age = match saved.at {
+            Some(saved_at) if !cx.is_alone => {
+                // A time in the future means that the clock was set back. That counts as age too.
+                Duration::from_millis(cx.wall().0.abs_diff(saved_at.0))
+            }
+            _ => Duration::ZERO,
+        };
+        let kept = KeptStreak {
+            streak,
+            since: cx.now,
+            age_on_arrival: age,
+            is_restored: true,
+        };
+        self.streaks.kept.insert(Arc::clone(name), kept);
+        self.streaks.saved.insert(Arc::clone(name));
+        true
+    }
+
+    /// Handles a streak from another node, which is or was the target's owner. If this node owns
+    /// the target, the streak is merged into its counters. Otherwise it is kept in case this node
+    /// takes the target over, and its copy on disk is updated.
+    pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
+        // The target may not be defined here. A slot is *live* while it holds a target's row.
+        let slot = cx.slot_of(&streak.target);
+        if let Some(slot) = slot
+            && cx.is_live(slot)
+            && cx.owns(slot)
+        {
+            return self.merge_streak(cx, slot, &streak);
+        }
+
+        // A streak is as old as its last result. If the sender has a check in flight, that result
+        // is one interval old. Record that, so that if the sender dies before its next result, this
+        // node sees at the takeover that the check was not reported, and can repeat it.
+        let has_check_in_flight = streak.is_checking;
+        let last_result_age = match slot {
+            Some(slot) if has_check_in_flight => interval_of(cx.row(slot)),
+            _ => Duration::ZERO,
+        };
+        self.keep_streak(streak.clone(), cx.now, last_result_age);
+        self.save_or_delete_received_streak(cx, &streak);
+    }
+
+    /// Merges a received streak into the counters and the onset of a target that this node already
+    /// owns. The previous owner may have run one more check during the handover.
+    fn merge_streak(&mut self, cx: &mut Context<'_>, slot: Slot, received: &Streak) {
+        // A streak is valid only for the status during which it was counted.
+        if received.transition != cx.row(slot).transition() {
+            return;
+        }
+
+        let replaces_own_streak = has_more_current_failures(cx, slot, received)
+            || ends_inherited_failures(&cx.active[slot.index()], received);
+        if replaces_own_streak {
+            let active = &mut cx.active[slot.index()];
+            active.counters = counters_of(received, active.counters.state, active.rule);
+            if let Some(onset) = received.onset {
+                cx.active.onsets.insert(slot, onset);
+            }
+            self.streak_changed(cx, slot);
+        } else if let Some(received_onset) = received.onset
+            && let Some(own_onset) = cx.active.onsets.get_mut(&slot)
+        {
+            // Only a failing target has an onset, so both nodes have seen it fail, as during a
+            // partition. Keep this node's counters. Use the last pass and the first failure that
+            // either node has seen, even if the received failures are outdated.
+            own_onset.passed_at = own_onset.passed_at.max(received_onset.passed_at);
+            own_onset.failed_at = own_onset.failed_at.min(received_onset.failed_at);
+        }
+    }
+
+    /// Saves a received streak to disk if it is worth saving, and otherwise deletes the target's
+    /// saved streak. A streak that is worth saving but awaits a check's result changes nothing.
+    fn save_or_delete_received_streak(&mut self, cx: &Context<'_>, streak: &Streak) {
+        let row = cx.slot_of(&streak.target).map(|slot| cx.row(slot));
+        let Some(row) = row.filter(|row| self.is_received_streak_worth_saving(row, streak)) else {
+            self.delete_saved_streak(&streak.target);
+            return;
+        };
+
+        // While the sender's check is running, the streak lacks the result of that check, and the record on
+        // disk has no way to say so. Wait for the streak that follows the check.
+        if streak.is_checking {
+            return;
+        }
+        let counters = counters_of(streak, row.state(), row.scheduled().rule);
+        self.write_streak(cx, row, &row.status(), counters, streak.onset);
+    }
+
+    /// Whether a received streak belongs on disk, because losing it in a restart would noticeably
+    /// delay an alert.
+    fn is_received_streak_worth_saving(&self, row: &Row, streak: &Streak) -> bool {
+        // A streak is missing from `kept` if it is empty or there was no room. Such a streak must
+        // not be saved, because `expire_streaks` looks only at `kept` and would never delete it.
+        if !self.streaks.kept.contains_key(row.name()) {
+            return false;
+        }
+        // The streak belongs to another status.
+        if streak.transition != row.transition() {
+            return false;
+        }
+        // The outage has begun already, so its alert does not depend on the streak.
+        if row.is_outage() {
+            return false;
+        }
+        takes_long_to_recount(interval_of(row), streak.failures)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn has_received_streak(&self, name: &str) -> bool {
+        self.streaks.kept.contains_key(name)
+    }
+
+    /// The initial counters and the onset of a target that this node starts to check. They come from the
+    /// streak that it has kept for the target, if that is still usable. `was_unattended` means that no other
+    /// node has checked the target while this node was restarting.
+    pub(in crate::schedule) fn inherit_streak(
+        &self,
+        cx: &Context<'_>,
+        row: &Row,
+        was_unattended: bool,
+    ) -> (Counters, Option<Onset>) {
+        match self.streaks.kept.get(row.name()) {
+            Some(kept) if kept.is_usable(cx, row, was_unattended) => {
+                let counters = counters_of(&kept.streak, row.state(), row.scheduled().rule);
+                (counters, kept.streak.onset)
+            }
+            _ => (Counters::new(row.state()), None),
+        }
+    }
+
+    /// Takes responsibility for the streak of a target that this node has just begun to own, and
+    /// whose counters are already set. Drops the kept streak. Sends and saves the counters as this
+    /// node's own streak, or deletes any saved streak if they are empty.
+    ///
+    /// If the target has already failed `fall` times and has a long interval, this also requests a
+    /// check ahead of the schedule.
+    pub(in crate::schedule) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let row = cx.row(slot);
+        let kept_failures = self.take_kept_failures(row);
+
+        let active = &cx.active[slot.index()];
+        if active.counters.is_at_rest() {
+            self.delete_saved_streak(row.name());
+            return;
+        }
+
+        // The previous owner or a standby may have reached `fall` failures without writing `down`.
+        // Inherited counters are capped at `fall - 1`, so that a verdict needs a new check. Only
+        // the kept streak then has the full number.
+        let has_enough_failures = kept_failures.max(active.counters.failures) >= active.rule.fall;
+        let is_verdict_pending = has_enough_failures && !row.is_outage();
+
+        // The verdict needs one more check, and may be delayed by at most `DELAY_MAX`.
+        let is_schedule_too_slow = active.interval > DELAY_MAX;
+        if is_verdict_pending && is_schedule_too_slow {
+            self.recheck(cx, slot);
+        }
+
+        // Mark the streak as dirty, so that the next flush sends and saves it.
+        self.streak_changed(cx, slot);
+    }
+
+    /// Removes a target's kept streak, and returns its number of failures. Returns 0 if there is
+    /// none, or if it belongs to another status.
+    fn take_kept_failures(&mut self, row: &Row) -> u16 {
+        match self.streaks.kept.remove(row.name()) {
+            Some(kept) if kept.streak.transition == row.transition() => kept.streak.failures,
+            _ => 0,
+        }
+    }
+
+    /// Requests a check outside the schedule, but at least [`RECHECK`] after this node's last one.
+    fn recheck(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let last_started = cx.active[slot.index()].last_started();
+        match last_started.map(|started| started + RECHECK) {
+            // It is too soon, so set a timer for the check.
+            Some(earliest) if earliest > cx.now => {
+                self.effects.push_back(Effect::Retry(slot, earliest))
+            }
+            // Queue the check now.
+            _ => self.catch_up(cx.active, slot),
+        }
+    }
+
+    /// Keeps the failures that this node counted as an active standby, in case it checks the target again.
+    pub(in crate::schedule) fn keep_standby_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let row = cx.row(slot);
+        let active = &cx.active[slot.index()];
+        if active.has_failed && active.counters.failures > 0 {
+            let streak = Streak {
+                is_checking: false,
+                ..current_streak(cx, row)
+            };
+            self.keep_streak(streak, active.last_start, Duration::ZERO);
+        }
+    }
+
+    /// Keeps a streak for a later takeover, in place of the target's previous one. The streak was
+    /// `age_on_arrival` old at `since`. An empty streak only removes the previous one. Once
+    /// [`KEPT_MAX`] streaks are kept, those of further targets are dropped.
+    fn keep_streak(&mut self, streak: Streak, since: Time, age_on_arrival: Duration) {
+        let kept = &mut self.streaks.kept;
+        if streak.is_at_rest() {
+            kept.remove(&streak.target);
+            return;
+        }
+
+        let has_room = kept.len() < KEPT_MAX || kept.contains_key(&streak.target);
+        if has_room {
+            let entry = KeptStreak {
+                streak,
+                since,
+                age_on_arrival,
+                is_restored: false,
+            };
+            kept.insert(Arc::clone(&entry.streak.target), entry);
+        }
+    }
+
+    /// Deletes the streaks that have been kept for too long to be used, also from disk. Call it
+    /// once a second. Each call examines a limited number of streaks, and continues where the
+    /// previous call has stopped.
+    pub(crate) fn expire_streaks(&mut self, cx: &mut Context<'_>) {
+        // The node takes no roles before the cluster is ready, and may still need the streaks from its disk.
+        if !cx.members().is_ready() {
+            return;
+        }
+
+        let range = self.streaks.next_range_to_examine(self.scan_max);
+        let expired = self.streaks.kept.extract_if(range, |name, streak| {
+            // An undefined target has no interval, so its streak is kept for the shortest time.
+            let interval = cx
+                .slot_of(name)
+                .map_or(Duration::ZERO, |slot| interval_of(cx.row(slot)));
+            streak.is_too_long_in_memory(cx.now, interval)
+        });
+        for (name, _streak) in Vec::from_iter(expired) {
+            self.delete_saved_streak(&name);
+        }
+    }
+}
