@@ -2,7 +2,7 @@
 //!
 //! The catalogue decides which definition of a name is in effect, and the target's row shares that
 //! definition's bytes with the store. `zones.rs` tracks the zones that targets need. Other components only
-//! read the targets, and `node/targets.rs` passes each change to them.
+//! read the targets, and `node/targets.rs` and its modules pass each change to them.
 
 mod active;
 mod catalogue;

@@ -1,8 +1,8 @@
-//! Passes each change of a target's definition, status, pause or zones to the components.
+//! Passes each change of a target's definition to the components.
 //!
 //! The config file and the API can both define a name. The definition in effect is the [`Winner`],
-//! and its *source* is where it comes from. Start reading at `Node::set_or_remove_definition` for
-//! definitions, and at `Node::status_stored` for statuses.
+//! and its *source* is where it comes from. Start reading at `Node::set_or_remove_definition`.
+//! `targets/removal.rs` removes targets, and `targets/statuses.rs` applies statuses and pauses.
 //!
 //! A target's *slot* is its index on this node. Its *row* holds its definition and status. To save
 //! memory, the row does not copy their bytes, but shares the store's allocations. While none of the
@@ -16,29 +16,25 @@
 //!   the node, prepare the target's probe.
 //! - A *job* is a program that sends heartbeats to a `push` target.
 //! - A node *yields* a target that it cannot check, which passes it to the next node.
-//! - A *transition* is a change of state. They are numbered from 1, so a row whose `transition()`
-//!   is 0 has no status yet. Each is emitted once as an *event*. The *journal* records outages.
 //! - A *watermark* is a time since which an owner has checked all its targets of one interval. It
 //!   tells the peers that their statuses are fresh. The owner's *round* tracks the checks that the
 //!   next watermark waits for. A *checksum* of the owner's targets lets a peer verify that both
 //!   mean the same targets and statuses.
-//! - *Orphans* are store entries that no target needs any more, such as a removed target's
-//!   warnings.
 
+mod removal;
+mod statuses;
 mod zones;
 
 use std::sync::Arc;
 
-use base::{Slot, Version};
-use model::{Definition, Source, State, Status};
+use base::Slot;
+use model::{Definition, Source, Status};
 
+use super::Node;
 use super::input::Output;
-use super::{Node, orphans};
-use crate::cluster::{definition_key, status_key};
-use crate::schedule::{self, CheckChange, StoredStatus};
-use crate::targets::{
-    Counters, Role, Row, StatusEntry, Winner, encode as shared_or_encoded_definition,
-};
+use crate::cluster::definition_key;
+use crate::schedule::CheckChange;
+use crate::targets::{Role, Row, Winner, encode as shared_or_encoded_definition};
 
 /// Where the definition in effect comes from, and whether it overrides a definition of the API.
 const fn provenance(winner: &Winner) -> (Source, bool) {
@@ -127,18 +123,6 @@ impl Node {
             (Some(old), Some(new)) => self.redefine(slot, &old, new),
             (_, None) => self.remove_target(slot, is_standby_of_job),
         }
-    }
-
-    /// Deletes the store entries that the target `name` no longer needs, if this node
-    /// `is_responsible` for that. Every node starts the expiry of those that remain, in case the
-    /// responsible node does not delete them.
-    fn clean_up_orphans(&mut self, name: &Arc<str>, is_responsible: bool) {
-        // Delete nothing during the boot: the current definition may come from the API, and the
-        // config file may still override it.
-        if is_responsible && !self.shared.is_booting {
-            self.delete_orphans(name);
-        }
-        self.track_orphans(name);
     }
 
     /// Prepares a target's row for a change of its definition from `old` to `new`: lifts any mask,
@@ -395,352 +379,6 @@ impl Node {
             CheckChange::Same
         } else {
             CheckChange::Changed
-        }
-    }
-
-    /// Removes a target from all components, ends any outage of it, and frees its slot.
-    /// `is_standby_of_job` is whether the target is a job, and this node its first standby.
-    fn remove_target(&mut self, slot: Slot, is_standby_of_job: bool) {
-        // Read these before the removal clears them.
-        let agent_has_probe = self.agent_has_probe(slot);
-        let role = self.shared.active[slot.index()].role;
-
-        self.shared.staging.change(slot, None);
-        let row = self.shared.targets.remove(slot);
-        let name = row.shared_name();
-        let status = row.status();
-        self.close_outage_of_removed(&name, &status);
-
-        // The slot will be reused, so the components must forget what they hold under it.
-        self.with_scheduler(|scheduler, cx| scheduler.remove(cx, &row));
-        let wall = self.shared.context().wall();
-        self.incidents.remove(slot, &name, wall);
-        self.journal.forget(slot);
-        // The checks of a Docker container remember what they have seen of it.
-        self.verdicts.forget_container(slot);
-
-        // Clean up the store.
-        self.withdraw_own_yield(&name);
-        self.delete_status_or_leave_to_owner(&name, &status, role, is_standby_of_job);
-
-        if agent_has_probe {
-            self.outputs.push_back(Output::Undefine(slot));
-        }
-        // Clear the votes and the remaining state in `verdicts`. Do so even if this node is not the
-        // owner, because a former owner collects votes in a handover.
-        self.with_verdicts(|verdicts, cx| verdicts.remove(cx, slot));
-        self.shared
-            .cluster
-            .own_target(self.shared.now, ownership::Input::Undefined(slot));
-    }
-
-    /// Ends any outage of a removed target in the log of events.
-    fn close_outage_of_removed(&mut self, name: &Arc<str>, status: &Status) {
-        self.with_events(|events, cx| events.close_outage(cx, name, status));
-
-        // The status may stay in the store for a while. If the target is defined again meanwhile,
-        // its transitions must not be emitted a second time.
-        if self.shared.cluster.store.get(&status_key(name)).is_some() {
-            self.events.mark_emitted(Arc::clone(name), status);
-        }
-    }
-
-    /// Deletes the stored status of a removed target, and ends any outage of it in the journal, if
-    /// this node's `role` was to own the target or to hand it over. The first standby of a job does
-    /// so too, in case the owner has just died: a new job of the same name must not inherit the
-    /// status. Any other node starts a timer, in case nobody deletes it.
-    fn delete_status_or_leave_to_owner(
-        &mut self,
-        name: &Arc<str>,
-        status: &Status,
-        role: Role,
-        is_standby_of_job: bool,
-    ) {
-        let deletes_status = is_standby_of_job || matches!(role, Role::Owner | Role::HandingOver);
-        if deletes_status {
-            let cx = &mut self.shared.context();
-            self.journal.target_deleted(cx, name, status, cx.now);
-            orphans::delete_status(cx, name);
-        } else {
-            self.await_deletion_of_status(name, status);
-        }
-    }
-
-    /// Starts a timer for the `status` of a removed target, in case no other node deletes it.
-    fn await_deletion_of_status(&mut self, name: &Arc<str>, status: &Status) {
-        let cx = &self.shared.context();
-        if status.is_outage() {
-            // The target may have no owner, for example while the only node of its zone restarts.
-            // An outage must not stay open for long, so treat its status as an orphan at once.
-            self.orphans.status_stored(cx, name);
-        } else {
-            self.orphans.leave_to_owner(cx, name);
-        }
-    }
-
-    /// Starts or cancels the expiry of the store's entries for `name` that no definition needs.
-    pub(super) fn track_orphans(&mut self, name: &Arc<str>) {
-        let cx = &self.shared.context();
-        let keys = orphans::unneeded(cx, &self.heartbeats, &self.incidents, name);
-        self.orphans.track_entries(cx.now, name, !keys.is_empty());
-    }
-
-    /// Deletes the store's entries for `name` that no definition needs, such as the warnings of a removed
-    /// target.
-    pub(super) fn delete_orphans(&mut self, name: &Arc<str>) {
-        let cx = &self.shared.context();
-        let keys = orphans::unneeded(cx, &self.heartbeats, &self.incidents, name);
-        if keys.is_empty() {
-            return;
-        }
-
-        // `unneeded` goes by the definitions in effect on this node. The store may hold one that
-        // has not been applied yet, or that only a newer release can read. Its target needs the
-        // entries.
-        let is_defined_only_in_store =
-            cx.known(name).is_none() && orphans::has_stored_definition(cx, name);
-        if is_defined_only_in_store {
-            return;
-        }
-        for key in keys {
-            self.write_entry(key, None);
-        }
-    }
-
-    /// Applies a status that was added, changed or deleted in the store.
-    pub(super) fn status_stored(&mut self, name: &Arc<str>) {
-        let Some(slot) = self.shared.targets.get(name).map(|entry| entry.slot) else {
-            // The target is unknown, because the status arrived before the definition or after its
-            // deletion. Such a status is an orphan until a definition arrives. Once it is deleted,
-            // the event log need not remember which of its transitions were emitted.
-            let status_exists = self.orphans.status_stored(&self.shared.context(), name);
-            if !status_exists {
-                self.events.remove(name);
-            }
-            return;
-        };
-
-        // The change applies to the target's real row, so lift any mask meanwhile.
-        self.unmask(slot);
-        let (stored, _concurrent_writes) = self.shared.cluster.held_write(name);
-        match stored {
-            Some((entry, version)) => self.adopt_status(slot, name, &entry, version),
-            None => self.reset_status(slot, name),
-        }
-        self.update_mask(slot);
-    }
-
-    /// Returns the store's buffer with a target's status, and the offset at which the status
-    /// begins, so that the row need not copy it. `version` must just have been read from the store.
-    fn stored_status_bytes(&mut self, name: &str, version: Version) -> (Arc<[u8]>, usize) {
-        self.shared
-            .cluster
-            .store
-            .share_write(&status_key(name), version)
-            .expect("it was just read")
-    }
-
-    /// Applies the status `entry` that the store now holds for a target, whichever node has written
-    /// it. Emits its new transitions as events, and updates the target's row, watermarks and
-    /// counters of results. If an outage has begun or ended, has the target's dependencies checked.
-    fn adopt_status(&mut self, slot: Slot, name: &Arc<str>, entry: &StatusEntry, version: Version) {
-        // Tell `origins` about the write, in case this node made it before a restart.
-        self.origins
-            .status_stored(&self.shared.cluster, &entry.by, version);
-        let status_bytes = self.stored_status_bytes(name, version);
-
-        // Tell `verdicts` too. It returns whether this node has since written a newer status, which
-        // is not on disk yet.
-        let is_superseded = self.verdicts.status_stored(slot, entry);
-
-        let previous = self.row(slot).entry();
-        let is_first = self.row(slot).transition() == 0;
-        let has_new_status = previous.status != entry.status;
-        let has_new_status_or_votes = has_new_status || previous.votes != entry.votes;
-        self.emit_events_and_update_row(slot, name, entry, status_bytes, has_new_status_or_votes);
-
-        if has_new_status {
-            self.update_checksum_and_watermarks(slot, entry, version);
-        } else {
-            // Even an equal status may have a new writer, which changes the checksum.
-            self.update_checksum(slot);
-        }
-
-        // Make the counters of check results agree with the stored state.
-        let stored = StoredStatus {
-            state: entry.status.state,
-            is_superseded,
-            is_first,
-        };
-        self.with_scheduler(|scheduler, cx| scheduler.status_stored(cx, slot, stored));
-
-        // If an outage has begun or ended, a dependency may be the cause, so check those early.
-        if entry.status.is_outage() != previous.status.is_outage() {
-            let cx = &mut self.shared.context();
-            self.scheduler.check_dependencies(cx, &self.verdicts, slot);
-        }
-
-        if self.owns(slot) {
-            self.reconcile_status_as_owner(slot);
-        }
-    }
-
-    /// Emits the new transitions of the stored status `entry` as events, and points the target's
-    /// row at `status_bytes`, the store's buffer and offset of that entry.
-    fn emit_events_and_update_row(
-        &mut self,
-        slot: Slot,
-        name: &Arc<str>,
-        entry: &StatusEntry,
-        status_bytes: (Arc<[u8]>, usize),
-        has_new_status_or_votes: bool,
-    ) {
-        let row = self.row(slot).clone();
-        if has_new_status_or_votes {
-            let previous_transition = row.transition();
-            self.with_events(|events, _| {
-                events.emit_transitions(name, entry, |transition| {
-                    transition.number > previous_transition
-                })
-            });
-        }
-
-        // Update the row also if the store has rewritten an equal status into a new allocation.
-        // Switching the row to the new allocation frees the old one.
-        let (buffer, _offset) = &status_bytes;
-        if has_new_status_or_votes || !row.shares_entry(buffer) {
-            self.put_row(row.with_entry(status_bytes, entry.status.state));
-        }
-    }
-
-    /// Does the owner's part after a target's status was stored: notes whether the target is
-    /// failing, merges concurrently written statuses, and corrects one that disagrees with a pause.
-    fn reconcile_status_as_owner(&mut self, slot: Slot) {
-        self.scheduler.update_failing(&self.shared.active, slot);
-        self.with_verdicts(|verdicts, cx| verdicts.merge_concurrent_statuses(cx, slot));
-        self.sync_status_with_pause(slot);
-    }
-
-    /// Updates a target's part of the checksum for its new status. If the owner may not know that
-    /// status, its earlier checks do not prove that the status is fresh. Its watermarks then stop
-    /// covering the target until it has checked the target again.
-    fn update_checksum_and_watermarks(
-        &mut self,
-        slot: Slot,
-        entry: &StatusEntry,
-        version: Version,
-    ) {
-        let is_excluded = self.with_scheduler(|scheduler, cx| {
-            scheduler.exclude_from_watermarks(cx, slot, entry, version.origin)
-        });
-        if is_excluded {
-            self.with_scheduler(|scheduler, cx| scheduler.await_new_check(cx, slot));
-        }
-    }
-
-    /// Resets a target to `unknown` because its stored status was deleted although the target
-    /// exists. That can happen when a target is deleted and then defined again. The status belonged
-    /// to the deleted target, so any outage in it is ended as for a deletion.
-    fn reset_status(&mut self, slot: Slot, name: &Arc<str>) {
-        // There is nothing to reset if the target has no status yet, or if a new one is on its way.
-        let old_row = self.row(slot).clone();
-        let has_status = old_row.transition() > 0;
-        if !has_status || self.verdicts.is_writing(slot) {
-            return;
-        }
-
-        // Each node has its own log of events, so each ends the outage there.
-        self.with_events(|events, cx| events.close_outage(cx, name, &old_row.status()));
-        let status = Status::new(self.shared.context().wall());
-        let no_votes = None;
-        self.shared.active[slot.index()].counters = Counters::new(State::Unknown);
-        self.put_row(old_row.with_status(&status, &no_votes));
-        self.update_checksum(slot);
-
-        if self.owns(slot) {
-            // All nodes share the journal, so only the owner ends the outage in it.
-            let cx = &mut self.shared.context();
-            self.journal
-                .target_deleted(cx, name, &old_row.status(), cx.now);
-
-            // Any votes being collected are about the deleted status.
-            self.with_verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
-            // If the target is paused, its status must say so again.
-            self.sync_status_with_pause(slot);
-        }
-    }
-
-    fn update_checksum(&mut self, slot: Slot) {
-        let owned = self.shared.staging.owned(slot);
-        schedule::update_checksum(&mut self.shared.context(), slot, owned);
-    }
-
-    /// If an operator's pauses have changed, pauses or resumes the affected targets, and adds the pauses to
-    /// the next view.
-    pub(super) fn apply_pauses(&mut self) {
-        if !self.pauses.is_due() {
-            return;
-        }
-
-        let zone_checks = |slot| self.verdicts.overalls().zone_checks(slot);
-        for slot in self.pauses.take_affected(&self.shared.targets, zone_checks) {
-            if self.pauses.is_applied(self.row(slot)) {
-                continue;
-            }
-
-            // `redefine` applies the pauses to a row and its schedule, so call it with the
-            // unchanged definition.
-            self.unmask(slot);
-            let row = self.row(slot);
-            let winner = Winner {
-                definition: row.definition(),
-                source: row.source,
-                shadowed: row.shadowed(),
-            };
-            self.redefine(slot, &winner.clone(), winner);
-            self.update_mask(slot);
-        }
-
-        self.shared.staging.open.pauses = Some(Arc::clone(self.pauses.pauses()));
-    }
-
-    /// Makes a target's status agree with whether it is paused: writes the state `paused` for a
-    /// target that has been paused, or `unknown` for one that has been resumed. Writes no state if
-    /// the status already agrees, or if this node may not write it.
-    ///
-    /// Also deletes the target's warnings if its stored status is already `paused`. A pause thus
-    /// takes two calls: one writes the status, and the owner makes another once it is stored.
-    pub(super) fn sync_status_with_pause(&mut self, slot: Slot) {
-        let row = self.row(slot);
-        if self.shared.is_booting {
-            return;
-        }
-        if !self.pauses.is_applied(row) {
-            // The row lacks the latest pause or resume. `apply_pauses` updates it later in this
-            // turn.
-            return;
-        }
-
-        let should_be_paused = row.is_paused();
-        let status_is_paused = row.state() == State::Paused;
-        if status_is_paused {
-            self.delete_warnings_if_owner(slot);
-        }
-
-        match (should_be_paused, status_is_paused) {
-            (true, false) => self.declare_without_reason(slot, State::Paused),
-            (false, true) => self.declare_without_reason(slot, State::Unknown),
-            (true, true) | (false, false) => {}
-        }
-    }
-
-    /// Deletes a paused target's warnings, if this node owns it. If they stayed, resuming the
-    /// target would notify them again before any check.
-    fn delete_warnings_if_owner(&mut self, slot: Slot) {
-        let name = self.row(slot).name();
-        let has_warnings = self.incidents.warnings().contains_key(name);
-        if has_warnings && self.owns(slot) {
-            self.with_incidents(|incidents, cx| incidents.store_warnings(cx, slot, &[]));
         }
     }
 

@@ -1,0 +1,263 @@
+//! Passes each change of a target's status or pause to the components. Start reading at
+//! `Node::status_stored`.
+//!
+//! - A target's *row* holds its definition and status.
+//! - A *transition* is a change of state. They are numbered from 1, so a row whose `transition()`
+//!   is 0 has no status yet. Each is emitted once as an *event*. The *journal* records outages.
+//! - A *watermark* is a time since which an owner has checked all its targets of one interval. It
+//!   tells the peers that their statuses are fresh. The owner's *round* tracks the checks that the
+//!   next watermark waits for. A *checksum* of the owner's targets lets a peer verify that both
+//!   mean the same targets and statuses.
+
+use std::sync::Arc;
+
+use base::{Slot, Version};
+use model::{State, Status};
+
+use crate::cluster::status_key;
+use crate::node::Node;
+use crate::schedule::{self, StoredStatus};
+use crate::targets::{Counters, StatusEntry, Winner};
+
+impl Node {
+    /// Applies a status that was added, changed or deleted in the store.
+    pub(in crate::node) fn status_stored(&mut self, name: &Arc<str>) {
+        let Some(slot) = self.shared.targets.get(name).map(|entry| entry.slot) else {
+            // The target is unknown, because the status arrived before the definition or after its
+            // deletion. Such a status is an orphan until a definition arrives. Once it is deleted,
+            // the event log need not remember which of its transitions were emitted.
+            let status_exists = self.orphans.status_stored(&self.shared.context(), name);
+            if !status_exists {
+                self.events.remove(name);
+            }
+            return;
+        };
+
+        // The change applies to the target's real row, so lift any mask meanwhile.
+        self.unmask(slot);
+        let (stored, _concurrent_writes) = self.shared.cluster.held_write(name);
+        match stored {
+            Some((entry, version)) => self.adopt_status(slot, name, &entry, version),
+            None => self.reset_status(slot, name),
+        }
+        self.update_mask(slot);
+    }
+
+    /// Returns the store's buffer with a target's status, and the offset at which the status
+    /// begins, so that the row need not copy it. `version` must just have been read from the store.
+    pub(super) fn stored_status_bytes(
+        &mut self,
+        name: &str,
+        version: Version,
+    ) -> (Arc<[u8]>, usize) {
+        self.shared
+            .cluster
+            .store
+            .share_write(&status_key(name), version)
+            .expect("it was just read")
+    }
+
+    /// Applies the status `entry` that the store now holds for a target, whichever node has written
+    /// it. Emits its new transitions as events, and updates the target's row, watermarks and
+    /// counters of results. If an outage has begun or ended, has the target's dependencies checked.
+    fn adopt_status(&mut self, slot: Slot, name: &Arc<str>, entry: &StatusEntry, version: Version) {
+        // Tell `origins` about the write, in case this node made it before a restart.
+        self.origins
+            .status_stored(&self.shared.cluster, &entry.by, version);
+        let status_bytes = self.stored_status_bytes(name, version);
+
+        // Tell `verdicts` too. It returns whether this node has since written a newer status, which
+        // is not on disk yet.
+        let is_superseded = self.verdicts.status_stored(slot, entry);
+
+        let previous = self.row(slot).entry();
+        let is_first = self.row(slot).transition() == 0;
+        let has_new_status = previous.status != entry.status;
+        let has_new_status_or_votes = has_new_status || previous.votes != entry.votes;
+        self.emit_events_and_update_row(slot, name, entry, status_bytes, has_new_status_or_votes);
+
+        if has_new_status {
+            self.update_checksum_and_watermarks(slot, entry, version);
+        } else {
+            // Even an equal status may have a new writer, which changes the checksum.
+            self.update_checksum(slot);
+        }
+
+        // Make the counters of check results agree with the stored state.
+        let stored = StoredStatus {
+            state: entry.status.state,
+            is_superseded,
+            is_first,
+        };
+        self.with_scheduler(|scheduler, cx| scheduler.status_stored(cx, slot, stored));
+
+        // If an outage has begun or ended, a dependency may be the cause, so check those early.
+        if entry.status.is_outage() != previous.status.is_outage() {
+            let cx = &mut self.shared.context();
+            self.scheduler.check_dependencies(cx, &self.verdicts, slot);
+        }
+
+        if self.owns(slot) {
+            self.reconcile_status_as_owner(slot);
+        }
+    }
+
+    /// Emits the new transitions of the stored status `entry` as events, and points the target's
+    /// row at `status_bytes`, the store's buffer and offset of that entry.
+    fn emit_events_and_update_row(
+        &mut self,
+        slot: Slot,
+        name: &Arc<str>,
+        entry: &StatusEntry,
+        status_bytes: (Arc<[u8]>, usize),
+        has_new_status_or_votes: bool,
+    ) {
+        let row = self.row(slot).clone();
+        if has_new_status_or_votes {
+            let previous_transition = row.transition();
+            self.with_events(|events, _| {
+                events.emit_transitions(name, entry, |transition| {
+                    transition.number > previous_transition
+                })
+            });
+        }
+
+        // Update the row also if the store has rewritten an equal status into a new allocation.
+        // Switching the row to the new allocation frees the old one.
+        let (buffer, _offset) = &status_bytes;
+        if has_new_status_or_votes || !row.shares_entry(buffer) {
+            self.put_row(row.with_entry(status_bytes, entry.status.state));
+        }
+    }
+
+    /// Does the owner's part after a target's status was stored: notes whether the target is
+    /// failing, merges concurrently written statuses, and corrects one that disagrees with a pause.
+    fn reconcile_status_as_owner(&mut self, slot: Slot) {
+        self.scheduler.update_failing(&self.shared.active, slot);
+        self.with_verdicts(|verdicts, cx| verdicts.merge_concurrent_statuses(cx, slot));
+        self.sync_status_with_pause(slot);
+    }
+
+    /// Updates a target's part of the checksum for its new status. If the owner may not know that
+    /// status, its earlier checks do not prove that the status is fresh. Its watermarks then stop
+    /// covering the target until it has checked the target again.
+    fn update_checksum_and_watermarks(
+        &mut self,
+        slot: Slot,
+        entry: &StatusEntry,
+        version: Version,
+    ) {
+        let is_excluded = self.with_scheduler(|scheduler, cx| {
+            scheduler.exclude_from_watermarks(cx, slot, entry, version.origin)
+        });
+        if is_excluded {
+            self.with_scheduler(|scheduler, cx| scheduler.await_new_check(cx, slot));
+        }
+    }
+
+    /// Resets a target to `unknown` because its stored status was deleted although the target
+    /// exists. That can happen when a target is deleted and then defined again. The status belonged
+    /// to the deleted target, so any outage in it is ended as for a deletion.
+    fn reset_status(&mut self, slot: Slot, name: &Arc<str>) {
+        // There is nothing to reset if the target has no status yet, or if a new one is on its way.
+        let old_row = self.row(slot).clone();
+        let has_status = old_row.transition() > 0;
+        if !has_status || self.verdicts.is_writing(slot) {
+            return;
+        }
+
+        // Each node has its own log of events, so each ends the outage there.
+        self.with_events(|events, cx| events.close_outage(cx, name, &old_row.status()));
+        let status = Status::new(self.shared.context().wall());
+        let no_votes = None;
+        self.shared.active[slot.index()].counters = Counters::new(State::Unknown);
+        self.put_row(old_row.with_status(&status, &no_votes));
+        self.update_checksum(slot);
+
+        if self.owns(slot) {
+            // All nodes share the journal, so only the owner ends the outage in it.
+            let cx = &mut self.shared.context();
+            self.journal
+                .target_deleted(cx, name, &old_row.status(), cx.now);
+
+            // Any votes being collected are about the deleted status.
+            self.with_verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
+            // If the target is paused, its status must say so again.
+            self.sync_status_with_pause(slot);
+        }
+    }
+
+    fn update_checksum(&mut self, slot: Slot) {
+        let owned = self.shared.staging.owned(slot);
+        schedule::update_checksum(&mut self.shared.context(), slot, owned);
+    }
+
+    /// If an operator's pauses have changed, pauses or resumes the affected targets, and adds the pauses to
+    /// the next view.
+    pub(in crate::node) fn apply_pauses(&mut self) {
+        if !self.pauses.is_due() {
+            return;
+        }
+
+        let zone_checks = |slot| self.verdicts.overalls().zone_checks(slot);
+        for slot in self.pauses.take_affected(&self.shared.targets, zone_checks) {
+            if self.pauses.is_applied(self.row(slot)) {
+                continue;
+            }
+
+            // `redefine` applies the pauses to a row and its schedule, so call it with the
+            // unchanged definition.
+            self.unmask(slot);
+            let row = self.row(slot);
+            let winner = Winner {
+                definition: row.definition(),
+                source: row.source,
+                shadowed: row.shadowed(),
+            };
+            self.redefine(slot, &winner.clone(), winner);
+            self.update_mask(slot);
+        }
+
+        self.shared.staging.open.pauses = Some(Arc::clone(self.pauses.pauses()));
+    }
+
+    /// Makes a target's status agree with whether it is paused: writes the state `paused` for a
+    /// target that has been paused, or `unknown` for one that has been resumed. Writes no state if
+    /// the status already agrees, or if this node may not write it.
+    ///
+    /// Also deletes the target's warnings if its stored status is already `paused`. A pause thus
+    /// takes two calls: one writes the status, and the owner makes another once it is stored.
+    pub(in crate::node) fn sync_status_with_pause(&mut self, slot: Slot) {
+        let row = self.row(slot);
+        if self.shared.is_booting {
+            return;
+        }
+        if !self.pauses.is_applied(row) {
+            // The row lacks the latest pause or resume. `apply_pauses` updates it later in this
+            // turn.
+            return;
+        }
+
+        let should_be_paused = row.is_paused();
+        let status_is_paused = row.state() == State::Paused;
+        if status_is_paused {
+            self.delete_warnings_if_owner(slot);
+        }
+
+        match (should_be_paused, status_is_paused) {
+            (true, false) => self.declare_without_reason(slot, State::Paused),
+            (false, true) => self.declare_without_reason(slot, State::Unknown),
+            (true, true) | (false, false) => {}
+        }
+    }
+
+    /// Deletes a paused target's warnings, if this node owns it. If they stayed, resuming the
+    /// target would notify them again before any check.
+    fn delete_warnings_if_owner(&mut self, slot: Slot) {
+        let name = self.row(slot).name();
+        let has_warnings = self.incidents.warnings().contains_key(name);
+        if has_warnings && self.owns(slot) {
+            self.with_incidents(|incidents, cx| incidents.store_warnings(cx, slot, &[]));
+        }
+    }
+}
