@@ -1,0 +1,294 @@
+//! Writes the alerting entries of the store, and applies their changes.
+//!
+//! - A *delivery record* tells all nodes what a *sink* (a destination for notifications) may have
+//!   received about a *subject* (a target, node or zone).
+//! - A *gap* is a time in which no node can check a target. An *absence* is a time in which a node
+//!   or a whole zone is missing.
+//! - A *recheck* is the check of a target whose outage was only added to an earlier alert, and so
+//!   has not made a pager ring. If the recheck fails, the outage gets an alert of its own.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use base::Version;
+use store::Held;
+
+use super::gaps::{Gaps, zone_loss_key};
+use super::{Effect, Incidents};
+use crate::alerts;
+use crate::alerts::{DeliveryRecord, Key, UsableSinks, Warning};
+use crate::context::Context;
+
+/// Adds `node` to `nodes` if its store entry has `values`, and removes it if the entry was deleted.
+fn update_node_set(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, values: &[Vec<u8>]) {
+    if values.is_empty() {
+        nodes.remove(node);
+    } else {
+        nodes.insert(Arc::clone(node));
+    }
+}
+
+impl Incidents {
+    /// Writes a record of the alerts state machine to the store, or deletes it if `value` is
+    /// `None`. [`Self::write_confirmed`] later confirms the write to it by `write_number`.
+    pub(super) fn write_record(
+        &mut self,
+        cx: &mut Context<'_>,
+        write_number: u64,
+        key: &Key,
+        mut value: Option<Vec<u8>>,
+    ) {
+        let key_bytes = key.to_bytes();
+        if matches!(key, Key::Delivery(..)) {
+            value = self.keep_unseen_deliveries(cx, &key_bytes, value);
+        }
+
+        let version = cx.cluster.write(cx.now, key_bytes.clone(), value);
+        self.awaiting_own_disk.insert(key_bytes, version);
+        self.awaiting_second_disk.insert(version, write_number);
+    }
+
+    /// Prepares a write of delivery records, which replaces what the peers have stored under `key`.
+    /// Returns `value` with those of their records that the state machine has not seen, even if the
+    /// write is a deletion. Otherwise, those alerts would never get a recovery.
+    fn keep_unseen_deliveries(
+        &mut self,
+        cx: &Context<'_>,
+        key: &Vec<u8>,
+        value: Option<Vec<u8>>,
+    ) -> Option<Vec<u8>> {
+        let store = &cx.cluster.store;
+        let is_from_other_writer = |entry: &Held<'_>| Some(entry.version.origin) != store.origin();
+        let mut peer_entries = store.entries(key);
+        peer_entries.retain(is_from_other_writer);
+
+        // The first call notes which entries count as seen, and the second merges all others.
+        self.note_replaceable_peer_entries(cx, key, &peer_entries);
+        self.with_unseen_deliveries(key, &peer_entries, value)
+    }
+
+    /// Notes which of the peers' entries under `key` the next write may replace.
+    ///
+    /// The state machine is shown an entry once it is on this node's disk, so only those entries
+    /// are replaceable. Replacing any other would lose a peer's record of a delivery, which is why
+    /// [`Self::with_unseen_deliveries`] copies their records into the write.
+    ///
+    /// The note lasts until this node's write is on disk too ([`Self::entry_stored`]).
+    fn note_replaceable_peer_entries(
+        &mut self,
+        cx: &Context<'_>,
+        key: &Vec<u8>,
+        peer_entries: &[Held<'_>],
+    ) {
+        // While a write is pending, the state machine is shown no entries under its key, so the
+        // note from before that write still says what it has seen.
+        let has_earlier_write_pending = self.awaiting_own_disk.contains(key);
+        if has_earlier_write_pending {
+            return;
+        }
+
+        let is_on_disk = |version: &Version| cx.cluster.store.claims(*version);
+        let seen: Vec<Version> = peer_entries
+            .iter()
+            .map(|entry| entry.version)
+            .filter(is_on_disk)
+            .collect();
+        if !seen.is_empty() {
+            self.replaceable_peer_entries.insert(key.clone(), seen);
+        }
+    }
+
+    /// Returns the `value` to write under `key`, merged with the peers' delivery records that the
+    /// alerts state machine has not seen.
+    ///
+    /// A write replaces all entries that the store has for the key, but the state machine sees a
+    /// peer's entry only once it is on this node's disk. If an unseen record were overwritten, no
+    /// node would know that the sink has received that alert, and its recovery would never be sent.
+    fn with_unseen_deliveries(
+        &self,
+        key: &[u8],
+        peer_entries: &[Held<'_>],
+        value: Option<Vec<u8>>,
+    ) -> Option<Vec<u8>> {
+        let seen = self
+            .replaceable_peer_entries
+            .get(key)
+            .map_or(&[][..], Vec::as_slice);
+        let unseen: Vec<&[u8]> = peer_entries
+            .iter()
+            .filter(|entry| !seen.contains(&entry.version))
+            .filter_map(|entry| entry.value)
+            .collect();
+        if unseen.is_empty() {
+            return value;
+        }
+        Some(DeliveryRecord::merge(
+            unseen.into_iter().chain(value.as_deref()),
+        ))
+    }
+
+    /// Handles the confirmation that a write is on two disks, or on a standalone node's disk.
+    pub(crate) fn write_confirmed(&mut self, cx: &mut Context<'_>, version: Version) {
+        if let Some(write) = self.awaiting_second_disk.remove(&version) {
+            self.handle(cx, alerts::Input::Safe(write));
+        }
+    }
+
+    /// Reads and applies the values under `key`, after a write to it by any node has reached the
+    /// disk. A key has several entries, each with a value, if nodes have written it concurrently.
+    pub(crate) fn entry_stored(&mut self, cx: &mut Context<'_>, key: Key) {
+        let key_bytes = key.to_bytes();
+        let entries = cx.cluster.store.entries(&key_bytes);
+
+        // If this node's latest write of the key is among the entries, stop waiting for it. If that
+        // write is still pending, apply nothing yet: the older values would undo it in memory.
+        let are_own_writes_on_disk = self.awaiting_own_disk.settle(&key_bytes, &entries);
+        if !are_own_writes_on_disk {
+            return;
+        }
+        // No write of this key is pending now, so forget which peer entries it could replace.
+        self.replaceable_peer_entries.remove(&key_bytes);
+
+        let values = entries
+            .iter()
+            .filter_map(|entry| entry.value)
+            .map(<[u8]>::to_vec)
+            .collect();
+        self.apply_entry(cx, key, values);
+    }
+
+    /// Applies a store entry to this component, and then passes it to the alerts state machine. If
+    /// the entry is a delivery record that schedules a recheck, also tells the holds.
+    ///
+    /// `values` has the entry's concurrent values, and is empty if the entry has been deleted.
+    fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, values: Vec<Vec<u8>>) {
+        match &key {
+            Key::Warnings(target) => self.apply_warnings(cx, target, &values),
+            Key::Isolation(node) => update_node_set(&mut self.isolated, node, &values),
+            Key::Dropped(node) => update_node_set(&mut self.dropped, node, &values),
+            Key::UsableSinks(node) => self.apply_sinks(node, &values),
+            Key::Faults(node) => self.apply_faults(cx, node, &values),
+            Key::Gaps(node) => self.apply_gaps(cx, node, &values),
+            Key::Delivery(_, subject) => self.apply_delivery_records(cx, subject, &values),
+            Key::Heartbeat(_)
+            | Key::Container(_)
+            | Key::Failure(..)
+            | Key::OpenGroup(..)
+            | Key::Silence(_) => {}
+        }
+
+        // `handle` consumes the key, so first note whose delivery record this is, if it is one.
+        let subject_of_record = match &key {
+            Key::Delivery(_, subject) if !values.is_empty() => Some(Arc::clone(subject)),
+            _ => None,
+        };
+        self.handle(cx, alerts::Input::Stored(key, values));
+
+        // The state machine has now decoded the record. If the record schedules a recheck, the
+        // holds must request that check.
+        if let Some(subject) = subject_of_record
+            && self.has_recheck(&subject)
+        {
+            self.holds.expect_recheck(subject);
+        }
+    }
+
+    /// Whether any delivery record schedules a recheck of the target `name`.
+    fn has_recheck(&self, name: &str) -> bool {
+        self.alerts.next_recheck(name, None).is_some()
+    }
+
+    /// Handles a change to the delivery records about `subject`: reports a stored record as
+    /// [`Effect::Notified`], and touches the target if it must be examined again. `values` is empty
+    /// if the records were deleted.
+    fn apply_delivery_records(
+        &mut self,
+        cx: &mut Context<'_>,
+        subject: &Arc<str>,
+        values: &[Vec<u8>],
+    ) {
+        let is_deleted = values.is_empty();
+        if is_deleted {
+            // Once its outage and its last record are gone, an examination must take the target out
+            // of `zones_changed_in_outage`. Skip that if the set is empty, because a mass recovery
+            // deletes thousands of records.
+            let has_any_zone_change = !self.zones_changed_in_outage.is_empty();
+            if has_any_zone_change && !self.alerts.has_outage_or_record(subject) {
+                self.touch_named(cx, subject);
+            }
+            return;
+        }
+
+        self.effects
+            .push_back(Effect::Notified(Arc::clone(subject)));
+        // The state machine may have forgotten a target that had neither an outage nor a record.
+        // This node may have to send the next message about the target, so describe it again.
+        let may_be_forgotten = !self.alerts.has_outage_or_record(subject);
+        if may_be_forgotten {
+            self.touch_named(cx, subject);
+        }
+    }
+
+    /// Applies the stored warnings of a target, and reports them to the rest of the node.
+    fn apply_warnings(&mut self, cx: &mut Context<'_>, target: &Arc<str>, values: &[Vec<u8>]) {
+        let merged = Warning::merge(values);
+        match &merged {
+            Some(warnings) => self
+                .warnings
+                .insert(Arc::clone(target), Arc::clone(warnings)),
+            None => self.warnings.remove(target),
+        };
+
+        self.touch_named(cx, target);
+        let warnings = merged.unwrap_or_default();
+        self.effects
+            .push_back(Effect::Warned(Arc::clone(target), warnings));
+    }
+
+    /// Applies a node's announcement of the sinks that it can send to.
+    fn apply_sinks(&mut self, node: &Arc<str>, values: &[Vec<u8>]) {
+        let announced = values
+            .last()
+            .and_then(|bytes| UsableSinks::decode(bytes).ok());
+        match announced {
+            Some(sinks) => self.announced_sinks.insert(Arc::clone(node), sinks),
+            None => self.announced_sinks.remove(node),
+        };
+        self.members_changed();
+    }
+
+    /// Reads the entry in which `node` stores when its gaps and absences began. At boot, this node
+    /// restores those times from its own entry. After that, it reads its peers' entries, but only
+    /// to learn when its own zone was lost.
+    fn apply_gaps(&mut self, cx: &Context<'_>, node: &Arc<str>, values: &[Vec<u8>]) {
+        let value = values.last().map_or(&[][..], Vec::as_slice);
+        let is_own = *node == cx.members().name;
+        if is_own && cx.is_booting {
+            self.gaps.restore(cx.now, value);
+        } else if !is_own && !cx.is_booting {
+            let of_peer = Gaps::decode(cx.now, value);
+            let key = zone_loss_key(&cx.members().membership.me().meta.zone);
+            self.zone_lost_at = of_peer.restored_time(&key).or(self.zone_lost_at);
+        }
+    }
+
+    fn touch_named(&mut self, cx: &mut Context<'_>, name: &str) {
+        if let Some(entry) = cx.known(name) {
+            self.touch(entry.slot);
+        }
+    }
+
+    /// Writes an alerting entry that does not come from the state machine, and applies it locally at once.
+    pub(crate) fn write_entry(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: Key,
+        value: Option<Vec<u8>>,
+    ) -> Version {
+        let bytes = key.to_bytes();
+        let version = cx.cluster.write(cx.now, bytes.clone(), value.clone());
+        self.awaiting_own_disk.insert(bytes, version);
+        self.apply_entry(cx, key, value.into_iter().collect());
+        version
+    }
+}
