@@ -1,0 +1,288 @@
+//! Decides on the overall status of a target that is checked from each zone (`each`), and writes
+//! it.
+//!
+//! - A zone's data is *fresh* if it has a recent result. A zone whose data is missing is *lost*.
+//! - A *partial outage* is a failure in too few zones to make the target `down`.
+//! - An *outage* is the state `down`, or `unknown` because too few voters have confirmed a failure
+//!   (an *unconfirmed* outage).
+//! - A *gap* is a time in which no node can check a target. Its cause is *permanent* if it lasts
+//!   until the config changes, such as a denied address.
+
+use base::{Slot, Wall};
+use model::{CheckResult, Detail, DownIf, InconclusiveReason, Reason, State, Status};
+
+use super::rules::{
+    Data, ZoneState, decided_state, describe_zones, lost_zones_keep_outage, state_by_fresh_zones,
+};
+use super::warnings::partial_reported_at;
+use super::{Settings, UP, has_lost_zone, track_duration_of};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::timing::{GATHER, SPREAD};
+use crate::verdicts::{Verdicts, Warnings, Why};
+
+/// How long an overall status may be replicated ahead of the per-zone status that has caused it.
+const REPLICATION_LAG_MILLIS: u64 = 45_000;
+/// How long before an overall `down` or a warning the zone that has caused it may already have recovered.
+const EARLY_RECOVERY_MILLIS: i64 = 10_000;
+
+impl Verdicts {
+    /// Writes a new overall status if the zones call for one, except that a new `down` may first be
+    /// delayed for a few seconds.
+    ///
+    /// Returns how this evaluation counts in the uptime history: as a pass, as a failure (even
+    /// while the `down` is delayed), or as inconclusive if the status has to stay for lack of a
+    /// decision.
+    pub(super) fn update_overall_status(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        settings: Settings,
+        zones: &[ZoneState<'_>],
+        warnings: &Warnings,
+    ) -> CheckResult {
+        let current = self.newest_status(cx, slot);
+        let wanted = self.wanted_status(cx, slot, settings, zones, &current, warnings);
+
+        // Update the timer before any return, so that it stops when the target is no longer going
+        // down.
+        let is_going_down = matches!(wanted, Some((State::Down, _))) && !current.is_outage();
+        let delayed_for = track_duration_of(
+            &mut self.overalls.down_delayed_since,
+            slot,
+            cx.now,
+            is_going_down,
+        );
+
+        let Some((state, reason)) = wanted else {
+            self.handle_undecided(cx, slot, zones);
+            return CheckResult::Inconclusive(InconclusiveReason::Waiting);
+        };
+
+        // In a full outage, the zones fail within moments of each other. If the first one made the
+        // target `down` at once, the notification would name only that zone. So wait briefly while
+        // some zone still sees the target up. A check that is running there ends within the
+        // timeout, and its status arrives within `SPREAD`. `GATHER` limits the wait if the timeout
+        // is long.
+        let is_up_somewhere = zones.iter().any(|zone| zone.saw_recently(State::Up));
+        let (_interval, timeout) = cx.row(slot).interval_and_timeout();
+        let delay_max = GATHER.min(timeout + SPREAD);
+        let awaits_other_zones = is_going_down && is_up_somewhere && delayed_for < delay_max;
+        if awaits_other_zones && !Defect::FirstZoneDecides.is_in(cx.defect) {
+            self.overalls.due_next_second.insert(slot);
+            return CheckResult::Failed(reason);
+        }
+
+        let detail = describe_zones(zones);
+        self.write_overall_status(cx, slot, current, state, Why { reason, detail });
+
+        // `Unknown` is an unconfirmed outage here. The zones never call for `Paused`.
+        match state {
+            State::Up => CheckResult::Passed,
+            State::Down | State::Unknown | State::Paused => CheckResult::Failed(reason),
+        }
+    }
+
+    /// Handles a target whose zones allow no decision. Its status stays, with one exception: if
+    /// every zone has a permanent gap, the target becomes `unknown` with that cause.
+    fn handle_undecided(&mut self, cx: &mut Context<'_>, slot: Slot, zones: &[ZoneState<'_>]) {
+        // The wait for a zone's data may expire, so evaluate the target again in a second.
+        if zones.iter().any(|zone| zone.data == Data::Awaited) {
+            self.overalls.due_next_second.insert(slot);
+        }
+        if let Some(cause) = self.permanent_cause_in_all_zones(cx, slot) {
+            self.declare_permanent_gap(cx, slot, cause);
+        }
+    }
+
+    /// Replaces the `current` overall status with one that has this `state`, reason and detail, if they
+    /// differ.
+    fn write_overall_status(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        current: Status,
+        state: State,
+        why: Why,
+    ) {
+        let Why { reason, detail } = why;
+
+        // A *transition* is a change of state. A new reason for `unknown` is one too, because it
+        // may begin or end an outage: `unknown` is an outage only with the reason `Unconfirmed`.
+        let has_new_reason = reason != current.reason;
+        let is_transition = state != current.state || (state == State::Unknown && has_new_reason);
+        if is_transition {
+            return self.declare(cx, slot, state, reason, detail);
+        }
+
+        // Any other change only *amends* the status. That causes no event, and keeps the count of
+        // transitions, so that another node's concurrent transition takes precedence over it.
+        let detail = detail.map(Into::into);
+        if has_new_reason || detail != current.detail {
+            let amended = Status {
+                reason,
+                detail,
+                ..current
+            };
+            self.write_without_votes(cx, slot, amended);
+        }
+    }
+
+    /// If every zone has a permanent gap cause for the target, returns that of the last zone.
+    fn permanent_cause_in_all_zones(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+    ) -> Option<InconclusiveReason> {
+        let checks = self.overalls.zone_checks(slot).iter();
+        let causes = checks.map(|check| cx.row(*check).permanent_gap_cause());
+        causes.reduce(Option::and).flatten()
+    }
+
+    /// The overall state and reason that the `zones` call for, given the current `status`. Returns `None` if
+    /// the current status must stay as it is.
+    fn wanted_status(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        settings: Settings,
+        zones: &[ZoneState<'_>],
+        status: &Status,
+        warnings: &Warnings,
+    ) -> Option<(State, Reason)> {
+        let down_if = if Defect::DownIfIgnored.is_in(cx.defect) {
+            DownIf::Any
+        } else {
+            settings.down_if
+        };
+
+        match decided_state(down_if, zones) {
+            None => status_while_undecided(down_if, zones, status),
+            Some(State::Down)
+                if self.is_down_only_by_losing_healthy_zones(cx, slot, zones, status, warnings) =>
+            {
+                Some(UP)
+            }
+            Some(State::Down) => reason_of_outage(zones).map(|reason| (State::Down, reason)),
+            Some(_up) if self.is_recovery_doubtful(cx, slot, down_if, zones, status) => None,
+            Some(_up) => Some(UP),
+        }
+    }
+
+    /// Whether the zones say `down` only because the healthy zones of a partial outage were lost.
+    /// Nothing has got worse then, so the target stays up until a further zone goes down.
+    fn is_down_only_by_losing_healthy_zones(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        zones: &[ZoneState<'_>],
+        status: &Status,
+        warnings: &Warnings,
+    ) -> bool {
+        has_lost_zone(zones)
+            && status.state == State::Up
+            && self.is_partial_outage_unchanged(cx, slot, warnings)
+    }
+
+    /// Whether the zones with fresh data may say `up` although nothing has recovered: either the
+    /// failing zones are lost, or a previous owner has written `down` for a failure of which this
+    /// node has yet to learn.
+    fn is_recovery_doubtful(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        down_if: DownIf,
+        zones: &[ZoneState<'_>],
+        status: &Status,
+    ) -> bool {
+        let are_failing_zones_lost =
+            status.is_outage() && has_lost_zone(zones) && lost_zones_keep_outage(down_if, zones);
+        if are_failing_zones_lost {
+            return true;
+        }
+        status.state == State::Down
+            && self.may_zone_failure_be_in_transit(cx, slot, status.since, zones)
+    }
+
+    /// Whether a partial outage has been reported, and no further zone has gone down since.
+    fn is_partial_outage_unchanged(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        warnings: &Warnings,
+    ) -> bool {
+        let Some(reported_at) = partial_reported_at(warnings, cx.row(slot)) else {
+            return false;
+        };
+        !self.has_zone_entered(cx, slot, State::Down, reported_at)
+    }
+
+    /// Whether the failure in a zone that caused an overall `down` or a warning at `reported_at`
+    /// may not have reached this node yet.
+    ///
+    /// The two are separate writes, and the overall one can arrive first. A new owner would then
+    /// see every zone up, and announce a recovery that has not happened.
+    pub(super) fn may_zone_failure_be_in_transit(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        reported_at: Wall,
+        zones: &[ZoneState<'_>],
+    ) -> bool {
+        // The failure can still arrive if the report is recent, or if some zone's data is behind.
+        let is_recent = cx.wall().0.abs_diff(reported_at.0) < REPLICATION_LAG_MILLIS;
+        let can_still_arrive = is_recent || zones.iter().any(|zone| zone.data != Data::Fresh);
+        let all_appear_up = zones.iter().all(|zone| zone.state == State::Up);
+
+        // If a zone has recovered since about then, the failure has arrived and is already over.
+        let shortly_before_report = Wall(reported_at.0 - EARLY_RECOVERY_MILLIS);
+        let has_recovered = || self.has_zone_entered(cx, slot, State::Up, shortly_before_report);
+
+        can_still_arrive && all_appear_up && !has_recovered()
+    }
+
+    /// Whether the target has entered `state` in some zone at or after `since`.
+    fn has_zone_entered(&self, cx: &Context<'_>, slot: Slot, state: State, since: Wall) -> bool {
+        let checks = self.overalls.zone_checks(slot).iter();
+        let mut checks = checks.map(|check| cx.row(*check));
+        checks.any(|check| check.state() == state && check.since() >= since)
+    }
+}
+
+/// The reason for an overall `down`; `None` if no zone sees the target down. A reason such as a
+/// refused connection says more than the lack of any response, and is preferred.
+fn reason_of_outage(zones: &[ZoneState<'_>]) -> Option<Reason> {
+    let failing_zones = zones.iter().filter(|zone| zone.sees_now(State::Down));
+    let reasons = failing_zones.map(|zone| zone.reason);
+    // `false` sorts before `true`.
+    reasons.min_by_key(|reason| reason.is_silent())
+}
+
+/// The state and reason that a target should have while its zones allow no decision; `None` to keep
+/// the present `status`. The only possible change is that an unconfirmed outage begins or ends.
+fn status_while_undecided(
+    down_if: DownIf,
+    zones: &[ZoneState<'_>],
+    status: &Status,
+) -> Option<(State, Reason)> {
+    let is_up_somewhere = zones.iter().any(|zone| zone.saw_recently(State::Up));
+    let is_unconfirmed_somewhere = zones.iter().any(ZoneState::is_unconfirmed);
+
+    if is_up_somewhere {
+        // Some zone sees the target up. That ends an unconfirmed outage, unless another zone still
+        // has one, or the zones with fresh data add up to `down`.
+        let are_fresh_zones_down = state_by_fresh_zones(down_if, zones) == Some(State::Down);
+        let have_zones_cleared = !is_unconfirmed_somewhere && !are_fresh_zones_down;
+        let ends_outage = status.is_unconfirmed() && have_zones_cleared;
+        ends_outage.then_some(UP)
+    } else {
+        // No zone sees the target up, so an unconfirmed outage in any zone counts for all.
+        let begins_outage = is_unconfirmed_somewhere && !status.is_outage();
+        begins_outage.then_some((State::Unknown, Reason::Unconfirmed))
+    }
+}
+
+/// The trace id of the check that has caused a status, if its detail has one.
+pub(super) fn trace_id_of(status: &Status) -> Option<u128> {
+    Detail::trace_id(status.detail.as_ref()?.for_node())
+}
