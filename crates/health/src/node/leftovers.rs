@@ -76,21 +76,28 @@ impl Leftovers {
     }
 }
 
-/// Updates since when each node in `gone_since_by_node` has been gone, and removes and returns
-/// those whose entries have expired.
+/// Removes and returns the nodes that have been gone for as long as `expiry` requires.
+///
+/// A node's absence counts from the first call that finds it gone, and is forgotten if it returns.
 fn take_expired<K: Ord>(
     gone_since_by_node: &mut BTreeMap<K, Option<Time>>,
     now: Time,
     expiry: Expiry,
     is_gone: impl Fn(&K) -> bool,
 ) -> Vec<K> {
-    let expired = gone_since_by_node.extract_if(.., |node, gone_since| {
+    for (node, gone_since) in gone_since_by_node.iter_mut() {
         if !is_gone(node) {
             *gone_since = None;
-            return false;
+        } else if gone_since.is_none() {
+            *gone_since = Some(now);
         }
-        let gone_for = now.since(*gone_since.get_or_insert(now));
-        matches!(expiry, Expiry::After(limit) if gone_for >= limit)
+    }
+
+    let Expiry::After(limit) = expiry else {
+        return Vec::new();
+    };
+    let expired = gone_since_by_node.extract_if(.., |_, gone_since| {
+        gone_since.is_some_and(|since| now.since(since) >= limit)
     });
     expired.map(|(node, _)| node).collect()
 }

@@ -99,12 +99,11 @@ impl Orphans {
         }
     }
 
-    /// Deletes and returns the statuses of the targets that are undefined after a config file has
-    /// been applied. Call this only on a node that never had peers, where none can send a
-    /// definition later. For the first file, call it before ending the boot.
+    /// Deletes and returns the statuses of targets that were removed from the config file while
+    /// the node was stopped. This happens once per start, for the first file with a `targets` key.
     ///
-    /// The deletion happens once per start, for the first file with a `targets` key. Until then,
-    /// the statuses are only counted.
+    /// Call it after applying a file, and for the first file before ending the boot. The node must
+    /// never have had peers, because a peer could still send a definition.
     pub(crate) fn delete_statuses_not_in_file(
         &mut self,
         cx: &mut Context<'_>,
@@ -116,23 +115,28 @@ impl Orphans {
 
         let names = self.undefined_names(cx);
         if !has_targets_key {
-            // The file may have been truncated by accident, so keep all statuses. While this count
-            // is above 0, `awaits_file_with_targets` stays true, so the next file is examined too.
+            // The file may have been truncated by accident, so let the next file decide. A count
+            // above 0 keeps `awaits_file_with_targets` true.
             self.statuses_awaiting_file = names.len();
             return Vec::new();
         }
 
-        // This ends the wait for a file, so later files delete nothing here.
         self.statuses_awaiting_file = 0;
         let mut deleted = Vec::new();
         for name in names {
-            // A status that this boot has migrated from an older release may not be on disk yet,
-            // and the store does not show it until then.
-            let status = stored_status(cx, &name).or_else(|| self.migrated.remove(&name));
-            cx.cluster.write(cx.now, status_key(&name), None);
-            deleted.extend(status.map(|status| (name, status)));
+            if let Some(status) = self.take_status(cx, &name) {
+                deleted.push((name, status));
+            }
         }
         deleted
+    }
+
+    /// Deletes a target's status from the store, and returns it.
+    fn take_status(&mut self, cx: &mut Context<'_>, name: &Arc<str>) -> Option<Status> {
+        // The store does not show a status from an older release until its migration is on disk.
+        let status = stored_status(cx, name).or_else(|| self.migrated.remove(name));
+        cx.cluster.write(cx.now, status_key(name), None);
+        status
     }
 
     /// Deletes statuses that have had no definition for [`ORPHAN_TTL`]. Returns them, each with the

@@ -177,9 +177,8 @@ impl Recorder {
         self.is_urgent = true;
     }
 
-    /// Records a check's time, result and latency, with the target's state. Only the owner's
-    /// results count towards uptime, so any other node only notes that it does not own the target.
-    /// `is_maintained` returns whether a target is in a maintenance window.
+    /// Records a check in the uptime history. Only the owner's results count. `is_maintained`
+    /// returns whether a target is in a maintenance window.
     pub fn check(
         &mut self,
         node: &Node,
@@ -188,31 +187,31 @@ impl Recorder {
         is_maintained: impl Fn(&Row) -> bool,
     ) {
         if !node.owns(slot) {
-            return self.notes.push(Note::Left(slot));
+            self.notes.push(Note::Left(slot));
+            return;
         }
 
         self.note_takeover_if_missing(node, slot, at, &is_maintained);
-
         let Some(row) = row_in_view(node, slot) else {
             return;
         };
 
-        // After a maintenance window, the view may still show the old outage. That time is excused
-        // until the checks either show the target as up, or confirm the outage with a failure.
-        let hold = Hold::after_result(result, node, slot);
-        let state = if hold == Hold::Recovered {
-            State::Up
-        } else {
-            state_for_uptime(row.state(), row.is_outage())
+        // A shop that was down during maintenance until 10:00 may still be shown as down at 10:01.
+        // That counts as downtime only once a new failure confirms it.
+        let shown_state = state_for_uptime(row.state(), row.is_outage());
+        let (state, is_outage_unconfirmed) = match Hold::after_result(result, node, slot) {
+            Hold::None => (shown_state, false),
+            Hold::Recovered => (State::Up, false),
+            Hold::AwaitsFailure => (shown_state, true),
         };
+
         let is_excused =
-            hold == Hold::AwaitsFailure || is_maintained(row) || row.awaits_first_heartbeat();
+            is_outage_unconfirmed || is_maintained(row) || row.awaits_first_heartbeat();
         let is_conclusive = matches!(result, CheckResult::Passed | CheckResult::Failed(_));
-        let latency_if_passed = (result == CheckResult::Passed).then_some(took);
         let seen = Seen {
             at,
             state,
-            passed: latency_if_passed,
+            passed: (result == CheckResult::Passed).then_some(took),
             counts: is_conclusive && !is_excused,
             is_excused,
         };
@@ -265,9 +264,9 @@ impl Recorder {
         }
     }
 
-    /// Tells the history that this node has gained or lost a target, unless the notes already show
-    /// that. If this node is the owner, also notes that it resumes the target's checks: after a
-    /// takeover in a cluster, or after a restart on a standalone node.
+    /// Tells the history that this node has gained or lost a target, so that only the owner counts
+    /// the target's uptime. An owner also notes that it resumes the checks, after a takeover or
+    /// after the restart of a standalone node.
     fn note_ownership_change(
         &mut self,
         node: &Node,
@@ -280,28 +279,22 @@ impl Recorder {
         };
         let is_owner = node.owns(slot);
 
-        // Only a node in a cluster gains and loses targets, and has an entry for each.
-        let noted_in_cluster = self.noted_ownership.get_mut(&slot);
-        let is_already_noted = noted_in_cluster
-            .as_ref()
-            .is_some_and(|noted| noted.is_owner == is_owner);
-        if is_already_noted {
-            return;
-        }
-
-        if let Some(noted) = noted_in_cluster {
+        // A standalone node has no entry, because it never gains or loses a target.
+        if let Some(noted) = self.noted_ownership.get_mut(&slot) {
+            if noted.is_owner == is_owner {
+                return;
+            }
             noted.is_owner = is_owner;
-            let starts_counting = is_owner && !is_maintained_or_held(node, row, is_maintained);
-            let note = if starts_counting {
+
+            let counts_uptime = is_owner && !is_maintained_or_held(node, row, is_maintained);
+            self.notes.push(if counts_uptime {
                 // A new owner has no result yet, so it trusts the state that the previous one left.
                 let inherited_state = state_for_uptime(row.state(), row.is_outage());
                 Note::Trusted(slot, at, inherited_state, noted.trusted_for)
             } else {
-                // Count nothing: this node has lost the target, or has gained it while its time is
-                // excused. `Left` stops the counting in both cases.
+                // `Left` only stops the counting, so it also suits a target in maintenance.
                 Note::Left(slot)
-            };
-            self.notes.push(note);
+            });
         }
 
         if is_owner && was_being_checked(row) {

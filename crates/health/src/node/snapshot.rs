@@ -128,11 +128,9 @@ impl Snapshot {
         let cluster = &*cx.cluster;
         let freshness = &mut *cx.freshness;
 
-        // Normally only the watermarks that have arrived since the last call are merged into the
-        // cache. After a change of members, rebuild their list, and fill the cache again from all
-        // watermarks that this node holds.
         let mut updates = Vec::new();
-        if std::mem::take(&mut self.are_members_old) {
+        let have_members_changed = std::mem::take(&mut self.are_members_old);
+        if have_members_changed {
             self.members = cluster
                 .member_views(|id| config.is_file_in_effect(id))
                 .into();
@@ -146,24 +144,36 @@ impl Snapshot {
         for ((owner, interval, basis), update) in updates {
             // A view identifies an owner by the index of its name, and not by its node ID.
             let name = cluster.members().name_of(owner);
-            let key = (freshness.assignments.index_of_name(&name), interval, basis);
+            let name_index = freshness.assignments.index_of_name(&name);
             let watermark = AcceptedWatermark {
                 at: update.at,
                 epoch: update.epoch,
                 except: update.except,
             };
+            self.cache_watermark(name_index, interval, basis, owner, watermark);
+        }
+    }
 
-            // Two node IDs may share a name, as when a node has returned with a new ID. Keep the
-            // watermark with the later time then. From the same ID, always take the update: one
-            // node's watermarks arrive in order, even if network delays make a later one look
-            // older.
-            let replaces_cached = match self.watermarks.get(&key) {
-                Some((cached_owner, cached)) => *cached_owner == owner || cached.at <= watermark.at,
-                None => true,
-            };
-            if replaces_cached {
-                self.watermarks.insert(key, (owner, watermark));
-            }
+    /// Caches a watermark, unless another node ID with the same name has sent a later one. That can
+    /// happen when a node returns with a new ID.
+    ///
+    /// The watermarks of one ID arrive in order, so each replaces the previous one, even if network
+    /// delays make it look older.
+    fn cache_watermark(
+        &mut self,
+        name_index: u16,
+        interval: Duration,
+        basis: Basis,
+        owner: NodeId,
+        watermark: AcceptedWatermark,
+    ) {
+        let key = (name_index, interval, basis);
+        let previous = self.watermarks.get(&key);
+        let is_outdated = previous.is_some_and(|(cached_owner, cached)| {
+            *cached_owner != owner && cached.at > watermark.at
+        });
+        if !is_outdated {
+            self.watermarks.insert(key, (owner, watermark));
         }
     }
 

@@ -62,32 +62,37 @@ impl Node {
         self.set_or_remove_definition(name, source, None);
     }
 
-    /// Sets the definition that the config file or the API has for a target name, or removes it if
-    /// `definition` is `None`. Then adds, changes or removes the target, according to the definition that is
-    /// now in effect.
+    /// Sets the definition that `source` has for a target, or removes it if `definition` is `None`.
+    ///
+    /// Both the config file and the API can define a name. The target follows the definition that
+    /// takes precedence, the *winner*, and is removed if there is none.
     pub(super) fn set_or_remove_definition(
         &mut self,
         name: &Arc<str>,
         source: Source,
         definition: Option<Arc<Definition>>,
     ) {
-        // A winner of `None` means that there is no target.
         let (slot, old_winner, new_winner) = self.shared.targets.define(name, source, definition);
-        if old_winner.is_none() && new_winner.is_none() {
-            return;
+        match (&old_winner, &new_winner) {
+            (None, None) => {}
+            // A new title need not disturb the checks.
+            (Some(old), Some(new)) if new.is_retitled(old) => self.retitle(slot, new),
+            _ => self.change_target(slot, name, old_winner, new_winner),
         }
-        // If only the title that users see has changed, the checks need not be disturbed.
-        if let (Some(old), Some(new)) = (&old_winner, &new_winner)
-            && new.is_retitled(old)
-        {
-            return self.retitle(slot, new);
-        }
+    }
 
-        // Decide who cleans up before the change alters the ownership. Normally that is the owner.
-        // For a job, the first standby does it too, in case the owner has just died. Otherwise a
-        // new job of the same name would inherit the old one's heartbeats.
-        let is_job = self.heartbeats.is_push(slot);
-        let is_standby_of_job = is_job && self.is_first_standby(slot);
+    /// Adds, changes or removes a target, and cleans up the store entries that it no longer needs.
+    fn change_target(
+        &mut self,
+        slot: Slot,
+        name: &Arc<str>,
+        old_winner: Option<Winner>,
+        new_winner: Option<Winner>,
+    ) {
+        // Decide who cleans up before the ownership changes. Normally that is the owner. A job's
+        // first standby does it too, in case the owner has just died. Otherwise, a new job of the
+        // same name would inherit the old heartbeats.
+        let is_standby_of_job = self.heartbeats.is_push(slot) && self.is_first_standby(slot);
         let is_responsible_for_cleanup = is_standby_of_job || self.owns(slot);
 
         let old_definition = old_winner.as_ref().map(|winner| &*winner.definition);
@@ -125,9 +130,8 @@ impl Node {
         }
     }
 
-    /// Prepares a target's row for a change of its definition from `old` to `new`: lifts any mask,
-    /// and applies a change of the zones that check the target (`from`). `old` is `None` for a new
-    /// target, and `new` is `None` for one that is being removed.
+    /// Prepares a target's row for a new definition, which may name other zones to check it from.
+    /// `old` is `None` for a new target, and `new` is `None` for one that is being removed.
     fn prepare_row_for_change(
         &mut self,
         slot: Slot,
@@ -135,27 +139,27 @@ impl Node {
         old: Option<&Definition>,
         new: Option<&Definition>,
     ) {
-        let old_locations = old.and_then(|definition| definition.from.as_ref());
-        let new_locations = new.and_then(|definition| definition.from.as_ref());
-        if old_locations == new_locations {
-            return self.unmask(slot);
-        }
+        let old_from = old.and_then(|definition| definition.from.as_ref());
+        let new_from = new.and_then(|definition| definition.from.as_ref());
+        let have_zones_changed = old_from != new_from;
 
-        // Tell `incidents` that only the new zones now decide when an open outage ends.
+        // Only the new zones now decide when an open outage ends.
         let is_redefined = old.is_some() && new.is_some();
-        if is_redefined {
+        if have_zones_changed && is_redefined {
             self.incidents.relocate(slot, name);
         }
+
+        // Restore the real row, if the target is shown as `unknown` because its zones have no node.
         self.unmask(slot);
 
-        // Move the target to its new zones in the index of zones.
-        let members = self.shared.cluster.members();
-        let targets = &mut self.shared.targets;
-        let new_zones = targets.relocate(members, slot, old_locations, new_locations);
-
-        // A target that is being removed needs no owner.
-        if new.is_some() {
-            self.restrict_owners_to(slot, new_zones);
+        if have_zones_changed {
+            let members = self.shared.cluster.members();
+            let targets = &mut self.shared.targets;
+            let new_zones = targets.relocate(members, slot, old_from, new_from);
+            // A target that is being removed needs no owner.
+            if new.is_some() {
+                self.restrict_owners_to(slot, new_zones);
+            }
         }
     }
 

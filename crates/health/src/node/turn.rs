@@ -184,13 +184,11 @@ impl Node {
 
     /// Updates the holds and the incidents, and executes what the alerts request.
     fn advance_alerts(&mut self, is_tick: bool, is_housekeeping_due: bool) {
-        // Normally the updates below are cheap, and follow every input. But if `incidents` has a
-        // backlog, each update works through a slice of it. On a node that is short of CPU time,
-        // every check result and packet would have to wait for that. So both updates are then left
-        // to a tick or the housekeeping, except in a shutdown, where no tick follows.
-        let may_run_slice = is_tick || is_housekeeping_due || self.scheduler.is_stopping();
-        let must_defer = !may_run_slice && self.incidents.is_slice_due(self.shared.now);
-        if !must_defer {
+        // With a backlog, the updates are slow, and would delay every check result and packet. They
+        // then wait for a tick or the housekeeping, except in a shutdown, where no tick follows.
+        let may_do_slow_work = is_tick || is_housekeeping_due || self.scheduler.is_stopping();
+        let has_backlog = || self.incidents.is_slice_due(self.shared.now);
+        if may_do_slow_work || !has_backlog() {
             self.update_holds(is_housekeeping_due);
             self.update_incidents();
         }
@@ -308,25 +306,28 @@ impl Node {
         }
     }
 
-    /// Lets the `incidents` component process what the current input has changed, if it has any work.
+    /// Opens and ends the incidents that the current input affects, and sends the due alerts.
     fn update_incidents(&mut self) {
         if !self.incidents.is_due(self.shared.now) {
             return;
         }
 
-        // A change of members affects the incidents of nodes, and which nodes send the notifications.
         let have_members_changed = self.incidents.take_member_change();
         if have_members_changed && !self.shared.members().is_sole {
             self.update_absences();
             self.with_incidents(Incidents::update_senders);
         }
         self.examine_targets_and_send_alerts();
+        self.retry_alerts_blocked_by_holds();
+    }
 
-        // No alert is sent while the holds have targets left to examine, and the call above gives
-        // them another whenever a gap opens or closes. If that happened in every turn, no alert
-        // would ever be sent. So let the holds catch up now, and try once more.
-        let are_alerts_blocked_by_holds = self.incidents.awaits_holds();
-        if are_alerts_blocked_by_holds {
+    /// Sends the alerts that were blocked only because the holds were not up to date.
+    ///
+    /// A *hold* makes an alert wait for a new failure, so no alert is sent while an update of the
+    /// holds is queued. One is queued whenever a *gap*, a time in which no node can check a target,
+    /// begins or ends. If that happened in every turn, only this retry would send any alerts.
+    fn retry_alerts_blocked_by_holds(&mut self) {
+        if self.incidents.awaits_holds() {
             let reviews_all_holds = false;
             self.update_holds(reviews_all_holds);
             self.examine_targets_and_send_alerts();

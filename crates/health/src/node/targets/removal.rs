@@ -74,10 +74,8 @@ impl Node {
         }
     }
 
-    /// Deletes the stored status of a removed target, and ends any outage of it in the journal, if
-    /// this node's `role` was to own the target or to hand it over. The first standby of a job does
-    /// so too, in case the owner has just died: a new job of the same name must not inherit the
-    /// status. Any other node starts a timer, in case nobody deletes it.
+    /// Cleans up the stored status of a removed target. Its owner deletes the status and ends any
+    /// outage in the journal. Other nodes start a timer, in case the owner never does.
     fn delete_status_or_leave_to_owner(
         &mut self,
         name: &Arc<str>,
@@ -85,8 +83,10 @@ impl Node {
         role: Role,
         is_standby_of_job: bool,
     ) {
-        let deletes_status = is_standby_of_job || matches!(role, Role::Owner | Role::HandingOver);
-        if deletes_status {
+        let was_owner = matches!(role, Role::Owner | Role::HandingOver);
+        // A job's first standby does not wait either. If the owner has just died, a new job of the
+        // same name could otherwise inherit the status.
+        if was_owner || is_standby_of_job {
             let cx = &mut self.shared.context();
             self.journal.target_deleted(cx, name, status, cx.now);
             orphans::delete_status(cx, name);

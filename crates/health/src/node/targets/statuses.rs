@@ -102,8 +102,10 @@ impl Node {
         }
     }
 
-    /// Emits the new transitions of the stored status `entry` as events, and points the target's
-    /// row at `status_bytes`, the store's buffer and offset of that entry.
+    /// Shows a newly stored status in the target's row, and emits its new transitions as events.
+    ///
+    /// A row does not copy its status, but shares the store's buffer. `status_bytes` is that buffer
+    /// and the offset of `entry` in it.
     fn emit_events_and_update_row(
         &mut self,
         slot: Slot,
@@ -114,18 +116,15 @@ impl Node {
     ) {
         let row = self.row(slot).clone();
         if has_new_status_or_votes {
-            let previous_transition = row.transition();
+            let last_emitted = row.transition();
             self.with_events(|events, _| {
-                events.emit_transitions(name, entry, |transition| {
-                    transition.number > previous_transition
-                })
+                events.emit_transitions(name, entry, |transition| transition.number > last_emitted)
             });
         }
 
-        // Update the row also if the store has rewritten an equal status into a new allocation.
-        // Switching the row to the new allocation frees the old one.
         let (buffer, _offset) = &status_bytes;
-        if has_new_status_or_votes || !row.shares_entry(buffer) {
+        let keeps_old_buffer_alive = !row.shares_entry(buffer);
+        if has_new_status_or_votes || keeps_old_buffer_alive {
             self.put_row(row.with_entry(status_bytes, entry.status.state));
         }
     }
@@ -192,8 +191,8 @@ impl Node {
         schedule::update_checksum(&mut self.shared.context(), slot, owned);
     }
 
-    /// If an operator's pauses have changed, pauses or resumes the affected targets, and adds the pauses to
-    /// the next view.
+    /// If an operator's pauses have changed, pauses or resumes the affected targets, and adds the
+    /// pauses to the next view.
     pub(in crate::node) fn apply_pauses(&mut self) {
         if !self.pauses.is_due() {
             return;
@@ -201,24 +200,27 @@ impl Node {
 
         let zone_checks = |slot| self.verdicts.overalls().zone_checks(slot);
         for slot in self.pauses.take_affected(&self.shared.targets, zone_checks) {
-            if self.pauses.is_applied(self.row(slot)) {
-                continue;
+            if !self.pauses.is_applied(self.row(slot)) {
+                self.pause_or_resume(slot);
             }
-
-            // `redefine` applies the pauses to a row and its schedule, so call it with the
-            // unchanged definition.
-            self.unmask(slot);
-            let row = self.row(slot);
-            let winner = Winner {
-                definition: row.definition(),
-                source: row.source,
-                shadowed: row.shadowed(),
-            };
-            self.redefine(slot, &winner.clone(), winner);
-            self.update_mask(slot);
         }
 
         self.shared.staging.open.pauses = Some(Arc::clone(self.pauses.pauses()));
+    }
+
+    /// Pauses or resumes a target by replacing its definition with itself. This works because
+    /// [`Self::redefine`] applies the current pauses.
+    fn pause_or_resume(&mut self, slot: Slot) {
+        // Change the real row, not the `unknown` one shown while its zones have no live node.
+        self.unmask(slot);
+        let row = self.row(slot);
+        let unchanged = Winner {
+            definition: row.definition(),
+            source: row.source,
+            shadowed: row.shadowed(),
+        };
+        self.redefine(slot, &unchanged.clone(), unchanged);
+        self.update_mask(slot);
     }
 
     /// Makes a target's status agree with whether it is paused: writes the state `paused` for a

@@ -37,24 +37,20 @@ impl Node {
             .own_target(self.shared.now, ownership::Input::Restricted(slot, zones));
     }
 
-    /// Makes a target's per-zone checks agree with its definition. A target with `from.each` has one for each
-    /// zone, which is a hidden target of its own. Any other target, or a removed one, has none.
+    /// Creates and removes a target's per-zone checks to match its definition.
+    ///
+    /// A target with `from.each` has one hidden check for each zone. Any other target, or a removed
+    /// one, has none.
     pub(super) fn define_zone_checks(&mut self, slot: Slot) {
-        // Define the checks that the target needs now, and tell `verdicts` about them. Each of its
-        // previous checks counts as obsolete unless it is among them.
-        let mut obsolete_checks = self.verdicts.overalls().zone_checks(slot).to_vec();
-        let definition_and_checks = match self.latest_row(slot) {
-            Some(row) if row.is_overall() => {
-                let definition = row.definition();
-                let checks = self.define_check_per_zone(&definition, row.source);
-                obsolete_checks.retain(|check| !checks.contains(check));
-                Some((definition, checks))
-            }
-            _ => None,
-        };
-        self.verdicts.define_overall(slot, definition_and_checks);
+        let old_checks = self.verdicts.overalls().zone_checks(slot).to_vec();
+        let needed = self.define_needed_zone_checks(slot);
 
-        // Remove the obsolete checks, such as that of a zone that the target no longer lists.
+        let mut obsolete_checks = old_checks;
+        if let Some((_definition, needed_checks)) = &needed {
+            obsolete_checks.retain(|check| !needed_checks.contains(check));
+        }
+
+        self.verdicts.define_overall(slot, needed);
         for check in obsolete_checks {
             let row = self.row(check);
             self.remove_definition(&row.shared_name(), row.source);
@@ -64,6 +60,15 @@ impl Node {
         if self.shared.targets.is_live(slot) {
             self.update_mask(slot);
         }
+    }
+
+    /// Defines a check for each of a target's zones, and returns them with its definition. Returns
+    /// `None` if the target is removed or is not checked per zone.
+    fn define_needed_zone_checks(&mut self, slot: Slot) -> Option<(Arc<Definition>, Box<[Slot]>)> {
+        let row = self.latest_row(slot).filter(|row| row.is_overall())?;
+        let definition = row.definition();
+        let checks = self.define_check_per_zone(&definition, row.source);
+        Some((definition, checks))
     }
 
     /// Defines a check for each zone that `definition` names, or else for every zone. Returns their slots.
@@ -121,9 +126,16 @@ impl Node {
         }
     }
 
-    /// Adapts as many targets to a change of the cluster's zones as this turn's slice allows.
+    /// Adapts the targets to a change of the cluster's zones. Stops when this turn's work budget
+    /// (`slice`) is used up, and continues at the next call.
     fn continue_zone_review(&mut self) {
-        // A target that is checked from all zones gains or loses per-zone checks.
+        self.update_targets_checked_from_all_zones();
+        self.update_targets_limited_to_zones();
+        self.apply_cluster_effects();
+    }
+
+    /// Gives each target with `each: all` one check for every zone that now exists.
+    fn update_targets_checked_from_all_zones(&mut self) {
         while let Some(slot) = self
             .shared
             .targets
@@ -133,33 +145,37 @@ impl Node {
             self.restrict_owners_to(slot, Some(all_zones));
             self.define_zone_checks(slot);
         }
+    }
 
-        // The zones of a restricted target may have lost their last live node, or regained one.
+    /// Shows a target as `unknown` if its zones have lost their last live node, and shows its real
+    /// state again if they have regained one.
+    fn update_targets_limited_to_zones(&mut self) {
         while let Some(slot) = self.shared.targets.next_to_mask(&mut self.shared.cluster) {
             self.update_mask(slot);
         }
-        self.apply_cluster_effects();
     }
 
-    /// Shows a target as `unknown` if none of its zones has a live node, and restores its real row otherwise.
-    /// This *mask* replaces only the local row, not the stored status.
+    /// Shows a target as `unknown` while none of its zones has a live node, and restores its real
+    /// row afterwards. This *mask* replaces only the local row, not the stored status.
     pub(in crate::node) fn update_mask(&mut self, slot: Slot) {
-        let defect = self.shared.defect;
-        let lost_zones = match self
-            .shared
-            .targets
-            .lost_zones_of(&self.shared.cluster, slot)
-        {
-            Some(zones) if !Defect::UncheckedKeepsState.is_in(defect) => zones,
-            _ => return self.unmask(slot),
-        };
+        if Defect::UncheckedKeepsState.is_in(self.shared.defect) {
+            return self.unmask(slot);
+        }
 
-        // There is no new row if the target is masked already.
+        let shared = &self.shared;
+        match shared.targets.lost_zones_of(&shared.cluster, slot) {
+            Some(lost_zones) => self.mask(slot, &lost_zones),
+            None => self.unmask(slot),
+        }
+    }
+
+    /// Shows a target as `unknown` because of `lost_zones`. Does nothing if it is already masked.
+    fn mask(&mut self, slot: Slot, lost_zones: &Zones) {
         let wall = self.shared.context().wall();
-        let Some(masked_row) = self.shared.targets.mask(slot, &lost_zones, wall) else {
+        let Some(masked_row) = self.shared.targets.mask(slot, lost_zones, wall) else {
             return;
         };
-        if Defect::MaskIsStored.is_in(defect) {
+        if Defect::MaskIsStored.is_in(self.shared.defect) {
             self.store_mask(slot, &masked_row);
         }
         self.put_row_and_refresh_checksum(masked_row);
