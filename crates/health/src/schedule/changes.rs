@@ -185,15 +185,12 @@ impl Scheduler {
         }
     }
 
-    /// Stops the owner's existing watermarks from covering a target, unless the owner's present
-    /// process wrote the target's new status. Returns whether it has excluded the target. In either
-    /// case, it updates the owner's checksum.
+    /// Keeps a target's new status from looking fresh if its owner may not know that status.
+    /// Returns whether the owner's existing watermarks have stopped covering the target.
     ///
-    /// If another node wrote the status, or the owner did before a restart, the owner may not know
-    /// it. The owner's earlier checks then do not prove that it is fresh.
-    ///
-    /// `origin` identifies the process that wrote the status, and differs after each restart of a
-    /// node.
+    /// For example, node B writes `down` for a shop that node A owns. A's earlier checks do not
+    /// confirm that status. The same applies if A wrote it before a restart, which `origin`, the
+    /// ID of the writing process, reveals. The owner's checksum is updated in every case.
     pub(crate) fn exclude_from_watermarks(
         &mut self,
         cx: &mut Context<'_>,
@@ -202,31 +199,28 @@ impl Scheduler {
         origin: Origin,
     ) -> bool {
         let mut owned = cx.owned(slot);
-
-        // The checksum includes a status only if a node other than the owner wrote it. There is a
-        // new epoch if the checksum changes.
-        let new_epoch = update_checksum(cx, slot, owned);
-
         let [owner_index, ..] = owned.owner_and_standbys;
+        let new_epoch = update_checksum(cx, slot, owned);
         let writer = Writer::of(cx, entry, origin, owner_index);
-        let owner_knows_status = writer == Writer::Owner;
-        if owner_knows_status || Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
+
+        if Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
+            return false;
+        }
+        if writer == Writer::Owner {
             return false;
         }
 
-        // A status from another node changes the checksum. Raise the target's epoch, so that
-        // watermarks with the old checksum no longer cover it.
+        // A status from another node changes the checksum. The new epoch keeps watermarks with the
+        // old checksum from covering the target.
         if let Some(epoch) = new_epoch {
             owned.epoch = epoch;
         }
 
-        // A status that the owner wrote before its restart is not part of the checksum. Record the
-        // present time instead, so that only a later watermark can make the status look fresh.
+        // The owner's own status is not part of the checksum, so require a later watermark instead.
         if writer == Writer::OwnerBeforeRestart {
             owned.mark_rewritten(cx.now);
         }
 
-        // `owned` is a copy, which this effect stores.
         self.effects.push_back(Effect::Owners(slot, owned));
         true
     }

@@ -134,9 +134,7 @@ impl Scheduler {
         }
     }
 
-    /// Prepares the calls of [`Self::next_check`] for one input. Applies the input's changes to the
-    /// schedule, decides whether a group of due checks starts now, and clears the backlog that a
-    /// stall of this process has left in the queues.
+    /// Brings the schedule up to date. Call it once per input, before [`Self::next_check`].
     pub(crate) fn prepare(&mut self, now: Time, clock: &NodeClock, checks: &mut ActiveChecks) {
         if !self.removals.is_empty() || !self.additions.is_empty() {
             self.update_schedule(clock.node(now), checks);
@@ -148,15 +146,19 @@ impl Scheduler {
 
         // Due checks start in groups, which costs less CPU time than starting each on its own.
         self.is_group_due = self.next_group(clock).is_some_and(|at| at <= now);
+        self.skip_backlog_if_stalled(now, checks);
+    }
 
-        // The queues are drained only after a stall. Running that backlog would delay the checks
-        // that become due now, so it is skipped. A target with a long interval would then go
-        // unchecked for too long, so it gets an early check instead.
+    /// If this process has stalled, drops the queued checks, which would delay those due now. A
+    /// target with a long interval gets an early check instead.
+    fn skip_backlog_if_stalled(&mut self, now: Time, checks: &mut ActiveChecks) {
         for slot in self.pace.drain_after_stall(now) {
             let active = &mut checks[slot.index()];
             active.is_queued = false;
             active.is_in_due_queue = false;
-            if active.interval > SKIP_COSTS_MAX {
+
+            let is_interval_long = active.interval > SKIP_COSTS_MAX;
+            if is_interval_long {
                 self.check_soon(checks, slot);
             } else {
                 self.totals.skipped += 1;
@@ -330,18 +332,14 @@ impl Scheduler {
         true
     }
 
-    /// Queues a due check that the limits hold back. Skips it if the target's previous due check
-    /// still has an entry in the queue.
+    /// Queues a due check that cannot start yet. A target has at most one entry in the due queue.
     fn queue_due_check(&mut self, active: &mut ActiveCheck, slot: Slot, due: Time) {
-        // A queue entry starts a check only while `is_queued` is set. Cancelling clears the flag
-        // but leaves the entry, so setting the flag also revives a cancelled entry.
+        // Mark the check as wanted. This also revives an entry whose check was cancelled.
         active.is_queued = true;
 
-        // Only an entry in the due queue makes a new one needless. One in the early queue does not,
-        // because it has the lowest priority and may wait for a long time.
-        let has_due_queue_entry = active.is_in_due_queue;
-        if has_due_queue_entry {
-            // That one entry now stands for two due times, so one of them counts as skipped.
+        // An entry in the queue of early checks does not count here, because it may wait for long.
+        if active.is_in_due_queue {
+            // The existing entry now stands for two due times, so one of them counts as skipped.
             self.totals.skipped += 1;
             self.overload.count_skipped();
             return;
@@ -406,13 +404,11 @@ impl Scheduler {
         is_current
     }
 
-    /// Makes up for the check that became due while the target's previous check was running. Call
-    /// it when that check has ended. Returns the owed check if it can start now, and otherwise
-    /// queues or skips it.
+    /// Makes up for a check that was counted as skipped because the previous one was still running.
+    /// Call it when that one has ended. Returns the check if it can start now.
     ///
-    /// Without this step, a target whose timeout equals its interval would miss every second check
-    /// while it does not respond. An unresponsive target would also miss the scheduled check that
-    /// follows an early check.
+    /// Without this, an unresponsive target with an interval and a timeout of 10 seconds would be
+    /// checked only every 20 seconds.
     pub(crate) fn start_owed_check(
         &mut self,
         cx: &mut Context<'_>,
@@ -428,25 +424,28 @@ impl Scheduler {
 
         let row = cx.targets.rows().get(slot)?;
         let due = last_due_time(now, cx.clock, row, active.interval);
-
-        // If it is too late for a scheduled check, queue an early one instead, or leave it skipped.
         if self.is_too_late(now, due) {
-            // A previous check that began just before the owed one was due can stand in for it.
-            let can_previous_stand_in = due.since(active.last_start) < RECHECK;
-            // If the previous check started behind its own due time, do not add to the queues.
-            let is_overloaded = active.was_late;
-            if can_previous_stand_in || is_overloaded {
-                return None;
-            }
-            self.undo_skip();
-            self.check_soon(cx.active, slot);
+            self.queue_late_check_if_useful(cx.active, slot, due);
             return None;
         }
 
-        // It is still on time, so treat it like any check that has just become due.
         self.undo_skip();
         let is_admitted = self.admit(now, active, slot, due);
         is_admitted.then(|| self.start(now, active, verdicts, slot, due))
+    }
+
+    /// Queues an extra check in place of the one that was `due`. Does nothing if the previous
+    /// check began just before that time, or if it began late, which is a sign of overload.
+    fn queue_late_check_if_useful(&mut self, checks: &mut ActiveChecks, slot: Slot, due: Time) {
+        let active = &checks[slot.index()];
+        let can_previous_stand_in = due.since(active.last_start) < RECHECK;
+        let is_overloaded = active.was_late;
+        if can_previous_stand_in || is_overloaded {
+            return;
+        }
+
+        self.undo_skip();
+        self.check_soon(checks, slot);
     }
 
     /// Takes back the skip that [`Self::admit`] counted when a check became owed, because that

@@ -131,21 +131,23 @@ impl Lapse {
         Self { from, until: now }
     }
 
-    /// Decides whether this node must make up for the last due check of a target that it has just
-    /// taken over. If so, returns when that check was due. `streak_age` is the age of the last
-    /// streak that this node has received from the previous owner.
+    /// The due time of the check that this node must make up for after taking over a target, if
+    /// any. `streak_age` is the age of the last streak received from the previous owner.
     pub(super) fn missed_due_time(
         self,
         cx: &Context<'_>,
         slot: Slot,
         streak_age: Option<Duration>,
     ) -> Option<NodeTime> {
+        if Defect::NoCatchUp.is_in(cx.defect) {
+            return None;
+        }
+
         let row = cx.row(slot);
         let active = &cx.active[slot.index()];
-        // `was_checked` is false if the target's status is missing or may be outdated. Such a
-        // target gets an early check anyway.
+        // A target whose status is missing or may be outdated has `was_checked` unset.
         let will_be_checked_soon = active.is_queued || !active.was_checked;
-        if row.is_paused() || will_be_checked_soon || Defect::NoCatchUp.is_in(cx.defect) {
+        if row.is_paused() || will_be_checked_soon {
             return None;
         }
 
@@ -154,29 +156,39 @@ impl Lapse {
         let next_due = due_after(now, row, interval);
         let last_due = NodeTime(next_due.0.checked_sub(micros(interval))?);
 
-        // If the next check is about to start, an extra one would gain nothing.
-        let is_next_near = next_due.0 - now.0 <= micros(TICK);
-        // This node may have run the last due check itself, as a standby or before a handover. Adding
-        // `TRANSIT` (250 ms) tolerates small adjustments of the wall clock since that check.
-        let was_made_here = active
+        let is_next_about_to_start = next_due.0 - now.0 <= micros(TICK);
+        // A standby may have run the check itself. `TRANSIT` allows for small clock adjustments.
+        let was_run_here = active
             .last_started()
             .is_some_and(|started| started + TRANSIT >= cx.clock.time(last_due));
-        let was_due_after_lapse = last_due > self.until;
-        if is_next_near || was_made_here || was_due_after_lapse {
+        if is_next_about_to_start || was_run_here {
             return None;
         }
 
+        self.needs_making_up(cx, row, last_due, streak_age)
+            .then_some(last_due)
+    }
+
+    /// Whether this lapse may have cost the check that was due at `last_due`, or its result.
+    fn needs_making_up(
+        self,
+        cx: &Context<'_>,
+        row: &Row,
+        last_due: NodeTime,
+        streak_age: Option<Duration>,
+    ) -> bool {
+        let was_due_after_lapse = last_due > self.until;
+        if was_due_after_lapse {
+            return false;
+        }
         let was_due_in_lapse = last_due > self.from;
         if was_due_in_lapse {
-            return Some(last_due);
+            return true;
         }
 
-        // The check was due before the lapse began, so the previous owner has started it. If its
-        // result is lost and the interval is short, the next scheduled check replaces it soon
-        // enough.
-        let is_loss_costly = interval > DELAY_MAX;
-        (is_loss_costly && self.may_result_be_lost(cx, row, last_due, streak_age))
-            .then_some(last_due)
+        // The previous owner started the check. A lost result matters only if the next is far off.
+        let (interval, _timeout) = row.interval_and_timeout();
+        interval > DELAY_MAX && self.may_result_be_lost(cx, row, last_due, streak_age)
     }
 
     /// Whether the previous owner may have failed before it reported the result of a target's last

@@ -7,7 +7,7 @@
 //! left the queue. A probe for a peer's vote request also counts as skipped if it starts too late
 //! for the vote.
 
-use base::Time;
+use base::{Duration, Time};
 
 use crate::timing::OVERLOAD_WINDOW;
 
@@ -46,47 +46,91 @@ impl Overload {
         self.skipped += 1;
     }
 
-    /// Ends the current window if its time is over, and returns whether the node keeps up. `started` is the
-    /// total number of checks started so far. `limit` is the concurrency limit, if checks are waiting for it.
+    /// Ends the current window if its time is over, and returns whether the node keeps up.
+    ///
+    /// `started` is the total number of checks started so far. `limit` is the concurrency limit, if
+    /// checks are waiting for it.
     pub(super) fn review(&mut self, now: Time, started: u64, limit: Option<u32>) -> Load {
-        let (began, started_before) = *self.began.get_or_insert((now, started));
         self.limit_reached = self.limit_reached.or(limit);
-        if now.since(began) < OVERLOAD_WINDOW {
+        let Some(window) = self.end_window_if_over(now, started) else {
             return Load::Undecided;
+        };
+
+        self.count_window(&window);
+
+        if self.windows_in_a_row < WINDOWS {
+            Load::Undecided
+        } else if window.has_shortage() {
+            Load::Overloaded(window.describe_shortage())
+        } else {
+            Load::KeepsUp
+        }
+    }
+
+    /// If the current window is over, returns its counts and begins the next one.
+    fn end_window_if_over(&mut self, now: Time, started: u64) -> Option<Window> {
+        let (began, started_before) = *self.began.get_or_insert((now, started));
+        let length = now.since(began);
+        if length < OVERLOAD_WINDOW {
+            return None;
         }
 
-        // Take the counts of this window, and begin the next.
         self.began = Some((now, started));
-        let started_in_window = started - started_before;
-        let skipped = std::mem::take(&mut self.skipped);
-        let limit_reached = self.limit_reached.take();
-        let missing_percent = (skipped * 100).div_ceil(started_in_window.max(1));
-        let has_shortage = missing_percent >= TOLERATED_PERCENT;
+        Some(Window {
+            length,
+            started: started - started_before,
+            skipped: std::mem::take(&mut self.skipped),
+            limit_reached: self.limit_reached.take(),
+        })
+    }
 
-        // Report a result only once enough windows in a row agree.
+    /// Counts how many windows in a row have had the same result as `window`.
+    fn count_window(&mut self, window: &Window) {
+        let has_shortage = window.has_shortage();
         if has_shortage != self.had_shortage {
             self.had_shortage = has_shortage;
             self.windows_in_a_row = 0;
         }
         self.windows_in_a_row = self.windows_in_a_row.saturating_add(1);
-        if self.windows_in_a_row < WINDOWS {
-            return Load::Undecided;
-        }
-        if !has_shortage {
-            return Load::KeepsUp;
-        }
+    }
+}
 
-        let remedy = match limit_reached {
+/// The counts of a finished window.
+struct Window {
+    length: Duration,
+    started: u64,
+    skipped: u64,
+    /// The concurrency limit, if checks have waited for it.
+    limit_reached: Option<u32>,
+}
+
+impl Window {
+    /// How much more capacity the skipped checks would have needed.
+    fn missing_percent(&self) -> u64 {
+        (self.skipped * 100).div_ceil(self.started.max(1))
+    }
+
+    /// Whether enough checks were skipped to report it.
+    fn has_shortage(&self) -> bool {
+        self.missing_percent() >= TOLERATED_PERCENT
+    }
+
+    /// Tells the operator how large the shortage is, and what to do about it.
+    fn describe_shortage(&self) -> String {
+        let remedy = match self.limit_reached {
             Some(limit) => format!(
-                "it allows {limit} concurrent checks, so raise the file descriptor limit, shorten timeouts or add a node"
+                "it allows {limit} concurrent checks, so raise the file descriptor limit, \
+                 shorten timeouts or add a node"
             ),
             None => "give it more CPU time or add a node".to_owned(),
         };
-        Load::Overloaded(format!(
-            "it needs {missing_percent}% more capacity: {skipped} of {} checks in {} s were skipped; {remedy}",
-            started_in_window + skipped,
-            now.since(began).as_secs()
-        ))
+        format!(
+            "it needs {}% more capacity: {} of {} checks in {} s were skipped; {remedy}",
+            self.missing_percent(),
+            self.skipped,
+            self.started + self.skipped,
+            self.length.as_secs()
+        )
     }
 }
 

@@ -15,7 +15,6 @@
 //! A [`Dated`] is a time on this node's clock that may precede the start of the process. A *slot*
 //! is a target's index on this node.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use base::{Duration, Slot, Time, hash64};
@@ -54,25 +53,26 @@ type Oldest = BinaryHeap<(Dated, Slot)>;
 const OLDEST_CAPACITY: usize = EXCEPTIONS_MAX + 1;
 
 impl Progress {
-    /// Starts a scan of the owned targets if any progress watermark is due. Call it once a second.
+    /// Starts a scan of the check intervals whose regular watermark lags, so that a progress
+    /// watermark can be published for each. Call it once a second.
     pub(super) fn begin(&mut self, cx: &Context<'_>) {
         if self.scan.is_running() {
             return;
         }
 
-        // An interval is due for a new progress watermark once its entry in `renewals` has expired.
         let now = cx.now;
-        self.renewals.retain(|_, at| *at > now);
+        self.renewals.retain(|_, next_scan_at| *next_scan_at > now);
 
-        // Scan for each lagging interval that is due, and note when it will be due again.
-        let mut due = BTreeMap::new();
-        for (interval, _total) in cx.freshness.rounds.lagging(now) {
-            if let Entry::Vacant(timer) = self.renewals.entry(interval) {
-                timer.insert(now + renewal(interval));
-                due.insert(interval, Oldest::new());
+        let mut to_scan = BTreeMap::new();
+        for (interval, _target_count) in cx.freshness.rounds.lagging(now) {
+            let was_scanned_recently = self.renewals.contains_key(&interval);
+            if was_scanned_recently {
+                continue;
             }
+            self.renewals.insert(interval, now + renewal(interval));
+            to_scan.insert(interval, Oldest::new());
         }
-        self.scan.begin(due);
+        self.scan.begin(to_scan);
     }
 
     /// Scans up to `limit` more targets. Once the scan is complete, returns a watermark for each scanned
@@ -81,11 +81,9 @@ impl Progress {
         let visit = |oldest: &mut Oldest, slot, active: &ActiveCheck| {
             keep_if_among_oldest(cx, oldest, slot, active)
         };
-        let mut oldest_by_interval = self.scan.advance(cx.active, limit, visit);
-        let has_scan_just_ended = !oldest_by_interval.is_empty();
-        if !has_scan_just_ended {
+        let Some(mut oldest_by_interval) = self.scan.advance(cx.active, limit, visit) else {
             return Vec::new();
-        }
+        };
 
         let lagging_intervals = cx.freshness.rounds.lagging(cx.now);
         lagging_intervals
@@ -130,17 +128,12 @@ fn build_watermark(
     })
 }
 
-/// Adds a target to `oldest` if its last result is among the oldest that the scan has seen so far. The top of
-/// the heap is the newest of those, and is dropped when the heap overflows.
+/// Adds a target to `oldest`, which keeps the [`OLDEST_CAPACITY`] targets that have gone longest
+/// without a result.
 fn keep_if_among_oldest(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &ActiveCheck) {
-    // A shortcut that saves reading most rows: if this node has checked the target since the newest
-    // result in a full heap, the target is not among the oldest.
-    let is_full = oldest.len() >= OLDEST_CAPACITY;
+    // This shortcut saves reading most rows.
     let checked_here = last_check_here(active);
-    if is_full
-        && let Some(&(newest_kept, _)) = oldest.peek()
-        && checked_here.is_some_and(|at| at >= newest_kept)
-    {
+    if checked_here.is_some_and(|at| is_too_recent_to_keep(oldest, at)) {
         return;
     }
 
@@ -152,9 +145,16 @@ fn keep_if_among_oldest(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, activ
     }
 
     oldest.push((last_result_at(cx, row, owned, checked_here), slot));
-    if is_full {
+    if oldest.len() > OLDEST_CAPACITY {
+        // This drops the newest result.
         oldest.pop();
     }
+}
+
+/// Whether `oldest` is full, and has no result that is newer than `at`.
+fn is_too_recent_to_keep(oldest: &Oldest, at: Dated) -> bool {
+    let is_full = oldest.len() >= OLDEST_CAPACITY;
+    is_full && oldest.peek().is_some_and(|&(newest, _)| at >= newest)
 }
 
 /// The time of a target's last result. It is the latest of three times: the last check here, the

@@ -24,6 +24,7 @@
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
+use model::Definition;
 use ownership::Change;
 
 use super::checks::renew_ticket;
@@ -124,9 +125,37 @@ fn was_unattended(cx: &Context<'_>, slot: Slot, had_recent_role: bool) -> bool {
     is_first_role_since_boot && !cx.cluster.had_running_peer(slot)
 }
 
+/// Whether this node checks a target, or may have to begin to.
+fn may_have_role(cx: &mut Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
+    let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
+    let me = own_index(cx);
+    me == owner
+        || me == first_standby
+        || cx.is_checked_here(slot)
+        || verdicts.must_check_despite_yield(cx, slot)
+}
+
+/// Implements the injected bug `KeepsDeadOwners`, with which no node takes over from a dead owner.
+fn injected_bug_keeps_dead_owner(cx: &Context<'_>, former_owner: Option<&Arc<str>>) -> bool {
+    let is_dead = |name: &Arc<str>| cx.members().living(name).is_none();
+    Defect::KeepsDeadOwners.is_in(cx.defect) && former_owner.is_some_and(is_dead)
+}
+
+/// The start of a target's last check, which this node remembers so as not to repeat that check if
+/// the target soon returns. If a handover loses results, the check must be repeated after all.
+fn last_start_to_remember(active: &ActiveCheck) -> Time {
+    const NEVER_CHECKED: Time = Time::ZERO;
+    let has_results_to_lose = active.in_flight || active.has_failures();
+    if active.role == Role::HandingOver && has_results_to_lose {
+        NEVER_CHECKED
+    } else {
+        active.last_start
+    }
+}
+
 impl Scheduler {
-    /// After a change of a target's owners, returns the period in which the target may have gone unchecked.
-    /// Returns `None` if the change cannot affect this node's role, as with most changes in a large cluster.
+    /// Returns the period in which a target may have gone unchecked because its owners have
+    /// changed. Returns `None` if the change cannot affect this node's role.
     pub(crate) fn lapse_after(
         &self,
         cx: &mut Context<'_>,
@@ -135,20 +164,10 @@ impl Scheduler {
     ) -> Option<Lapse> {
         let slot = change.slot;
         let former_owner = change.before.first();
-
-        let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
-        let me = own_index(cx);
-        let may_affect_role = me == owner
-            || me == first_standby
-            || cx.is_checked_here(slot)
-            || verdicts.must_check_despite_yield(cx, slot);
-        if !may_affect_role {
+        if !may_have_role(cx, verdicts, slot) {
             return None;
         }
-
-        // Tests can plant the bug that nobody takes over from a dead owner.
-        let is_dead = |name: &Arc<str>| cx.members().living(name).is_none();
-        if Defect::KeepsDeadOwners.is_in(cx.defect) && former_owner.is_some_and(is_dead) {
+        if injected_bug_keeps_dead_owner(cx, former_owner) {
             return None;
         }
 
@@ -248,9 +267,8 @@ impl Scheduler {
         lapse.missed_due_time(cx, slot, streak_age)
     }
 
-    /// Starts to check a target for which this node had no role: creates its counters from any
-    /// streak that it has inherited, schedules it, and has the agent prepare its probe. Also makes
-    /// up for a check that was missed during `lapse`.
+    /// Starts to check a target for which this node had no role. Also makes up for a check that
+    /// was missed during `lapse`.
     fn start_checking(
         &mut self,
         cx: &mut Context<'_>,
@@ -260,39 +278,14 @@ impl Scheduler {
     ) {
         let row = cx.row(slot);
         let definition = row.scheduled();
-        let last_start = self.last_starts_of_stopped.remove(slot);
-        let had_recent_role = last_start.is_some();
-        // A target was *unattended* if no other node can have checked it while this one was down.
-        let was_unattended = was_unattended(cx, slot, had_recent_role);
-
-        // Without a current status, the first check must not wait for its due time. The scheduler
-        // queues an early check for a target that is added with `was_checked` unset.
-        let lacks_status = row.transition() == 0;
-        let needs_early_check = lacks_status || was_unattended;
-
-        let (counters, onset) = self.inherit_streak(cx, row, was_unattended);
-        let active = ActiveCheck {
-            counters,
-            last_start: last_start.unwrap_or_default(),
-            interval: definition.interval,
-            rule: definition.rule,
-            is_live: true,
-            role,
-            was_checked: !needs_early_check,
-            ..ActiveCheck::default()
-        };
-        cx.active.activate(slot, active);
-        if let Some(onset) = onset {
-            cx.active.onsets.insert(slot, onset);
-        }
-        // The result of a probe that is still running from an earlier role must not count.
-        renew_ticket(&mut cx.active[slot.index()]);
+        self.create_active_check(cx, slot, role, &definition);
 
         // Tests can plant the bug that every takeover causes a check at once, off the schedule.
         if Defect::TakeoverWithoutPhase.is_in(cx.defect) {
             cx.active[slot.index()].was_checked = false;
             self.check_soon(cx.active, slot);
         }
+
         self.schedule(slot, &definition);
         if let Some(due) = self.missed_due_time(cx, slot, lapse) {
             self.missed_due_times.push((due, slot));
@@ -301,26 +294,55 @@ impl Scheduler {
             .push_back(Effect::Define(slot, definition, row.source));
     }
 
+    /// Creates the state for checking a target, which continues any inherited streak.
+    fn create_active_check(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        role: Role,
+        definition: &Definition,
+    ) {
+        let row = cx.row(slot);
+        let last_start = self.last_starts_of_stopped.remove(slot);
+        let had_recent_role = last_start.is_some();
+
+        // The target was unattended if no other node can have checked it while this one was down.
+        let was_unattended = was_unattended(cx, slot, had_recent_role);
+        let has_status = row.transition() != 0;
+        let (counters, onset) = self.inherit_streak(cx, row, was_unattended);
+
+        let active = ActiveCheck {
+            counters,
+            last_start: last_start.unwrap_or_default(),
+            interval: definition.interval,
+            rule: definition.rule,
+            is_live: true,
+            role,
+            // If this is false, the first check does not wait for its due time.
+            was_checked: has_status && !was_unattended,
+            ..ActiveCheck::default()
+        };
+        cx.active.activate(slot, active);
+        if let Some(onset) = onset {
+            cx.active.onsets.insert(slot, onset);
+        }
+        // The result of a probe that is still running from an earlier role must not count.
+        renew_ticket(&mut cx.active[slot.index()]);
+    }
+
     /// Ends this node's role for a target, if it has one. Takes the target off the schedule, drops
     /// its counters, and tells the rest of the node.
     pub(crate) fn stop_checking(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let active = &cx.active[slot.index()];
-        let mut last_start = active.last_start;
+        let last_start = last_start_to_remember(active);
         match active.role {
             Role::None => return,
             Role::Owner => self.drop_owner_state(cx, slot),
             Role::ActiveStandby => self.keep_standby_streak(cx, slot),
-            // The failures counted here, and the result of a running check, are lost with the role.
-            // `Time::ZERO` stands for "never checked", so that this node repeats the check if the
-            // target returns to it.
-            Role::HandingOver if active.in_flight || active.has_failures() => {
-                last_start = Time::ZERO
-            }
             Role::HandingOver => {}
         }
 
         self.unschedule(slot, &cx.row(slot).scheduled());
-        // Remember the last check, so that it is not made twice if the target returns soon.
         self.last_starts_of_stopped.insert(slot, last_start);
         cx.active.deactivate(slot);
         self.effects.push_back(Effect::Stopped(slot));
@@ -384,11 +406,11 @@ impl Scheduler {
         !self.role_reviews.is_empty()
     }
 
-    /// Advances the oldest [`RoleReview`] to the next target whose role must be updated, and
-    /// returns that target with the period in which it may have gone unchecked.
+    /// Returns the next target for which this node must update its role, with the period in which
+    /// the target may have gone unchecked.
     ///
-    /// Returns `None` once all reviews are finished, but also if this turn may handle no more
-    /// targets, or while the owners are being recomputed. A later call then continues.
+    /// `None` means that there is nothing more to do in this turn. A later call resumes any
+    /// unfinished [`RoleReview`].
     pub(crate) fn next_review(&mut self, cx: &mut Context<'_>) -> Option<(Slot, Lapse)> {
         // Wait while targets are moving, because `cx.owned` may still list their previous owners.
         while !cx.cluster.ownership.has_moves()
@@ -399,19 +421,20 @@ impl Scheduler {
 
             while next_slot.index() < cx.targets.rows().capacity() {
                 let slot = *next_slot;
-                let has_target = cx.is_live(slot);
+                let is_empty_slot = !cx.is_live(slot);
+                if is_empty_slot {
+                    next_slot.0 += 1;
+                    continue;
+                }
 
-                // Each target counts against this turn's budget (its `slice`). Once that is spent,
-                // `next_slot` stays, so that a later call resumes at this slot.
-                if has_target {
-                    let is_within_budget = cx.cluster.slice.take();
-                    if !is_within_budget {
-                        return None;
-                    }
+                // A turn may handle only so many targets. The next turn resumes at this slot.
+                let is_within_budget = cx.cluster.slice.take();
+                if !is_within_budget {
+                    return None;
                 }
                 next_slot.0 += 1;
 
-                if has_target && is_under_review(cx, slot, suspect_index, me) {
+                if is_under_review(cx, slot, suspect_index, me) {
                     return Some((slot, Lapse::of(cx, &self.suspects, suspect.as_ref())));
                 }
             }

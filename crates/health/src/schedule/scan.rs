@@ -41,27 +41,26 @@ impl<T> Scan<T> {
         }
     }
 
-    /// Continues the pass over the changed targets and the next `limit` positions of `checks`.
-    /// Calls `visit` for each owned target whose interval is selected, with the value that is being
-    /// collected for that interval.
+    /// Visits the next `limit` targets, and those that have changed since the last call. Returns
+    /// the value collected for each selected interval if this call ends the pass.
     ///
-    /// Returns the collected values if the pass has ended with this call, and otherwise an empty
-    /// map.
+    /// `visit` is called only for owned targets with a selected interval.
     pub(super) fn advance(
         &mut self,
         checks: &ActiveChecks,
         limit: usize,
         mut visit: impl FnMut(&mut T, Slot, &ActiveCheck),
-    ) -> BTreeMap<Duration, T> {
+    ) -> Option<BTreeMap<Duration, T>> {
         if !self.is_running() {
-            return BTreeMap::new();
+            return None;
         }
 
         let changed = self
             .changed
             .drain(..)
             .map(|slot| (slot, &checks[slot.index()]));
-        for (slot, active) in changed.chain(checks.part(self.next_position, limit)) {
+        let next_part = checks.part(self.next_position, limit);
+        for (slot, active) in changed.chain(next_part) {
             if active.role == Role::Owner
                 && let Some(found) = self.found.get_mut(&active.interval)
             {
@@ -70,10 +69,8 @@ impl<T> Scan<T> {
         }
 
         self.next_position = self.next_position.saturating_add(limit);
-        if self.next_position < checks.positions() {
-            return BTreeMap::new();
-        }
-        std::mem::take(&mut self.found)
+        let is_finished = self.next_position >= checks.positions();
+        is_finished.then(|| std::mem::take(&mut self.found))
     }
 }
 
@@ -93,11 +90,11 @@ mod tests {
         (0..4).for_each(|slot| checks.activate(Slot(slot), owned.clone()));
         scan.begin([(owned.interval, Vec::new())].into());
         let visit = |found: &mut Vec<u32>, slot: Slot, _: &ActiveCheck| found.push(slot.0);
-        assert!(scan.advance(&checks, 2, visit).is_empty());
+        assert!(scan.advance(&checks, 2, visit).is_none());
         checks.deactivate(Slot(0));
         checks.activate(Slot(9), owned.clone());
         scan.revisit(Slot(9));
-        let found = scan.advance(&checks, 2, visit);
+        let found = scan.advance(&checks, 2, visit).unwrap();
         assert_eq!(found[&owned.interval], [0, 1, 9, 2, 3]);
         assert!(!scan.is_running());
     }

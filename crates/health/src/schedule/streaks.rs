@@ -61,24 +61,29 @@ impl KeptStreak {
     }
 
     /// Whether the streak still describes the target in `row`, so that this node may continue it.
-    /// `was_unattended` means that no other node has checked the target while this node was restarting.
+    /// `was_unattended` means that no other node checked the target during this node's restart.
     fn is_usable(&self, cx: &Context<'_>, row: &Row, was_unattended: bool) -> bool {
-        let interval = interval_of(row);
         let is_about_current_status = self.streak.transition == row.transition();
-        if !is_about_current_status || self.is_too_long_in_memory(cx.now, interval) {
+        if !is_about_current_status || self.is_too_long_in_memory(cx.now, interval_of(row)) {
             return false;
         }
-        if !self.is_restored {
-            return true;
-        }
 
-        // A streak from disk is outdated if another node has checked the target since it was saved.
-        // That cannot have happened if no check was due, or if the target was unattended. An
-        // unattended target may have missed any number of checks, so its streak must also have been
-        // recent when it was read.
-        let no_check_was_due_since_saved = is_newer_than_last_due(cx, row, self.age(cx.now));
-        let was_recent_when_read = is_recent_enough(interval, self.age_on_arrival);
-        no_check_was_due_since_saved || (was_unattended && was_recent_when_read)
+        if self.is_restored {
+            self.is_current_after_restart(cx, row, was_unattended)
+        } else {
+            true
+        }
+    }
+
+    /// Whether a streak that was read from the disk is still up to date.
+    ///
+    /// It is if no check has been due since it was saved: for example, if it was saved at 10:05,
+    /// it is now 10:07, and the check is due at every full hour. Otherwise, the streak must be
+    /// recent, and this node must be the only one that can have checked the target.
+    fn is_current_after_restart(&self, cx: &Context<'_>, row: &Row, was_unattended: bool) -> bool {
+        let no_check_was_due = is_newer_than_last_due(cx, row, self.age(cx.now));
+        let was_recent_when_read = is_recent_enough(interval_of(row), self.age_on_arrival);
+        no_check_was_due || (was_unattended && was_recent_when_read)
     }
 
     /// Whether the streak has been kept in memory for too long. This leaves out `age_on_arrival`.

@@ -52,14 +52,26 @@ enum Wanted {
 }
 
 impl HangingSearch {
-    /// Creates a search for each interval whose watermark is late and has room for more exceptions.
+    /// Creates a search for the targets that hold up a late round, one for each check interval.
+    ///
+    /// The watermark can list such targets as *exceptions* and advance without them. Otherwise, one
+    /// hanging target would make all others look stale.
     fn for_late_rounds(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
         let rounds = &cx.freshness.rounds;
+
+        // A watermark that is about to expire stops waiting for pending verdicts, and an overdue
+        // round for any target. If an interval is in both lists, the second, wider search replaces
+        // the first.
+        let late_rounds_and_wanted = [
+            (rounds.expiring(cx.now), Wanted::PendingVerdicts),
+            (rounds.overdue(cx.now), Wanted::AllUnfinished),
+        ];
+
         let mut searches = BTreeMap::new();
-        let mut search_for = |wanted, late_rounds: Vec<(Duration, Stamp)>| {
+        for (late_rounds, wanted) in late_rounds_and_wanted {
             for (interval, round) in late_rounds {
-                let exceptions = rounds.exceptions(interval);
-                if exceptions.len() < EXCEPTIONS_MAX {
+                let has_room_for_exception = rounds.exceptions(interval).len() < EXCEPTIONS_MAX;
+                if has_room_for_exception {
                     let search = Self {
                         round,
                         wanted,
@@ -68,14 +80,7 @@ impl HangingSearch {
                     searches.insert(interval, search);
                 }
             }
-        };
-
-        // A watermark that is about to expire must stop waiting for pending verdicts. Otherwise one
-        // failing target would make all others stale.
-        search_for(Wanted::PendingVerdicts, rounds.expiring(cx.now));
-        // An overdue round must stop waiting for any target. This wider search replaces the one
-        // above if an interval needs both.
-        search_for(Wanted::AllUnfinished, rounds.overdue(cx.now));
+        }
         searches
     }
 
@@ -93,26 +98,31 @@ impl HangingSearch {
     }
 }
 
-/// Makes the targets that a scan has found exceptions of their watermarks. A scan can span several
-/// turns, so this first drops those that have since been checked, moved or given another interval,
-/// or whose round is no longer late.
-fn except_still_hanging(
+/// Excludes hanging targets from their watermarks, so that one stuck check does not make all other
+/// targets look stale.
+///
+/// The searches may have taken several turns, so each target that they found is tested again.
+fn exclude_if_still_hanging(
     cx: &mut Context<'_>,
     finished_searches: BTreeMap<Duration, HangingSearch>,
 ) {
-    // These new searches collect nothing. They only tell which targets are hanging now.
-    let current_searches = HangingSearch::for_late_rounds(cx);
-    for (interval, finished) in finished_searches {
-        let Some(current) = current_searches.get(&interval) else {
+    let late_rounds = HangingSearch::for_late_rounds(cx);
+    for (interval, search) in finished_searches {
+        let Some(late_round) = late_rounds.get(&interval) else {
+            // The round is no longer late, or its watermark can exclude no more targets.
             continue;
         };
-        let mut found = finished.slots;
-        found.retain(|&slot| {
+
+        let mut still_hanging = search.slots;
+        still_hanging.retain(|&slot| {
             let active = &cx.active[slot.index()];
-            cx.owns(slot) && active.interval == interval && current.is_hanging(cx, slot, active)
+            let is_still_in_round = cx.owns(slot) && active.interval == interval;
+            is_still_in_round && late_round.is_hanging(cx, slot, active)
         });
-        if !found.is_empty() {
-            cx.freshness.rounds.add_exceptions(cx.now, interval, &found);
+        if !still_hanging.is_empty() {
+            cx.freshness
+                .rounds
+                .add_exceptions(cx.now, interval, &still_hanging);
         }
     }
 }
@@ -129,30 +139,30 @@ pub(super) fn name_index(cx: &mut Context<'_>, name: &Arc<str>) -> u16 {
     cx.freshness.assignments.index_of_name(name)
 }
 
-/// Returns a target's [`Owned`] record with an updated `carried`: the time of its last known check.
-/// That time is estimated from the owner's watermarks, which stop covering the target after a
-/// change of owner or definition. `carried` then keeps it from being shown as stale.
+/// Returns a target's [`Owned`] record with the time of its last check saved in it.
+///
+/// After a change of owner or definition, the old watermarks no longer cover the target. The saved
+/// time keeps it from looking stale until a new one does.
 fn with_last_check_time(cx: &Context<'_>, slot: Slot) -> Owned {
     let mut owned = cx.owned(slot);
-    let Some(row) = cx.targets.rows().get(slot) else {
-        return owned;
-    };
-
-    // A settled watermark lags behind the last check by up to `verdict_time`, because it waits for
-    // pending verdicts. Assume the full lag, so that a target that is being checked does not look
-    // stale.
-    let settled = latest_watermark(cx, owned, row, Basis::Settled);
-    let last_check_by_settled = settled.map(|at| at.plus(row.definition().verdict_time()));
-
-    // A progress watermark waits for no verdict, so it is used as it is.
-    let last_check_by_progress = latest_watermark(cx, owned, row, Basis::Progress);
-
-    // Use the later estimate, but no time in the future.
-    if let Some(last_check) = last_check_by_settled.max(last_check_by_progress) {
-        let carried_check_time = &mut owned.carried;
-        carried_check_time.raise(last_check.min(Dated::of(cx.now)));
+    if let Some(row) = cx.targets.rows().get(slot)
+        && let Some(last_check) = estimate_last_check(cx, owned, row)
+    {
+        owned.carried.raise(last_check);
     }
     owned
+}
+
+/// Estimates from its owner's watermarks when a target was last checked.
+fn estimate_last_check(cx: &Context<'_>, owned: Owned, row: &Row) -> Option<Dated> {
+    // A settled watermark waits for verdicts, so it lags behind the checks by up to `verdict_time`.
+    // Assume the full lag, so that a target that is being checked does not look stale.
+    let by_settled = latest_watermark(cx, owned, row, Basis::Settled)
+        .map(|at| at.plus(row.definition().verdict_time()));
+    let by_progress = latest_watermark(cx, owned, row, Basis::Progress);
+
+    let later_estimate = by_settled.max(by_progress)?;
+    Some(later_estimate.min(Dated::of(cx.now)))
 }
 
 /// Returns the time of the owner's latest watermark of one kind (`basis`) that covers a target. It
@@ -234,38 +244,43 @@ pub(super) fn remove_from_checksum(cx: &mut Context<'_>, row: &Row) {
     assignments.move_to_checksum(cx.now, row.slot, row.name(), no_checksum, no_foreign_status);
 }
 
+/// Returns a target's [`Owned`] record with the owner and the standbys from `change`.
+fn record_after(cx: &mut Context<'_>, change: &Change) -> Owned {
+    let owner_and_standbys = owner_and_standby_indexes(cx, change);
+    let mut record = cx.owned(change.slot);
+
+    // A former owner's watermarks stop covering the target, so keep the check time that they prove.
+    let [former_owner, ..] = record.owner_and_standbys;
+    let [new_owner, ..] = owner_and_standbys;
+    if new_owner != former_owner {
+        record = with_last_check_time(cx, change.slot);
+    }
+
+    record.owner_and_standbys = owner_and_standbys;
+    // The owner is a mere fallback if no node can probe the target.
+    record.is_yielded_by_all = change.is_fallback;
+    record
+}
+
 impl Scheduler {
-    /// Records a change of a target's owner or standbys in its [`Owned`] record, and moves the
-    /// target to the checksum of its new owner. If this node owns the target and
-    /// `is_yielded_by_all` changes, the target also leaves or joins this node's round.
+    /// Records a target's new owner and standbys, so that the right node's watermarks show whether
+    /// its status is fresh.
     pub(crate) fn assign(&mut self, cx: &mut Context<'_>, change: &Change) {
         let slot = change.slot;
-        let no_node_can_probe = change.is_fallback;
-        let owner_and_standbys = owner_and_standby_indexes(cx, change);
+        let mut record = record_after(cx, change);
 
-        // A former owner's watermarks stop covering the target, so keep the check time they prove.
-        let old_record = cx.owned(slot);
-        let [former_owner, ..] = old_record.owner_and_standbys;
-        let [new_owner, ..] = owner_and_standbys;
-        let mut new_record = if new_owner == former_owner {
-            old_record
-        } else {
-            with_last_check_time(cx, slot)
-        };
-        new_record.owner_and_standbys = owner_and_standbys;
-        new_record.is_yielded_by_all = no_node_can_probe;
-
-        // A round waits for a target only while some node can probe it.
-        if new_record.is_yielded_by_all != old_record.is_yielded_by_all && cx.owns(slot) {
-            self.update_place_in_round(cx, slot, new_record);
+        // This node's watermark waits for a target only while some node can probe it.
+        let could_be_probed = !cx.owned(slot).is_yielded_by_all;
+        let can_be_probed = !record.is_yielded_by_all;
+        if can_be_probed != could_be_probed && cx.owns(slot) {
+            self.update_place_in_round(cx, slot, record);
         }
 
-        // If the target moves to another checksum, it gets a new epoch, so that earlier watermarks
-        // do not cover it.
-        if let Some(epoch) = update_checksum(cx, slot, new_record) {
-            new_record.epoch = epoch;
+        // A new epoch keeps earlier watermarks from covering the target.
+        if let Some(epoch) = update_checksum(cx, slot, record) {
+            record.epoch = epoch;
         }
-        self.effects.push_back(Effect::Owners(slot, new_record));
+        self.effects.push_back(Effect::Owners(slot, record));
     }
 
     /// Makes this node's round agree with the `new` record of an owned target: takes the target out
@@ -344,16 +359,18 @@ impl Scheduler {
     /// Continues the scan for hanging targets. Once it is complete, makes them exceptions of their
     /// watermarks, which can then advance without them.
     pub(super) fn scan_hanging(&mut self, cx: &mut Context<'_>) {
-        let finished_searches = self.advance_hanging_scan(cx);
-        if !finished_searches.is_empty() {
-            except_still_hanging(cx, finished_searches);
+        if let Some(finished_searches) = self.advance_hanging_scan(cx) {
+            exclude_if_still_hanging(cx, finished_searches);
         }
     }
 
     /// Visits up to `scan_max` more targets. The scan has one *search* for each interval whose
     /// round is late, which collects that interval's hanging targets. Returns the searches if the
-    /// scan has ended with this call, and otherwise an empty map.
-    fn advance_hanging_scan(&mut self, cx: &Context<'_>) -> BTreeMap<Duration, HangingSearch> {
+    /// scan has ended with this call.
+    fn advance_hanging_scan(
+        &mut self,
+        cx: &Context<'_>,
+    ) -> Option<BTreeMap<Duration, HangingSearch>> {
         let collect_if_hanging = |search: &mut HangingSearch, slot, active: &ActiveCheck| {
             // Stop at one more than a watermark can list, so that `add_exceptions` sees the excess
             // and adds none.

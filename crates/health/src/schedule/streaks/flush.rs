@@ -122,23 +122,22 @@ impl Scheduler {
         }
     }
 
-    /// Flushes the streak of one target, if it is dirty and this node is responsible for it. An
-    /// owner updates the copy on disk. The streak then goes to the target's standbys and any new
-    /// owner, to the owners of its dependencies, and in some cases to the nodes that send alerts.
+    /// Saves a target's streak if it has changed, and sends it to the nodes that need it.
+    ///
+    /// This is the owner's job. A former owner only sends the results of its last checks, which
+    /// the new owner lacks.
     fn flush_streak(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts, slot: Slot) {
-        // The target may have been removed or handed over since it was queued for the flush.
+        // The target may have been removed or handed over since its streak changed.
         let active = &mut cx.active[slot.index()];
         let has_changed = std::mem::take(&mut active.is_streak_dirty);
         let is_owner = active.role == Role::Owner;
-
         let must_send = has_changed && (is_owner || is_owed_to_new_owner(active));
         if !must_send {
             return;
         }
 
-        // This is the last streak that a former owner owes, unless a running check will change it.
-        let is_final_streak = !active.in_flight;
-        if is_final_streak {
+        // A former owner must send the streak once more if one of its checks is still running.
+        if !active.in_flight {
             active.owes_streak = false;
         }
 
@@ -149,12 +148,10 @@ impl Scheduler {
 
         let streak = current_streak(cx, row);
         self.inform_dependencies(cx, verdicts, slot, &streak);
-        if cx.is_alone {
-            return;
+        if !cx.is_alone {
+            let to_alert_senders = self.is_needed_by_alert_senders(cx, row);
+            cx.cluster.send_streak(slot, &streak, to_alert_senders);
         }
-
-        let to_alert_senders = self.is_needed_by_alert_senders(cx, row);
-        cx.cluster.send_streak(slot, &streak, to_alert_senders);
     }
 
     /// Whether the nodes that send alerts need a target's streak, besides its standbys.

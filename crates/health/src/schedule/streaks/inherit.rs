@@ -60,6 +60,15 @@ fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
     counters
 }
 
+/// Updates the *onset*, the record of when a target began to fail, if both this node and the sender
+/// of `received` have one. Keeps the last pass and the first failure that either has seen.
+fn merge_onsets(cx: &mut Context<'_>, slot: Slot, received: &Streak) {
+    if let (Some(own), Some(other)) = (cx.active.onsets.get_mut(&slot), received.onset) {
+        own.passed_at = own.passed_at.max(other.passed_at);
+        own.failed_at = own.failed_at.min(other.failed_at);
+    }
+}
+
 impl Scheduler {
     /// Keeps a streak that was read from the disk at boot, until this node starts to check the target.
     /// `transition` identifies the status that the streak belongs to. Returns whether the record must stay on
@@ -123,11 +132,11 @@ impl Scheduler {
         self.save_or_delete_received_streak(cx, &streak);
     }
 
-    /// Merges a received streak into the counters and the onset of a target that this node already
-    /// owns. The previous owner may have run one more check during the handover.
+    /// Merges a received streak into that of a target that this node already owns. The previous
+    /// owner may have run one more check during the handover.
     fn merge_streak(&mut self, cx: &mut Context<'_>, slot: Slot, received: &Streak) {
-        // A streak is valid only for the status during which it was counted.
-        if received.transition != cx.row(slot).transition() {
+        let is_about_current_status = received.transition == cx.row(slot).transition();
+        if !is_about_current_status {
             return;
         }
 
@@ -140,14 +149,8 @@ impl Scheduler {
                 cx.active.onsets.insert(slot, onset);
             }
             self.streak_changed(cx, slot);
-        } else if let Some(received_onset) = received.onset
-            && let Some(own_onset) = cx.active.onsets.get_mut(&slot)
-        {
-            // Only a failing target has an onset, so both nodes have seen it fail, as during a
-            // partition. Keep this node's counters. Use the last pass and the first failure that
-            // either node has seen, even if the received failures are outdated.
-            own_onset.passed_at = own_onset.passed_at.max(received_onset.passed_at);
-            own_onset.failed_at = own_onset.failed_at.min(received_onset.failed_at);
+        } else {
+            merge_onsets(cx, slot, received);
         }
     }
 
@@ -211,15 +214,14 @@ impl Scheduler {
         }
     }
 
-    /// Takes responsibility for the streak of a target that this node has just begun to own, and
-    /// whose counters are already set. Drops the kept streak. Sends and saves the counters as this
-    /// node's own streak, or deletes any saved streak if they are empty.
+    /// Continues the count of results in a row for a target that this node has just taken over. The
+    /// target's counters must be set already.
     ///
-    /// If the target has already failed `fall` times and has a long interval, this also requests a
-    /// check ahead of the schedule.
+    /// For example, a shop is checked hourly, and its owner dies just before declaring it down. The
+    /// verdict needs one more check, so this node runs that soon instead of in an hour.
     pub(in crate::schedule) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let row = cx.row(slot);
-        let kept_failures = self.take_kept_failures(row);
+        let reported_failures = self.take_kept_failures(row);
 
         let active = &cx.active[slot.index()];
         if active.counters.is_at_rest() {
@@ -227,19 +229,15 @@ impl Scheduler {
             return;
         }
 
-        // The previous owner or a standby may have reached `fall` failures without writing `down`.
-        // Inherited counters are capped at `fall - 1`, so that a verdict needs a new check. Only
-        // the kept streak then has the full number.
-        let has_enough_failures = kept_failures.max(active.counters.failures) >= active.rule.fall;
-        let is_verdict_pending = has_enough_failures && !row.is_outage();
-
-        // The verdict needs one more check, and may be delayed by at most `DELAY_MAX`.
+        // Inherited counters stop at `fall - 1`, so another node may have reported more failures.
+        let failures = reported_failures.max(active.counters.failures);
+        let is_verdict_pending = failures >= active.rule.fall && !row.is_outage();
         let is_schedule_too_slow = active.interval > DELAY_MAX;
         if is_verdict_pending && is_schedule_too_slow {
             self.recheck(cx, slot);
         }
 
-        // Mark the streak as dirty, so that the next flush sends and saves it.
+        // The next flush sends and saves the streak as this node's own.
         self.streak_changed(cx, slot);
     }
 
