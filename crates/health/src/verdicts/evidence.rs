@@ -71,29 +71,27 @@ fn path_of(route: Option<Route>) -> Option<PathId> {
     route.map(|(path, _host)| path)
 }
 
-/// The earliest time at which a test may have started and still prove the path of a failed check.
-/// An older test does not show that the path worked when the check failed.
+/// Returns how recent a test of this node's own network must be to show that a failed check was the
+/// target's fault. A test that started before this time does not count.
 fn earliest_valid_test_start(cx: &Context<'_>, probed: &Probed) -> Time {
     let active = &cx.active[probed.slot.index()];
     let check_start = active.last_start;
 
-    if is_timeout(probed.result) {
-        // One timeout suffices for a `down` if `fall` is 1. The test that `check_started` schedules
-        // early in such a check does not count, because the network may have failed just after it.
-        let may_have_early_test = active.rule.fall == 1 && has_room_for_test(probed.timeout);
-        // For any other timeout, a test since the start of the check will do.
-        return if may_have_early_test {
-            cx.now
+    if !is_timeout(probed.result) {
+        // A refusal, for example, usually comes at once, before a test can run. So if the previous
+        // check may have failed too, accept a test since the start of that check.
+        return if active.has_failures() {
+            check_start - active.interval
         } else {
             check_start
         };
     }
 
-    // A failure without a timeout, such as a refusal, usually comes at once, before a test can run.
-    // If an earlier failure may have started one, accept that instead of waiting for another.
-    let previous_check_start = || check_start - active.interval;
-    if active.has_failures() {
-        previous_check_start()
+    // If one failure is enough for `down`, the network is tested early in a slow check. The
+    // network may have failed just after that test, so require a new one.
+    let may_have_early_test = active.rule.fall == 1 && has_room_for_test(probed.timeout);
+    if may_have_early_test {
+        cx.now
     } else {
         check_start
     }
@@ -107,6 +105,20 @@ fn reported_result(result: CheckResult, proof: Proof) -> CheckResult {
         Proof::Outdated | Proof::Missing => {
             CheckResult::Inconclusive(InconclusiveReason::NothingAnswers)
         }
+    }
+}
+
+/// Why a check has not passed, if this node may be to blame for that.
+fn failure_that_may_be_own_fault(
+    result: CheckResult,
+    proof: Proof,
+    excuse: Option<&Excuse>,
+) -> Option<Reason> {
+    match result {
+        CheckResult::Failed(reason) if proof != Proof::Given || excuse.is_some() => Some(reason),
+        // This node's name servers do not respond.
+        CheckResult::Inconclusive(InconclusiveReason::NameServer) => Some(Reason::NameServer),
+        _ => None,
     }
 }
 
@@ -133,28 +145,33 @@ fn count_response_in_silence(active: &mut ActiveCheck, are_witnesses_silent: boo
     }
 }
 
-/// The vote for an extra probe: its `result`, or an abstention if that says nothing about the
-/// target. Unlike a regular check, a timeout waits for no test, because the peer that wants the
-/// vote has proven its own path.
+/// Returns this node's vote on a failure that a peer has seen: the `result` of its own probe, or
+/// an abstention if that says nothing about the target.
+///
+/// `symptom` is `Some` if this node's own network could have caused the failure. Even then, a vote
+/// waits for no test of the network, because the peer has already made sure that its own works.
 fn vote_for(
     probed: &Probed,
     result: CheckResult,
     symptom: Option<Symptom>,
     uplink: &uplink::Uplink,
 ) -> CheckResult {
-    let may_be_own_timeout = is_timeout(result) && symptom.is_some();
+    // The probe has not reached the target.
     if failed_at_proxy(probed) {
-        // The probe has not reached the target.
-        CheckResult::Inconclusive(InconclusiveReason::Unable)
-    } else if result == CheckResult::Passed && probed.transit.is_address_stale {
-        // The last known address has responded, but the name does not resolve.
-        CheckResult::Inconclusive(InconclusiveReason::NameServer)
-    } else if may_be_own_timeout && uplink.is_contradicted() {
-        // Peers keep reaching the targets that time out here, so this timeout means nothing.
-        CheckResult::Inconclusive(InconclusiveReason::NothingAnswers)
-    } else {
-        result
+        return CheckResult::Inconclusive(InconclusiveReason::Unable);
     }
+
+    // The last known address has responded, but the name does not resolve.
+    if result == CheckResult::Passed && probed.transit.is_address_stale {
+        return CheckResult::Inconclusive(InconclusiveReason::NameServer);
+    }
+
+    // No target responds to this node, although its peers reach them.
+    let is_isolated = uplink.is_contradicted();
+    if is_isolated && is_timeout(result) && symptom.is_some() {
+        return CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
+    }
+    result
 }
 
 /// Whether a target's last check is its first in the current period. A period is half as long as
@@ -180,53 +197,49 @@ impl Verdicts {
     /// Counts the result of a regular check towards the target's status, and reports it as
     /// [`Effect::Judged`].
     ///
-    /// A failure that this node's network may have caused needs a proof of its path. The failure
-    /// then counts (`Given`), counts as inconclusive (`Missing`), is discarded and checked again
-    /// (`Outdated`), or waits in `unproven` for a test (`Pending`).
+    /// A failure that this node's own network may have caused needs a [`Proof`] that the network
+    /// works. For example, a shop's timeout says nothing if no other host responds either.
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
         let slot = probed.slot;
-        // A failure is inconclusive from the start if this process stalled for most of the timeout.
         let probe_result = streak::evaluate(&probed);
-
-        // Find the route of the check: its path, and the host on that path.
-        let active = &mut cx.active[slot.index()];
-        let route = self.uplink.route(cx.now, &probed, active.interval);
-        active.path = path_of(route);
-
-        let path_proof = match symptom_of(&probed, probe_result, active.path) {
-            Some(symptom) => self.seek_proof(cx, &probed, route, symptom),
-            // This node's network cannot be to blame, so there is nothing to prove.
-            None => {
-                self.record_response(cx, &probed, route, probe_result);
-                Proof::Given
-            }
-        };
-
-        // Two things override the proof. With the setting `ignore_uplink`, a failure counts anyway.
-        // An `Excuse`, such as an unreachable proxy, makes the result inconclusive and replaces its
-        // detail.
-        let (result, proof) = self.apply_overrides(cx, &mut probed, probe_result, path_proof);
+        let network_proof = self.record_and_prove_network(cx, &probed, probe_result);
+        let (result, proof) = self.apply_overrides(cx, &mut probed, probe_result, network_proof);
 
         self.effects
             .push_back(Effect::Judged(slot, reported_result(result, proof)));
 
-        // `seek_proof` has put a pending failure into `unproven`, where it waits for its test. Any
-        // other result is applied now, and supersedes an earlier failure that still waits there.
-        if proof != Proof::Pending {
-            self.unproven.remove(&slot);
-            self.apply_result_by_proof(cx, slot, proof, result, probed.detail);
+        let waits_for_network_test = proof == Proof::Pending;
+        if waits_for_network_test {
+            return;
         }
+        // This result supersedes an earlier failure that still waits for its test.
+        self.unproven.remove(&slot);
+        self.apply_result_by_proof(cx, slot, proof, result, probed.detail);
     }
 
-    /// Applies the two rules that take precedence over the proof of a path, and returns the result
-    /// and the proof to go on with:
-    ///
-    /// 1. With the target's setting `ignore_uplink`, a check fails even if this node may be to
-    ///    blame.
-    /// 2. A pass or a failure becomes inconclusive if it has an [`Excuse`]: a reason why it says
-    ///    nothing about the target. The excuse replaces `probed.detail`.
-    ///
-    /// If either rule applies, no test could change the result, so the proof becomes `Given`.
+    /// Records what a check shows about this node's network, and returns whether its result
+    /// counts. A failure that must wait for a test is put into `unproven`.
+    fn record_and_prove_network(
+        &mut self,
+        cx: &mut Context<'_>,
+        probed: &Probed,
+        result: CheckResult,
+    ) -> Proof {
+        let active = &mut cx.active[probed.slot.index()];
+        let route = self.uplink.route(cx.now, probed, active.interval);
+        active.path = path_of(route);
+
+        let Some(symptom) = symptom_of(probed, result, active.path) else {
+            // Nothing points to a network problem, so there is nothing to prove.
+            self.record_response(cx, probed, route, result);
+            return Proof::Given;
+        };
+        self.seek_proof(cx, probed, route, symptom)
+    }
+
+    /// Decides the results that no test of this node's network could change, and returns them with
+    /// `Proof::Given`, so that they count at once. Any other `result` is returned unchanged, with
+    /// its `proof`.
     fn apply_overrides(
         &self,
         cx: &Context<'_>,
@@ -234,27 +247,20 @@ impl Verdicts {
         result: CheckResult,
         proof: Proof,
     ) -> (CheckResult, Proof) {
-        let slot = probed.slot;
-        let ignores_uplink = || cx.row(slot).definition().ignore_uplink;
-
         let excuse = match result {
             CheckResult::Passed => self.excuse_for_pass(cx, probed),
-            CheckResult::Failed(reason) => {
-                let excuse = self.excuse_for_failure(cx, probed, reason);
-                let may_be_own_fault = proof != Proof::Given || excuse.is_some();
-                if may_be_own_fault && ignores_uplink() {
-                    return (result, Proof::Given);
-                }
-                excuse
-            }
-            // The probe itself has blamed this node, whose name servers do not respond. The first
-            // rule makes that a failure too. Every other inconclusive result stays as it is.
-            CheckResult::Inconclusive(InconclusiveReason::NameServer) if ignores_uplink() => {
-                return (CheckResult::Failed(Reason::NameServer), Proof::Given);
-            }
+            CheckResult::Failed(reason) => self.excuse_for_failure(cx, probed, reason),
             CheckResult::Inconclusive(_) => None,
         };
 
+        // With `ignore_uplink`, the user wants a failure even if this node may be to blame.
+        if let Some(reason) = failure_that_may_be_own_fault(result, proof, excuse.as_ref())
+            && cx.row(probed.slot).definition().ignore_uplink
+        {
+            return (CheckResult::Failed(reason), Proof::Given);
+        }
+
+        // With an excuse, such as an unreachable proxy, the check says nothing about the target.
         if let Some(excuse) = excuse {
             probed.detail = Some(excuse.detail);
             return (CheckResult::Inconclusive(excuse.reason), Proof::Given);
@@ -291,13 +297,11 @@ impl Verdicts {
         }
     }
 
-    /// Decides whether a failure counts, although this node's network may have caused it. Reports
-    /// the failure to the uplink, and requests a test of the path if the target is close to going
-    /// down.
+    /// Decides whether a failure counts, although this node's own network may have caused it.
     ///
-    /// Only a failure that must wait for that test is [`Proof::Pending`], and it has then been put
-    /// into `unproven`. An earlier failure of a streak does not wait, because it changes no status
-    /// yet.
+    /// Returns [`Proof::Pending`] if the failure must wait in `unproven` for a test of the network.
+    /// For example, with `fall: 3` and nothing known about the network, the first timeout simply
+    /// counts, the second also requests a test, and the third waits for a test's result.
     fn seek_proof(
         &mut self,
         cx: &mut Context<'_>,
@@ -317,7 +321,7 @@ impl Verdicts {
             since: earliest_test_start,
         };
 
-        // Record the failure, and judge it by what the uplink already knows.
+        // Record the failure, and judge it by what is already known about the network.
         let proof = self
             .uplink
             .evaluate(cx.now, &attempt, &mut active.responses_in_silence);
@@ -328,30 +332,42 @@ impl Verdicts {
             return proof;
         }
 
-        // The counters do not include this failure yet.
+        self.test_network_for_failure(cx, probed, attempt)
+    }
+
+    /// Handles a failure that only a new test of this node's network could explain. Puts it into
+    /// `unproven` if it must wait for that test. Otherwise it changes no status, and simply counts.
+    fn test_network_for_failure(
+        &mut self,
+        cx: &Context<'_>,
+        probed: &Probed,
+        attempt: Attempt,
+    ) -> Proof {
+        let slot = probed.slot;
         let active = &cx.active[slot.index()];
+
+        // A failure is decisive if it makes the target down, or affects a gap or a yield. The
+        // counters do not include it yet.
         let goes_down_now = goes_down_after(active, 1);
-        let goes_down_at_next_failure = goes_down_after(active, 2);
         let is_decisive = goes_down_now || self.needs_proof_at_once(cx, slot);
 
-        // Isolated timeouts are common, so only a decisive failure and the one before it trigger a
-        // test.
+        // Isolated timeouts are common, so test only for a decisive failure and the one before it.
+        let goes_down_at_next_failure = goes_down_after(active, 2);
         if is_decisive || goes_down_at_next_failure {
             let is_urgent = is_test_urgent(active, probed.result, is_decisive);
-            self.request_test_with_urgency(cx.now, path_of(route), is_urgent);
+            self.request_test_with_urgency(cx.now, path_of(attempt.route), is_urgent);
         }
 
-        // Only a decisive failure waits for the test's result. A standby writes no status, so it
-        // never waits.
+        // A standby writes no status, so it never waits.
         let must_wait = is_decisive && active.role != Role::ActiveStandby;
-        if !must_wait {
-            // Count the failure without a proof, because it changes no status.
-            return Proof::Given;
+        if must_wait {
+            self.unproven
+                .entry(slot)
+                .or_insert_with(|| (attempt, probed.clone()));
+            Proof::Pending
+        } else {
+            Proof::Given
         }
-        self.unproven
-            .entry(slot)
-            .or_insert_with(|| (attempt, probed.clone()));
-        Proof::Pending
     }
 
     /// Whether a failure must wait for a test even if it does not complete a streak. That is so if
@@ -369,73 +385,79 @@ impl Verdicts {
         active.counters.state == State::Down || self.yields.is_yielded(cx.row(slot).name())
     }
 
-    /// Records what an extra probe has shown, and returns the vote that this node would cast for
-    /// it. An inconclusive vote is an abstention. The uplink learns whether the target has
-    /// responded, and a pass is remembered to date the target's next outage.
+    /// Records the outcome of a probe outside the target's schedule, and returns the vote that this
+    /// node would cast for it. An inconclusive vote is an abstention.
     ///
-    /// `result` is `probed.result`, except that a failure is inconclusive if this node was stalled
-    /// for most of the timeout.
+    /// `adjusted_result` is `probed.result`, except that a failure is inconclusive if this node was
+    /// stalled for most of the timeout.
     pub(super) fn judge_extra_probe(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
-        result: CheckResult,
+        adjusted_result: CheckResult,
     ) -> CheckResult {
-        // The uplink keeps a path in use until the next check is due. An extra probe has no next
-        // check.
-        let interval = Duration::ZERO;
-        let route = self.uplink.route(cx.now, probed, interval);
-        let symptom = symptom_of(probed, result, path_of(route));
+        // No further check follows, so the path need not be kept in use.
+        let keep_path_for = Duration::ZERO;
+        let route = self.uplink.route(cx.now, probed, keep_path_for);
+        let symptom = symptom_of(probed, adjusted_result, path_of(route));
+
+        // The target's next outage cannot have begun before this pass.
         if probed.result == CheckResult::Passed {
             self.record_extra_pass(cx, probed);
         }
 
         // Only a conclusive result says something about the route.
-        let tested_route = match result {
+        let tested_route = match adjusted_result {
             CheckResult::Passed | CheckResult::Failed(_) => route,
             CheckResult::Inconclusive(_) => None,
         };
         self.report_extra_probe(cx.now, probed, tested_route, symptom);
 
-        vote_for(probed, result, symptom, &self.uplink)
+        vote_for(probed, adjusted_result, symptom, &self.uplink)
     }
 
-    /// Decides the failures that have waited too long for a test. Call it once a second.
+    /// Decides the failed checks that have waited too long for a test of this node's network. Call
+    /// it once a second.
     pub(super) fn expire_unproven(&mut self, cx: &mut Context<'_>) {
-        let expired = self.unproven.extract_if(.., |_, (attempt, probed)| {
-            has_expired(cx.now, attempt, probed)
-        });
-        for (slot, (attempt, probed)) in Vec::from_iter(expired) {
-            // The test has not finished. If a witness has responded to every attempt so far, the
-            // path works and is only slow, so the failure counts.
-            let is_only_slow = {
-                let mut awaited_paths = self.uplink.judges(&attempt);
-                awaited_paths.any(Path::is_responding)
-            };
-            let proof = if is_only_slow {
-                Proof::Given
-            } else {
-                Proof::Missing
-            };
+        let expired: Vec<_> = self
+            .unproven
+            .extract_if(.., |_, (attempt, probed)| {
+                has_expired(cx.now, attempt, probed)
+            })
+            .collect();
+        for (slot, (attempt, probed)) in expired {
+            let proof = self.proof_from_unfinished_test(&attempt);
             self.apply_result_by_proof(cx, slot, proof, probed.result, probed.detail);
         }
     }
 
-    /// Called when a test of a path has finished. Judges each failure in `unproven` again, applies
-    /// those that are now decided, and requests another test for the rest.
+    /// Judges a failure by a network test that is still running. If another host has responded to
+    /// every attempt so far, the network works and is only slow, so the failure counts.
+    fn proof_from_unfinished_test(&self, attempt: &Attempt) -> Proof {
+        let mut paths_under_test = self.uplink.judges(attempt);
+        if paths_under_test.any(Path::is_responding) {
+            Proof::Given
+        } else {
+            Proof::Missing
+        }
+    }
+
+    /// Decides the failed checks that were waiting to learn whether this node's own network works.
+    /// Call it when a network test has finished. Requests another test for those still undecided.
     fn reevaluate_unproven(&mut self, cx: &mut Context<'_>) {
+        let waiting: Vec<Slot> = self.unproven.keys().copied().collect();
         let mut tests_needed = BTreeSet::new();
-        for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
+
+        for slot in waiting {
             let (attempt, _) = self.unproven[&slot];
-            // This counts the target's responses while the witnesses were silent. After many, the
-            // target evidently does not depend on them, so their silence does not excuse its
-            // failure. After too few, or on a lossy path, `evaluate` starts the count again.
-            let responses_in_silence = &mut cx.active[slot.index()].responses_in_silence;
-            let proof = self.uplink.evaluate(cx.now, &attempt, responses_in_silence);
+            let active = &mut cx.active[slot.index()];
+            let proof = self
+                .uplink
+                .evaluate(cx.now, &attempt, &mut active.responses_in_silence);
 
             if proof == Proof::Pending {
-                // An urgent test shortens the usual pause between two tests. A refused check fails
-                // at once, so that pause would be most of the delay of its verdict.
+                // A refused check fails at once, so the usual pause between two tests would be most
+                // of the delay of its verdict.
                 let is_urgent = attempt.symptom == Symptom::Refusal;
                 tests_needed.insert((path_of(attempt.route), is_urgent));
             } else if let Some((_attempt, probed)) = self.unproven.remove(&slot) {
@@ -443,7 +465,7 @@ impl Verdicts {
             }
         }
 
-        // The checks that still wait may have started after the last test, so request a new one.
+        // The checks that still wait may have started after the last test, so they need a new one.
         for (path, is_urgent) in tests_needed {
             self.request_test_with_urgency(cx.now, path, is_urgent);
         }

@@ -21,6 +21,7 @@ use super::symptoms::witness_connection;
 use crate::cluster::Section;
 use crate::context::Context;
 use crate::explain::{Consulted, PathReport};
+use crate::targets::ActiveCheck;
 use crate::timing::RETRANSMISSION;
 use crate::uplink::{self, Contact, Path, PathId, Route, Symptom};
 use crate::verdicts::cause::Cause;
@@ -115,12 +116,8 @@ impl Verdicts {
         }
     }
 
-    /// Tells the uplink that a target has responded to a check, which shows that the target's path
-    /// works. A failure can be a response too, such as an error page. An inconclusive check is
-    /// ignored.
-    ///
-    /// Also notes whether the target was slow, and whether it has responded while the witnesses of
-    /// its path were silent.
+    /// Records that a target has responded, which shows that the network path to it works. A
+    /// failure can be a response too, such as an error page.
     pub(super) fn record_response(
         &mut self,
         cx: &mut Context<'_>,
@@ -132,8 +129,17 @@ impl Verdicts {
             return;
         }
 
-        // Remember a slow target, so that `check_started` does not test the path during each of its checks.
         let active = &mut cx.active[probed.slot.index()];
+        self.note_how_target_responds(active, probed);
+        if let Some(route) = route {
+            self.uplink.responded(probed.slot, route, active.last_start);
+        }
+    }
+
+    /// Remembers how a target responds, so that this node does not suspect its own network
+    /// needlessly later.
+    fn note_how_target_responds(&self, active: &mut ActiveCheck, probed: &Probed) {
+        // For a target that is known to be slow, a slow check is no reason to test the network.
         let is_slow = probed
             .latency
             .is_some_and(|latency| latency > RETRANSMISSION);
@@ -141,16 +147,13 @@ impl Verdicts {
             active.was_slow = true;
         }
 
-        let are_witnesses_silent = self.uplink.seems_silent(active.path);
-        count_response_in_silence(active, are_witnesses_silent);
-
-        if let Some(route) = route {
-            self.uplink.responded(probed.slot, route, active.last_start);
-        }
+        // A target that responds while the hosts used for tests are silent does not depend on them.
+        let are_test_hosts_silent = self.uplink.seems_silent(active.path);
+        count_response_in_silence(active, are_test_hosts_silent);
     }
 
-    /// Tells the uplink what an extra probe has shown about its route. `tested_route` is `None` if
-    /// the probe was inconclusive or has no route. `symptom` is `None` if the target has responded.
+    /// Passes the result of an unscheduled probe to the monitor of this node's network (`uplink`).
+    /// `tested_route` is `None` if the probe was inconclusive or has no route.
     pub(super) fn report_extra_probe(
         &mut self,
         now: Time,
@@ -159,8 +162,9 @@ impl Verdicts {
         symptom: Option<Symptom>,
     ) {
         let slot = probed.slot;
+
+        // The monitor has requested this probe to test the network, and waits for the result.
         if self.uplink.is_probing(slot) {
-            // The uplink is testing this target as a witness, and waits for the result.
             let connection = match tested_route {
                 Some(_) => witness_connection(probed, symptom),
                 None => Connection::Untestable,
@@ -168,10 +172,12 @@ impl Verdicts {
             let server_address = None;
             let input = uplink::Input::Contacted(Contact::Target(slot), server_address, connection);
             self.uplink.handle(now, input);
-        } else if let Some(route) = tested_route
-            && symptom.is_none()
-        {
-            // The uplink has not asked for this probe, but any response shows that the route works.
+            return;
+        }
+
+        // Any other probe matters only if it shows that its route works.
+        let has_target_responded = symptom.is_none();
+        if has_target_responded && let Some(route) = tested_route {
             let started = now - probed.latency.unwrap_or(probed.timeout);
             self.uplink.responded(slot, route, started);
         }
