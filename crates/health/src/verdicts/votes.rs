@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, hash64};
-use model::{CheckResult, Definition, Reason, State, Zones, definition};
+use model::{CheckResult, Definition, Reason, State, Status, Zones, definition};
 
 use super::yields::YieldReason;
 use super::{Effect, Verdicts, Why};
@@ -248,12 +248,13 @@ impl Verdicts {
         Some(next_round.map_or(self.ping_at, |due| due.min(self.ping_at)))
     }
 
-    /// Pings the members whose silence keeps a running round from its quorum, at most once per
-    /// `PING_EVERY`. A quorum needs a packet from a majority of the members since the target's
-    /// first failure, and the reply to a ping is such a packet.
+    /// Pings silent members, so that their replies prove that this node is not cut off. A vote
+    /// round needs that proof: a packet from a majority since the target's first failure.
+    ///
+    /// Pings at most once per `PING_EVERY`.
     pub(crate) fn ping_silent_members(&mut self, cluster: &mut Cluster, now: Time) {
-        // A packet that arrives after the newest round's first failure counts for older rounds too.
-        let Some(newest_first_failure) = self.vote_rounds.quorum_needed_since() else {
+        // This is the first failure of the newest round. Later packets count for older rounds too.
+        let Some(since) = self.vote_rounds.quorum_needed_since() else {
             return;
         };
         if now < self.ping_at {
@@ -261,26 +262,26 @@ impl Verdicts {
         }
         self.ping_at = now + PING_EVERY;
 
-        // Ping for each electorate in which a round has its votes and lacks only the quorum. Always
-        // ping for the whole cluster too, so that its quorum is ready when the votes arrive.
-        let whole_cluster = None;
-        let electorates = self
-            .vote_rounds
-            .electorates_awaiting_quorum()
-            .chain([whole_cluster]);
-        let mut silent = BTreeSet::new();
-        for electorate in electorates {
-            let quorum = cluster.members().quorum_in(electorate);
-            let is_met_by_own_member_count =
-                quorum.is_met(newest_first_failure, NO_REPORTED_MEMBERS);
-            if !is_met_by_own_member_count {
-                silent.extend(quorum.silent(newest_first_failure));
-            }
-        }
-
-        for id in silent {
+        for id in self.members_missing_for_quorum(cluster.members(), since) {
             cluster.send_section(id, &Section::Ping);
         }
+    }
+
+    /// The members that have sent no packet after `since`, and whose silence prevents a quorum in
+    /// the whole cluster or in the zones of a waiting round.
+    fn members_missing_for_quorum(&self, members: &Members, since: Time) -> BTreeSet<NodeId> {
+        let awaited_zones = self.vote_rounds.electorates_awaiting_quorum();
+        // Always include the whole cluster, so that its quorum is ready when the votes arrive.
+        let whole_cluster = None;
+
+        let mut silent = BTreeSet::new();
+        for zones in awaited_zones.chain([whole_cluster]) {
+            let quorum = members.quorum_in(zones);
+            if !quorum.is_met(since, NO_REPORTED_MEMBERS) {
+                silent.extend(quorum.silent(since));
+            }
+        }
+        silent
     }
 
     /// Numbers the rounds from a random start, so that a vote from before a restart matches none.
@@ -484,14 +485,8 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Returns the decision to act on. Apart from a [`Defect`], it differs from the round's own
-    /// `decision` in two cases:
-    ///
-    /// - The round reviews a `down` that one node of a two-node cluster has declared alone. That
-    ///   `down` stands unless the peer has seen a pass.
-    /// - The round is unconfirmed, but has passes that refute the failure without a majority. For a
-    ///   timeout, they must outnumber the voters' failures. For a missed heartbeat, one suffices.
-    ///   The round then counts as outvoted, and is closed here instead of waiting for late votes.
+    /// Returns the decision to act on. That is the round's own `decision`, except in two cases in
+    /// which a majority is not required. Closes the round if a few passes have decided it.
     fn apply_exceptions_to_majority(
         &mut self,
         cx: &mut Context<'_>,
@@ -499,48 +494,52 @@ impl Verdicts {
         decision: Decision,
     ) -> Decision {
         let slot = vote_round.slot;
-        if decision == Decision::Unconfirmed && Defect::SilenceAgrees.is_in(cx.defect) {
+        if injected_bug_forces_down(cx, decision) {
             return Decision::Down;
         }
 
+        // In a two-node cluster, one node has declared the target down while its peer was gone.
+        // That stands unless the peer has now seen a pass.
         if self.is_down_on_one_vote(cx, slot) {
             return decision_on_lone_down(vote_round, decision);
         }
 
+        // A few passes can be enough. For example, if one peer has received a job's heartbeat, the
+        // job has not missed its run.
         if decision == Decision::Unconfirmed && is_refuted_without_majority(vote_round) {
-            // Late votes are no longer needed.
             self.vote_rounds.close(slot);
             return Decision::Outvoted;
         }
         decision
     }
 
-    /// Handles a round that has decided `down`: closes it, and writes that state with the votes. If one node
-    /// has already declared the target down alone, only the votes of that status are updated.
+    /// Closes a round that has decided `down`, and writes that state with the votes.
     fn declare_down(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, votes: Votes) {
         let slot = vote_round.slot;
         self.vote_rounds.close(slot);
         self.outvoted.remove(&slot);
 
-        // The round may have reviewed a `down` that one node declared alone. `is_down_on_one_vote`
-        // sees only the status on disk, whereas `newest` includes a write that is under way. If
-        // that write ends the `down`, this round begins a new outage instead.
+        // In a cluster of two, one node may have declared the target down without the other's vote.
+        // That outage continues, unless the newest status, which may not be on disk yet, ends it.
         let newest = self.newest_status(cx, slot);
-        let upholds_lone_down = self.is_down_on_one_vote(cx, slot) && newest.state == State::Down;
-        if upholds_lone_down {
-            // `newest` carries no votes, so compare with those on disk.
-            let has_new_votes = cx.row(slot).votes().as_deref() != Some(&votes);
-            if has_new_votes {
-                self.write_entry(cx, slot, newest, Some(votes));
-            }
-            return;
+        let is_already_down = self.is_down_on_one_vote(cx, slot) && newest.state == State::Down;
+        if is_already_down {
+            self.update_votes(cx, slot, newest, votes);
+        } else {
+            let why = Why {
+                reason: vote_round.reason,
+                detail: vote_round.detail.clone(),
+            };
+            self.declare_with(cx, slot, State::Down, why, Some(votes));
         }
+    }
 
-        let why = Why {
-            reason: vote_round.reason,
-            detail: vote_round.detail.clone(),
-        };
-        self.declare_with(cx, slot, State::Down, why, Some(votes));
+    /// Writes `status` with these `votes`, unless they are on disk already.
+    fn update_votes(&mut self, cx: &mut Context<'_>, slot: Slot, status: Status, votes: Votes) {
+        let has_new_votes = cx.row(slot).votes().as_deref() != Some(&votes);
+        if has_new_votes {
+            self.write_entry(cx, slot, status, Some(votes));
+        }
     }
 
     /// If an unconfirmed round has lacked a quorum, logs which members were silent. Logs at most once a
@@ -645,6 +644,11 @@ fn is_refuted_without_majority(vote_round: &VoteRound) -> bool {
     // One pass means that a peer has received the job's heartbeat, which has not been replicated here yet.
     let is_refuted_miss = vote_round.reason.is_missed() && vote_round.has_any_pass();
     is_refuted_timeout || is_refuted_miss
+}
+
+/// Implements the injected bug `SilenceAgrees`, which counts missing votes as failures.
+fn injected_bug_forces_down(cx: &Context<'_>, decision: Decision) -> bool {
+    decision == Decision::Unconfirmed && Defect::SilenceAgrees.is_in(cx.defect)
 }
 
 /// Whether a member is likely to answer a vote request. The member must be alive and not suspected. If it

@@ -226,11 +226,11 @@ impl VoteRounds {
         self.changed.insert(reply.vote_round);
     }
 
-    /// Returns the rounds that can be decided now, oldest first, each with its decision. A decided round is
-    /// closed, except that an unconfirmed one stays open as overdue.
+    /// Returns the rounds that can be decided now, oldest first, each with its decision. A decided
+    /// round is closed, except that an unconfirmed one stays open for late votes.
     ///
-    /// `is_quorate(zones, since, members)` returns whether a majority in `zones` has sent a packet after
-    /// `since`, given that voters have reported that many `members`.
+    /// `is_quorate(zones, since, members)` returns whether a majority in `zones` has sent a packet
+    /// after `since`, given that voters have reported that many `members`.
     pub(crate) fn decide(
         &mut self,
         now: Time,
@@ -245,34 +245,46 @@ impl VoteRounds {
             let Some(vote_round) = self.by_id.get_mut(&id) else {
                 continue;
             };
+            let slot = vote_round.slot;
             match vote_round.decision(now, &is_quorate) {
-                // The round becomes overdue. It stays in the table for late votes, but leaves the
-                // indexes of running rounds.
                 Some(Decision::Unconfirmed) => {
-                    self.timers.remove(&(vote_round.next_timer(), id));
-                    self.streak_starts.remove(&(vote_round.failing_since, id));
-                    vote_round.stage = Stage::Overdue;
-                    let vote_round = vote_round.clone();
-                    self.stop_awaiting_quorum(&vote_round);
-                    decided.push((vote_round, Decision::Unconfirmed));
+                    let overdue = self.make_overdue(id);
+                    decided.push((overdue, Decision::Unconfirmed));
                 }
                 Some(decision) => {
-                    let slot = vote_round.slot;
-                    let vote_round = self.close(slot).expect("the round is open");
-                    decided.push((vote_round, decision));
+                    let closed = self.close(slot).expect("the round is open");
+                    decided.push((closed, decision));
                 }
-                // Only the quorum is missing, so queue the round until there is one. An overdue
-                // round is not queued, and must wait for a new vote. Its voters may have been cut
-                // off together with this node, and their old votes must not mark a healthy target
-                // as down when the partition heals.
-                None if vote_round.is_running() && vote_round.has_enough_failures() => {
-                    let rounds = self.awaiting_quorum.entry(vote_round.zones.clone());
-                    rounds.or_default().insert((vote_round.failing_since, id));
-                }
-                None => {}
+                None => self.queue_if_only_quorum_is_missing(id),
             }
         }
         decided
+    }
+
+    /// Marks a round as overdue, and returns a copy of it. The round leaves the indexes of running
+    /// rounds, but stays open for late votes.
+    fn make_overdue(&mut self, id: u64) -> VoteRound {
+        let vote_round = self.by_id.get_mut(&id).expect("the round is open");
+        self.timers.remove(&(vote_round.next_timer(), id));
+        self.streak_starts.remove(&(vote_round.failing_since, id));
+        vote_round.stage = Stage::Overdue;
+
+        let overdue = vote_round.clone();
+        self.stop_awaiting_quorum(&overdue);
+        overdue
+    }
+
+    /// Queues a running round that has enough failure votes, to be decided once there is a quorum.
+    ///
+    /// An overdue round needs a new vote instead. Its voters may have been cut off together with
+    /// this node, and their old votes must not mark a healthy target as down when the partition
+    /// heals.
+    fn queue_if_only_quorum_is_missing(&mut self, id: u64) {
+        let vote_round = &self.by_id[&id];
+        if vote_round.is_running() && vote_round.has_enough_failures() {
+            let rounds = self.awaiting_quorum.entry(vote_round.zones.clone());
+            rounds.or_default().insert((vote_round.failing_since, id));
+        }
     }
 
     /// Returns the ids of the rounds whose decision may have changed, and clears `changed`. They
@@ -309,22 +321,33 @@ impl VoteRounds {
         self.by_id.values()
     }
 
-    /// Returns the rounds whose vote requests the caller must repeat now. A round is returned once, after a
-    /// third of its time, and its timer then moves on to its deadline.
+    /// Returns the rounds whose vote requests the caller must repeat now. Each round is returned
+    /// once, after a third of its time.
     pub(crate) fn take_rounds_due_for_reminder(&mut self, now: Time) -> Vec<VoteRound> {
+        let fired_timers: Vec<(Time, u64)> = self
+            .timers
+            .iter()
+            .copied()
+            .take_while(|&(at, _)| at <= now)
+            .collect();
+
         let mut reminded = Vec::new();
-        let due = self.timers.iter().take_while(|(due, _)| *due <= now);
-        for (at, id) in due.copied().collect::<Vec<_>>() {
+        for (at, id) in fired_timers {
             let vote_round = self
                 .by_id
                 .get_mut(&id)
                 .expect("a round with a timer is open");
-            if vote_round.stage == Stage::Requested {
-                vote_round.stage = Stage::Reminded;
-                self.timers.remove(&(at, id));
-                self.timers.insert((vote_round.next_timer(), id));
-                reminded.push(vote_round.clone());
+            // In any later stage, the timer is the round's deadline.
+            let is_reminder = vote_round.stage == Stage::Requested;
+            if !is_reminder {
+                continue;
             }
+
+            vote_round.stage = Stage::Reminded;
+            let deadline = vote_round.next_timer();
+            self.timers.remove(&(at, id));
+            self.timers.insert((deadline, id));
+            reminded.push(vote_round.clone());
         }
         reminded
     }

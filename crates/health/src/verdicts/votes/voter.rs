@@ -116,6 +116,22 @@ impl ConfirmationProbes {
         Some((from, request, since))
     }
 
+    /// Sets `tokens` to the number of requests that may be served now.
+    ///
+    /// A node probes for its peers at up to twice its `own_rate`, as far as its `spare` capacity
+    /// allows. Even a saturated node serves [`PROBE_RATE_MIN`] requests per second.
+    fn refill_for_batch(&mut self, now: Time, own_rate: u64, spare: u64) {
+        let wanted_rate = own_rate * 2;
+        // The queue is served in batches, and each batch may use the spare capacity.
+        let affordable_rate = spare * BATCHES_PER_SECOND;
+        let rate = wanted_rate.min(affordable_rate).max(PROBE_RATE_MIN);
+        self.refill(now, rate);
+
+        // Tokens pile up while no requests arrive, so limit the size of the batch too.
+        let batch_max = spare.max(PROBE_RATE_MIN);
+        self.tokens = self.tokens.min(batch_max);
+    }
+
     /// Adds the tokens that have accrued at `rate` per second, up to the supply for one second.
     fn refill(&mut self, now: Time, rate: u64) {
         let gained = crate::timing::micros(now.since(self.refilled_at)) * rate / 1_000_000;
@@ -161,8 +177,9 @@ impl Verdicts {
         }
     }
 
-    /// Starts the probes for as many queued vote requests as the rate limit allows. `own_rate` is this node's
-    /// scheduled checks per second, and `spare` is how many more probes may run concurrently.
+    /// Starts the probes for as many queued vote requests as the rate limit allows. `own_rate` is
+    /// this node's scheduled checks per second, and `spare` is how many more probes may run
+    /// concurrently.
     pub(crate) fn make_confirmation_probes(
         &mut self,
         cx: &mut Context<'_>,
@@ -172,19 +189,8 @@ impl Verdicts {
         if self.confirmation_probes.waiting.is_empty() {
             return;
         }
-
-        // Each request that is served costs a token. Tokens accrue at twice this node's own rate,
-        // unless the node is busy: the queue is served in batches, and no batch should need more
-        // than the spare capacity. `PROBE_RATE_MIN` ensures that even a saturated node still votes.
-        let spare = u64::from(spare);
-        let wanted_rate = own_rate * 2;
-        let affordable_rate = spare * BATCHES_PER_SECOND;
-        let rate = wanted_rate.min(affordable_rate).max(PROBE_RATE_MIN);
-        self.confirmation_probes.refill(cx.now, rate);
-
-        // Tokens pile up while no requests arrive, so limit the size of this batch too.
-        let batch_max = spare.max(PROBE_RATE_MIN);
-        self.confirmation_probes.tokens = self.confirmation_probes.tokens.min(batch_max);
+        self.confirmation_probes
+            .refill_for_batch(cx.now, own_rate, u64::from(spare));
 
         while self.confirmation_probes.tokens > 0
             && let Some((from, request, arrived_at)) = self.confirmation_probes.take_next()
