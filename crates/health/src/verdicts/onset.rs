@@ -154,26 +154,32 @@ fn estimate_onset(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: 
     }
 }
 
-/// The latest time at which a failing target may have passed, on any node. The parameters are as in
-/// [`estimate_onset`].
+/// Estimates when a failing target last passed, on any node. `previous_due` is when the check
+/// before this one was due, and `is_yielded` is whether any node has yielded the target.
 ///
 /// Erring late is safe: the outage may then get a notification of its own. Erring early could hide
 /// it in the notification of an older outage.
 fn estimate_last_pass(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: bool) -> Wall {
     let row = cx.row(slot);
     let active = &cx.active[slot.index()];
+    if let Some(passed_here) = active.last_passed() {
+        return last_pass_on_any_node(cx, passed_here, previous_due);
+    }
+
+    // The target is new or resumed, and has not passed yet. A pass would have marked it as up.
+    if row.state() == State::Unknown {
+        return row.since();
+    }
+
+    // Assume that the check before the counted failures passed, on another node or before a
+    // restart. If this check is at 10:03, after failures at 10:01 and 10:02, that is 10:00.
     let earlier_failures = active.counters.failures.into();
     let due_before_streak = intervals_before(previous_due, earlier_failures, active.interval);
-
-    match active.last_passed() {
-        // The target has passed here, and another node may have seen a later pass.
-        Some(passed_here) => last_pass_on_any_node(cx, passed_here, previous_due),
-        // The target is new or resumed, and has never passed. A pass would have marked it as up.
-        None if row.state() == State::Unknown => row.since(),
-        // A check that was no pass has caused the yield. Assume that the one before it has passed.
-        None if is_yielded => intervals_before(due_before_streak, 1, active.interval),
-        // Assume that the check before the streak has passed, on another node or before a restart.
-        None => due_before_streak,
+    if is_yielded {
+        // The check that caused the yield did not pass either, so go back one more.
+        intervals_before(due_before_streak, 1, active.interval)
+    } else {
+        due_before_streak
     }
 }
 

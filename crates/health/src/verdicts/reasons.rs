@@ -12,10 +12,10 @@
 use std::sync::Arc;
 
 use base::{Slot, Time};
-use model::{Reason, State};
+use model::{CheckResult, Reason, State};
 
 use super::{Verdicts, Why};
-use crate::cluster::Vote;
+use crate::cluster::{Vote, Votes};
 use crate::context::Context;
 use crate::targets::Role;
 use crate::timing::NEWS_MAX;
@@ -66,10 +66,8 @@ impl Verdicts {
         cx.quorum_of(slot).is_met(since, members_reported_by_voters)
     }
 
-    /// Writes a transition from `down` to `down` with the new reason, and ends the count for it.
-    /// The status keeps the outage's votes, except that this node's own shows the new reason. The
-    /// check then counts towards this node's watermark, which tells peers how recently it has
-    /// checked its targets.
+    /// Records that a target which is already down now fails for another reason, for example with
+    /// a timeout instead of a refused connection.
     pub(super) fn declare_new_reason(
         &mut self,
         cx: &mut Context<'_>,
@@ -77,19 +75,25 @@ impl Verdicts {
         reason: Reason,
         detail: Option<Arc<str>>,
     ) {
+        // The failures that were counted towards this change are no longer needed.
         self.new_reasons.remove(&slot);
 
-        let mut votes = cx.row(slot).votes().map(|votes| (*votes).clone());
-        if let Some(votes) = &mut votes {
-            // A status lists the vote of its writer first, but a previous owner may have collected
-            // these votes. Replace any vote of this node with a new one at the front.
-            let node = Arc::clone(&cx.members().name);
-            votes.votes.retain(|vote| vote.node != node);
-            let result = model::CheckResult::Failed(reason);
-            votes.votes.insert(0, Vote::of(node, Some(result)));
-        }
-
+        let votes = votes_with_own_reason(cx, slot, reason);
         self.declare_with(cx, slot, State::Down, Why { reason, detail }, votes);
         self.advance_watermark(cx, slot);
     }
+}
+
+/// The votes of a target's outage, with this node's vote replaced by a failure for `reason`. That
+/// vote comes first, because a status lists the vote of its writer first.
+fn votes_with_own_reason(cx: &Context<'_>, slot: Slot, reason: Reason) -> Option<Votes> {
+    let stored_votes = cx.row(slot).votes()?;
+    let mut votes = Votes::clone(&stored_votes);
+
+    let me = Arc::clone(&cx.members().name);
+    votes.votes.retain(|vote| vote.node != me);
+
+    let failed = CheckResult::Failed(reason);
+    votes.votes.insert(0, Vote::of(me, Some(failed)));
+    Some(votes)
 }

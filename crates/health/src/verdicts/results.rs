@@ -191,9 +191,10 @@ impl Verdicts {
         }
     }
 
-    /// A pass or a failure shows that this node can check the target. Ends the target's gap and
-    /// takes a yielded target back, each as soon as that is safe. `new_state` is the state that the
-    /// result calls for, or `None` if the state stays.
+    /// Handles a pass or a failure, which shows that this node can check the target. As soon as it
+    /// is safe, ends the target's gap, and takes the target back if this node has yielded it.
+    ///
+    /// `new_state` is the state that the result calls for, or `None` if the state stays.
     fn note_conclusive_result(
         &mut self,
         cx: &mut Context<'_>,
@@ -201,24 +202,23 @@ impl Verdicts {
         result: CheckResult,
         new_state: Option<State>,
     ) {
-        // A standby must not take the target back at its first verdict. That would interrupt the
-        // owner, which may be about to reach the same verdict. So the first one is only recorded.
+        let mut may_take_back = result == CheckResult::Passed;
         let is_standby_verdict = new_state.is_some() && !cx.owns(slot);
-        let is_repeated_standby_verdict =
-            is_standby_verdict && self.yields.record_standby_verdict_and_is_repeat(slot);
+        if is_standby_verdict {
+            // A standby waits for its second verdict, so that it does not interrupt an owner that
+            // is about to reach the same one.
+            may_take_back |= self.yields.record_standby_verdict_and_is_repeat(slot);
+        }
 
-        // The gap ends only once the status can take its place. Ending it during a streak of
-        // failures would resolve the gap's alert before the outage's alert is raised.
-        let goes_up = new_state == Some(State::Up);
-        let confirms_status = cx.active[slot.index()].confirms_status;
-        let is_status_meaningful = confirms_status || goes_up || cx.row(slot).is_outage();
-        let has_shown_ability = result == CheckResult::Passed || is_repeated_standby_verdict;
-
-        if is_status_meaningful {
-            // This includes `end_yield_if_able`.
+        // While failures are still being counted, the gap stays open. Its alert would otherwise be
+        // resolved before the outage's alert is raised.
+        let is_state_known = cx.active[slot.index()].confirms_status
+            || new_state == Some(State::Up)
+            || cx.row(slot).is_outage();
+        if is_state_known {
+            // This also takes the target back, if it can.
             self.end_gap(cx, slot);
-        } else if has_shown_ability {
-            // The gap stays, but this node can evidently check the target.
+        } else if may_take_back {
             self.end_yield_if_able(cx, slot);
         }
     }
@@ -426,23 +426,20 @@ impl Verdicts {
         }
     }
 
-    /// Records a target's last check for this node's watermarks. There are two kinds:
-    ///
-    /// - The *progress* watermark says only that the checks are running. Every call counts for it,
-    ///   unless the target's verdict is stuck.
-    /// - The *settled* watermark also says that the stored statuses are fresh. A check is settled
-    ///   if this node [can vouch for](Self::can_vouch_for) the status.
+    /// Counts a target's last check towards this node's *watermarks*, which tell the peers, "All my
+    /// targets have been checked since 10:00."
     pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        // The progress watermark is derived from the time at which each target was last checked.
+        // The progress watermark says only that the checks are running.
         let active = &mut cx.active[slot.index()];
         let check_start = active.last_start;
         active.checked.raise(Dated::of(check_start));
 
-        let is_settled = self.can_vouch_for(cx, slot);
-        if is_settled {
+        // The settled watermark also says that the stored statuses are fresh.
+        if self.can_vouch_for(cx, slot) {
             count_in_check_round(cx, slot);
-            // Note that the verdict is not stuck. It counts as stuck if an `up` target goes too
-            // long without a pass or a settled check.
+
+            // If this time grows too old while the target is `up`, its verdict counts as stuck,
+            // which holds back the progress watermark too.
             let active = &mut cx.active[slot.index()];
             active.passed_or_settled.raise(Dated::of(check_start));
         }

@@ -145,9 +145,8 @@ impl Verdicts {
         self.write_entry(cx, slot, status, votes);
     }
 
-    /// Writes a status and its `votes` to the store as they are, and remembers the status until it
-    /// is on disk. If it begins, amends or ends an outage, it is also reported to the journal. The
-    /// outage of a concurrent status that it replaces is ended there too.
+    /// Writes a target's status and its `votes` to the store, and keeps the journal's outages in
+    /// step with it.
     pub(crate) fn write_entry(
         &mut self,
         cx: &mut Context<'_>,
@@ -155,32 +154,35 @@ impl Verdicts {
         status: Status,
         votes: Option<Votes>,
     ) {
-        let key = status_key(cx.row(slot).name());
         let entry = StatusEntry {
-            status: status.clone(),
+            status,
             by: Arc::clone(&cx.members().name),
             votes: votes.map(Arc::new),
             // The status is this node's own, and not a winner among concurrent ones.
             is_chosen: false,
         };
 
-        // A target's first status has no predecessor, and so ends no outage.
-        let follows_outage = || status.transition > 1 && self.newest_status(cx, slot).is_outage();
-        let is_reported_to_journal = status.is_outage() || follows_outage();
-
-        // The write replaces any concurrent status, whose outage must not stay open in the journal.
-        // If this status is reported below, the journal merges the two. Otherwise end that outage
-        // here, while the store still has the concurrent status.
-        if !is_reported_to_journal {
-            self.end_concurrent_outages_in_journal(cx, slot, &status);
-        }
-
-        self.unstored.insert(slot, status);
-        cx.cluster.write(cx.now, key, Some(entry.encode()));
-        if is_reported_to_journal {
+        let status = &entry.status;
+        let has_predecessor = status.transition > 1;
+        let follows_outage = || has_predecessor && self.newest_status(cx, slot).is_outage();
+        if status.is_outage() || follows_outage() {
+            self.put_entry_in_store(cx, slot, &entry);
+            // The journal merges this with any outage that another node has stored concurrently.
             self.effects
                 .push_back(Effect::Outage(slot, Box::new(entry)));
+        } else {
+            // Another node may have stored an outage concurrently. End it in the journal before
+            // this write replaces it.
+            self.end_concurrent_outages_in_journal(cx, slot, status);
+            self.put_entry_in_store(cx, slot, &entry);
         }
+    }
+
+    /// Writes `entry` to the store, and remembers its status until it is on disk.
+    fn put_entry_in_store(&mut self, cx: &mut Context<'_>, slot: Slot, entry: &StatusEntry) {
+        let key = status_key(cx.row(slot).name());
+        self.unstored.insert(slot, entry.status.clone());
+        cx.cluster.write(cx.now, key, Some(entry.encode()));
     }
 
     /// Like [`Self::write_entry`], but removes any votes that the stored status has.
