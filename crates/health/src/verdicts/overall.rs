@@ -375,9 +375,8 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Returns what a per-zone check sees, and how far that can be trusted. Also updates the timer
-    /// that measures how long the zone has had no fresh data. `unreported_for` is how long an
-    /// outage in any zone has gone unreported.
+    /// Returns what one zone last saw of a target, and whether that is still fresh.
+    /// `unreported_for` is how long an outage in any zone has gone unreported.
     fn update_zone_state<'a>(
         &mut self,
         cx: &Context<'_>,
@@ -385,32 +384,24 @@ impl Verdicts {
         settings: Settings,
         unreported_for: Duration,
     ) -> ZoneState<'a> {
-        // While a zone has no live node, its check is *masked*: shown as `unknown`. The rules need
-        // the state that the zone last saw, which is in the row behind the mask.
+        // A zone without a live node is shown as `unknown`. Use the state from before that.
         let last_seen_row = cx.row_behind_mask(check.slot).unwrap_or(check);
         let state = last_seen_row.state();
-        // A zone that is up has no reason or trace to report.
-        let failure_status = (state != State::Up).then(|| last_seen_row.status());
-        let reason = failure_status
-            .as_ref()
-            .map_or(Reason::None, |status| status.reason);
-        let trace_id = failure_status.as_ref().and_then(trace_id_of);
+        let (reason, trace_id) = if state == State::Up {
+            (Reason::None, None)
+        } else {
+            let status = last_seen_row.status();
+            (status.reason, trace_id_of(&status))
+        };
 
         let has_verdict = matches!(state, State::Up | State::Down) || reason == Reason::Unconfirmed;
         let is_fresh = has_verdict && self.has_current_results(cx, check);
-        let stale_for = track_duration_of(
-            &mut self.overalls.stale_since,
-            check.slot,
-            cx.now,
-            !is_fresh,
-        );
-
-        let data = if is_fresh || Defect::StaleZonesCount.is_in(cx.defect) {
+        let timers = &mut self.overalls.stale_since;
+        let stale_for = track_duration_of(timers, check.slot, cx.now, !is_fresh);
+        let data = if is_fresh {
             Data::Fresh
-        } else if is_zone_awaited(cx, check, settings, stale_for, unreported_for) {
-            Data::Awaited
         } else {
-            Data::Missing
+            rate_stale_data(cx, check, settings, stale_for, unreported_for)
         };
 
         ZoneState {
@@ -435,15 +426,20 @@ fn has_lost_zone(zones: &[ZoneState<'_>]) -> bool {
     zones.iter().any(|zone| zone.data == Data::Missing)
 }
 
-/// Whether the overall status should still wait for a zone that has had no fresh data for
-/// `stale_for`. `unreported_for` is how long an outage in any zone has gone unreported.
-fn is_zone_awaited(
+/// Decides whether to keep waiting for a zone that has had no fresh data for `stale_for`, or to
+/// treat its data as missing. `unreported_for` is how long an outage in any zone has gone
+/// unreported.
+fn rate_stale_data(
     cx: &Context<'_>,
     check: &Row,
     settings: Settings,
     stale_for: Duration,
     unreported_for: Duration,
-) -> bool {
+) -> Data {
+    if Defect::StaleZonesCount.is_in(cx.defect) {
+        return Data::Fresh;
+    }
+
     // A zone with a live node gets the time for a verdict, and one without gets the time for a
     // restart.
     let verdict_time = settings.verdict_time(check);
@@ -452,5 +448,9 @@ fn is_zone_awaited(
 
     // `stale_for` restarts with each new owner, and whenever the zone is briefly fresh. Without a
     // second limit, the report of another zone's outage could be delayed for ever.
-    stale_for < wait_max && unreported_for < verdict_time
+    if stale_for < wait_max && unreported_for < verdict_time {
+        Data::Awaited
+    } else {
+        Data::Missing
+    }
 }

@@ -8,7 +8,7 @@
 //! - A *gap* is a time in which no node can check a target. Its cause is *permanent* if it lasts
 //!   until the config changes, such as a denied address.
 
-use base::{Slot, Wall};
+use base::{Duration, Slot, Wall};
 use model::{CheckResult, Detail, DownIf, InconclusiveReason, Reason, State, Status};
 
 use super::rules::{
@@ -27,12 +27,9 @@ const REPLICATION_LAG_MILLIS: u64 = 45_000;
 const EARLY_RECOVERY_MILLIS: i64 = 10_000;
 
 impl Verdicts {
-    /// Writes a new overall status if the zones call for one, except that a new `down` may first be
-    /// delayed for a few seconds.
-    ///
-    /// Returns how this evaluation counts in the uptime history: as a pass, as a failure (even
-    /// while the `down` is delayed), or as inconclusive if the status has to stay for lack of a
-    /// decision.
+    /// Writes the overall status that a target's zones call for, and returns how this evaluation
+    /// counts in the uptime history. A new `down` may be delayed for a few seconds, but counts as a
+    /// failure at once.
     pub(super) fn update_overall_status(
         &mut self,
         cx: &mut Context<'_>,
@@ -47,28 +44,15 @@ impl Verdicts {
         // Update the timer before any return, so that it stops when the target is no longer going
         // down.
         let is_going_down = matches!(wanted, Some((State::Down, _))) && !current.is_outage();
-        let delayed_for = track_duration_of(
-            &mut self.overalls.down_delayed_since,
-            slot,
-            cx.now,
-            is_going_down,
-        );
+        let timers = &mut self.overalls.down_delayed_since;
+        let delayed_for = track_duration_of(timers, slot, cx.now, is_going_down);
 
         let Some((state, reason)) = wanted else {
             self.handle_undecided(cx, slot, zones);
             return CheckResult::Inconclusive(InconclusiveReason::Waiting);
         };
 
-        // In a full outage, the zones fail within moments of each other. If the first one made the
-        // target `down` at once, the notification would name only that zone. So wait briefly while
-        // some zone still sees the target up. A check that is running there ends within the
-        // timeout, and its status arrives within `SPREAD`. `GATHER` limits the wait if the timeout
-        // is long.
-        let is_up_somewhere = zones.iter().any(|zone| zone.saw_recently(State::Up));
-        let (_interval, timeout) = cx.row(slot).interval_and_timeout();
-        let delay_max = GATHER.min(timeout + SPREAD);
-        let awaits_other_zones = is_going_down && is_up_somewhere && delayed_for < delay_max;
-        if awaits_other_zones && !Defect::FirstZoneDecides.is_in(cx.defect) {
+        if is_going_down && should_wait_for_other_zones(cx, slot, zones, delayed_for) {
             self.overalls.due_next_second.insert(slot);
             return CheckResult::Failed(reason);
         }
@@ -184,9 +168,7 @@ impl Verdicts {
             && self.is_partial_outage_unchanged(cx, slot, warnings)
     }
 
-    /// Whether the zones with fresh data may say `up` although nothing has recovered: either the
-    /// failing zones are lost, or a previous owner has written `down` for a failure of which this
-    /// node has yet to learn.
+    /// Whether a target that now looks `up` from its zones might not really have recovered.
     fn is_recovery_doubtful(
         &self,
         cx: &Context<'_>,
@@ -195,11 +177,14 @@ impl Verdicts {
         zones: &[ZoneState<'_>],
         status: &Status,
     ) -> bool {
+        // For example, a shop was down only from `eu`, and `eu` has since stopped reporting.
         let are_failing_zones_lost =
             status.is_outage() && has_lost_zone(zones) && lost_zones_keep_outage(down_if, zones);
         if are_failing_zones_lost {
             return true;
         }
+
+        // A previous owner's `down` can arrive here before the zone's failure that has caused it.
         status.state == State::Down
             && self.may_zone_failure_be_in_transit(cx, slot, status.since, zones)
     }
@@ -247,6 +232,27 @@ impl Verdicts {
         let mut checks = checks.map(|check| cx.row(*check));
         checks.any(|check| check.state() == state && check.since() >= since)
     }
+}
+
+/// Whether a new `down` should keep waiting for the zones that still see the target up. If a shop
+/// fails in `eu` and a second later in `us`, the alert should name both.
+fn should_wait_for_other_zones(
+    cx: &Context<'_>,
+    slot: Slot,
+    zones: &[ZoneState<'_>],
+    waited: Duration,
+) -> bool {
+    if Defect::FirstZoneDecides.is_in(cx.defect) {
+        return false;
+    }
+
+    // A check that is running in another zone ends within the timeout, and its status arrives
+    // within `SPREAD`. `GATHER` limits the wait if the timeout is long.
+    let (_interval, timeout) = cx.row(slot).interval_and_timeout();
+    let wait_max = GATHER.min(timeout + SPREAD);
+
+    let is_up_somewhere = zones.iter().any(|zone| zone.saw_recently(State::Up));
+    is_up_somewhere && waited < wait_max
 }
 
 /// The reason for an overall `down`; `None` if no zone sees the target down. A reason such as a

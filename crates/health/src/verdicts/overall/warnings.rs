@@ -65,8 +65,8 @@ impl Verdicts {
         }
     }
 
-    /// Returns the warning that a target should have about a partial outage, if any: the stored one
-    /// while it applies, or else a new one. Also updates the timer of the partial outage, and
+    /// Returns the warning for a target that is up overall but fails in some zone, as when a shop
+    /// responds in `eu` but not in `us`. Also updates the timer of that partial outage, and
     /// schedules another evaluation if the result may change with time alone.
     fn decide_partial_warning(
         &mut self,
@@ -82,28 +82,31 @@ impl Verdicts {
             .any(|zone| zone.sees_now(State::Down) || zone.is_unconfirmed());
         let is_partial =
             is_up && is_failing_somewhere && !self.may_be_full_outage(cx, slot, settings, zones);
-        let partial_duration =
-            track_duration_of(&mut self.overalls.partial_since, slot, cx.now, is_partial);
+        let timers = &mut self.overalls.partial_since;
+        let partial_for = track_duration_of(timers, slot, cx.now, is_partial);
 
-        // The stored warning always stays while the whole target is `down` or `unknown`, since
-        // ending it then would look like a recovery.
-        let kept = stored_partial_warning(warnings, cx.row(slot))
-            .filter(|stored| !is_up || self.may_partial_outage_continue(cx, slot, stored, zones));
-        let warning = kept.cloned().or_else(|| {
-            let is_due =
-                is_partial && self.is_lasting_partial(cx, slot, settings, partial_duration);
-            is_due.then(|| Warning::Partial(cx.wall()))
-        });
-
-        // The warning begins once the partial outage has lasted long enough.
-        let may_begin_with_time = is_partial && warning.is_none();
-        // If no zone fails, the warning may remain only because this node awaits a zone's data or
-        // status. That wait expires.
-        let may_end_with_time = warning.is_some() && !is_failing_somewhere;
-        if may_begin_with_time || may_end_with_time {
-            self.overalls.due_next_second.insert(slot);
+        // Keep a stored warning while it applies. It always does while the whole target is `down`
+        // or `unknown`, because ending it then would look like a recovery.
+        if let Some(stored) = stored_partial_warning(warnings, cx.row(slot))
+            && (!is_up || self.may_partial_outage_continue(cx, slot, stored, zones))
+        {
+            if !is_failing_somewhere {
+                // The warning may only be waiting for a zone's data or status. That wait expires.
+                self.overalls.due_next_second.insert(slot);
+            }
+            return Some(stored.clone());
         }
-        warning
+
+        if !is_partial {
+            return None;
+        }
+        if self.is_lasting_partial(cx, slot, settings, partial_for) {
+            return Some(Warning::Partial(cx.wall()));
+        }
+
+        // It is too early to warn.
+        self.overalls.due_next_second.insert(slot);
+        None
     }
 
     /// Whether the zones with fresh data already amount to an overall `down`, which only the other
@@ -235,8 +238,11 @@ impl Verdicts {
         observed_for.max(stored_age) >= failure_time(interval, timeout)
     }
 
-    /// Whether a partial outage cannot be the end of a full one, in which the target turns `up`
-    /// before the last zones have recovered.
+    /// Whether the target has been up for long enough that every zone could have recovered.
+    ///
+    /// After a full outage, a shop may be `up` again while `us` still needs one more passed check.
+    /// That is no reason for a warning. `observed_for` is how long this node has seen the target up
+    /// with a failing zone.
     fn have_all_zones_had_time_to_recover(
         &self,
         cx: &Context<'_>,
@@ -244,18 +250,20 @@ impl Verdicts {
         settings: Settings,
         observed_for: Duration,
     ) -> bool {
-        // `transition` numbers a target's statuses. The first one follows no outage.
         let status = self.newest_status(cx, slot);
         let is_first_status = status.transition <= 1;
+        if is_first_status {
+            // There was no outage to recover from.
+            return true;
+        }
 
-        // `since` comes from the clock of the node that wrote the status. `abs_diff` makes a time
-        // far in the future count as old, so that it cannot hold the warning back.
+        // A peer's wrong clock may have put `since` far into the future. With `abs_diff`, such a
+        // status counts as old, so that it cannot hold the warning back.
         let status_age = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
-        // A partial outage is observed only while the target is up.
         let up_for = status_age.max(observed_for);
 
         let (interval, timeout) = cx.row(slot).interval_and_timeout();
-        is_first_status || up_for >= recovery_time(settings, interval, timeout)
+        up_for >= recovery_time(settings, interval, timeout)
     }
 }
 
