@@ -35,8 +35,8 @@ fn members_to_yield_for(cx: &Context<'_>, wire: u8) -> Vec<Arc<str>> {
 }
 
 impl Verdicts {
-    /// Yields targets on behalf of members whose release cannot run their probes. Call it once a second; each
-    /// call continues the scan of the targets.
+    /// Prevents members on an older release from owning targets whose probes they cannot run, by
+    /// writing yields for them. Call it once a second; each call scans the next targets.
     pub(crate) fn yield_for_older(&mut self, cx: &mut Context<'_>) {
         let has_older_member = !cx.members().older_than(WIRE).is_empty();
         if !has_older_member {
@@ -53,23 +53,22 @@ impl Verdicts {
         }
 
         for slot in self.next_slots_to_scan(cx.targets.rows().capacity()) {
-            let Some(row) = cx.targets.rows().get(slot) else {
-                continue;
-            };
-            let Some(needed_version) = probe_wire_version(row.probe_tag()) else {
-                continue;
-            };
-            let Some(older_members) = members_lacking_version.get(usize::from(needed_version))
-            else {
-                continue;
-            };
+            if let Some(row) = cx.targets.rows().get(slot)
+                && let Some(needed_version) = probe_wire_version(row.probe_tag())
+                && let Some(members) = members_lacking_version.get(usize::from(needed_version))
+            {
+                self.write_missing_yields(cx, members, row.name());
+            }
+        }
+    }
 
-            for node in older_members {
-                if !self.yields.has_yielded(node, row.name()) {
-                    let yield_key = unable_key(node, row.name());
-                    let empty_cause = Vec::new();
-                    cx.cluster.write(cx.now, yield_key, Some(empty_cause));
-                }
+    /// Stores that each of `members` cannot check `target`, unless it has yielded it already.
+    fn write_missing_yields(&self, cx: &mut Context<'_>, members: &[Arc<str>], target: &str) {
+        for node in members {
+            if !self.yields.has_yielded(node, target) {
+                let yield_key = unable_key(node, target);
+                let empty_cause = Vec::new();
+                cx.cluster.write(cx.now, yield_key, Some(empty_cause));
             }
         }
     }

@@ -120,11 +120,11 @@ impl Yields {
         self.relays.remove(&slot).is_some()
     }
 
-    /// Completes the `cause` of a target's gap with its [`Relay`], if it has one.
+    /// Returns why a target has no results, taking into account the earlier owners that gave it up.
+    /// `cause` is what the present owner alone shows.
     ///
-    /// `cause` is `None` if the present owner shows no sign of a gap. The target has one anyway if
-    /// it has been passed on for long enough, and gets the cause of the first yield. In either
-    /// case, `without_result_for` is raised to cover all the owners so far.
+    /// For example, node A gets no result for a shop from 10:00 and passes it to B, which passes it
+    /// to C. The time without a result then counts from 10:00, and not from when C took over.
     pub(super) fn cause_with_relay(
         &self,
         now: Time,
@@ -136,10 +136,13 @@ impl Yields {
         };
         let mut cause = match cause {
             Some(cause) => cause,
+            // The target has been passed around for long enough to count as unchecked.
             None if relay.is_gap => relay.cause.clone(),
             None => return None,
         };
-        cause.without_result_for = cause.without_result_for.max(relay.without_result_for(now));
+
+        let across_all_owners = relay.without_result_for(now);
+        cause.without_result_for = cause.without_result_for.max(across_all_owners);
         Some(cause)
     }
 

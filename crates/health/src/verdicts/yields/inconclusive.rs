@@ -83,7 +83,7 @@ impl Verdicts {
         }
     }
 
-    /// Builds the [`Cause`] that the gap of a target gets from an inconclusive check.
+    /// Describes why a target has no result, after an inconclusive check.
     fn cause_of_inconclusive(
         &self,
         cx: &Context<'_>,
@@ -93,13 +93,14 @@ impl Verdicts {
     ) -> Cause {
         let mut cause = Cause::of(inconclusive, detail);
 
-        // The failures just before this check have led to no verdict, so they count as time without
-        // a result. At most `fall - 1` can be of that kind, since one more makes a verdict.
+        // Failures that led to no verdict count as time without a result. With `fall: 3` and a
+        // check every 10 seconds, two failures just before this check count as 20 seconds. A third
+        // would have led to a verdict.
         let active = &cx.active[slot.index()];
-        let failures = active.counters.failures.min(active.rule.fall - 1);
-        cause.without_result_for = active.interval * u32::from(failures);
+        let failures_without_verdict = active.counters.failures.min(active.rule.fall - 1);
+        cause.without_result_for = active.interval * u32::from(failures_without_verdict);
 
-        // If the network is the cause, the uplink can say which part of it is lost.
+        // If the network is the cause, say which part of it is lost.
         if cause.is_lost_path() {
             let loss = self.uplink.describe_loss(slot, active.path);
             cause.reason = loss.reason.into();
@@ -130,7 +131,8 @@ impl Verdicts {
         }
     }
 
-    /// Whether another node should try a target whose checks here have been inconclusive for `lasted`.
+    /// Whether another node should try a target whose checks here have been inconclusive for
+    /// `lasted`.
     fn calls_for_yield(
         &self,
         cx: &Context<'_>,
@@ -139,7 +141,7 @@ impl Verdicts {
         lasted: Duration,
     ) -> bool {
         match inconclusive {
-            // The cause lies in this node's settings or network, so another node may succeed at once.
+            // The cause lies in this node's settings or network, so another node may succeed.
             InconclusiveReason::Unable
             | InconclusiveReason::Denied
             | InconclusiveReason::NameServer
@@ -147,13 +149,10 @@ impl Verdicts {
             // The next node would only send the same requests.
             InconclusiveReason::RegistryQueued => false,
             InconclusiveReason::RegistryUnavailable | InconclusiveReason::NoExpiryDate => {
-                // The first owner waits for a retry. A registry fails for all its domains at once,
-                // so each target waits a different extra time, or all would move together.
-                let spread = Duration::from_secs(u64::from(slot.0) % REGISTRY_SPREAD.as_secs());
-                // Later owners do not wait. The first yield would otherwise expire before the last
-                // node has yielded, and the target would go round for ever.
-                let is_relayed = self.yields.is_yielded(cx.row(slot).name());
-                is_relayed || lasted >= REGISTRY_RETRY + spread
+                // Only the first owner waits. If all did, the first would get the target back
+                // before the last had given up, and the target would go round for ever.
+                let has_any_node_given_up = self.yields.is_yielded(cx.row(slot).name());
+                has_any_node_given_up || lasted >= registry_wait(slot)
             }
             // Any other cause may be brief, so wait for one retry.
             _ => lasted >= RETRY_AFTER,
@@ -183,4 +182,11 @@ impl Verdicts {
             self.effects.push_back(Effect::CheckSoon(slot));
         }
     }
+}
+
+/// How long to keep trying a domain's registry before yielding the target. The time differs between
+/// targets, so that the domains of a failed registry do not all move at once.
+fn registry_wait(slot: Slot) -> Duration {
+    let extra_seconds = u64::from(slot.0) % REGISTRY_SPREAD.as_secs();
+    REGISTRY_RETRY + Duration::from_secs(extra_seconds)
 }

@@ -154,11 +154,10 @@ impl Verdicts {
         update_ownership(cx, slot, node, has_yielded);
     }
 
-    /// Begins or continues a target's [`Relay`] with a new yield, and updates whether it amounts to
-    /// a gap.
+    /// Notes that one more owner has given up on a target for lack of a result. If owners keep
+    /// passing the target on (a [`Relay`]) for too long, it counts as unchecked: it has a gap.
     ///
-    /// `without_result_for` is how long the yielding node had been without a result, or `None` if
-    /// it has never had one. The decoded `cause` lacks that time, so a new relay adds it.
+    /// `without_result_for` is how long that owner had no result, or `None` if it never had one.
     fn add_yield_to_relay(
         &mut self,
         cx: &Context<'_>,
@@ -167,30 +166,32 @@ impl Verdicts {
         without_result_for: Option<Duration>,
     ) {
         let now = cx.now;
-        let relay = match (self.yields.relays.entry(slot), without_result_for) {
-            (Entry::Occupied(entry), _) => entry.into_mut(),
-            (Entry::Vacant(entry), Some(without_result_for)) => entry.insert(Relay {
-                began: now,
-                cause: Cause {
-                    without_result_for,
-                    ..cause
-                },
-                expires_at: now,
-                is_gap: false,
-            }),
-            // The yielding node cannot tell when the results stopped, so it cannot begin a relay.
-            (Entry::Vacant(_), None) => return,
+        let relay = match self.yields.relays.entry(slot) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                // Only an owner that knows when the results stopped can begin a relay.
+                let Some(without_result_for) = without_result_for else {
+                    return;
+                };
+                entry.insert(Relay {
+                    began: now,
+                    cause: Cause {
+                        without_result_for,
+                        ..cause
+                    },
+                    expires_at: now,
+                    is_gap: false,
+                })
+            }
         };
 
-        // The next owner needs time to check the target and to yield it too.
+        // The next owner needs time to check the target and to give up too.
         let definition = cx.row(slot).definition();
         relay.expires_at = now + PASS_ON_MAX + definition.timeout;
 
-        // Even a target that is simply failing has no verdict until `fall` checks have failed. The
-        // relay amounts to a gap only once it has lasted clearly longer than that.
-        let verdict_time = definition.interval * u32::from(definition.rule.fall - 1);
-        let gap_threshold = verdict_time + RELAY_MAX;
-        relay.is_gap = relay.without_result_for(now) > gap_threshold;
+        // Even an ordinary outage takes `fall` checks to detect, so a gap must last clearly longer.
+        let time_to_detect_outage = definition.interval * u32::from(definition.rule.fall - 1);
+        relay.is_gap = relay.without_result_for(now) > time_to_detect_outage + RELAY_MAX;
         self.effects.push_back(Effect::GapChanged(slot));
     }
 
