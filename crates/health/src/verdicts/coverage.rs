@@ -86,9 +86,9 @@ fn pause_between_reviews(cx: &Context<'_>, has_same_owners: bool) -> Duration {
 }
 
 impl Verdicts {
-    /// Records which `owners` have overdue watermarks, and requests a review if that may have
-    /// changed any gap. No event tells when a target of such an owner becomes stale, so the review
-    /// is repeated for as long as an owner stays overdue.
+    /// Records which `owners` are late in reporting their checks, and has the alerts review which
+    /// targets nobody checks. The review repeats while an owner stays late, because its targets
+    /// become stale without any event.
     ///
     /// `is_reviewing` is whether the alerts are still busy with a review, whoever has requested it.
     pub(crate) fn set_late_owners(
@@ -101,16 +101,19 @@ impl Verdicts {
         for name in owners {
             self.overdue_since.entry(Arc::clone(name)).or_insert(cx.now);
         }
+
+        // The pause between two reviews begins only when the first has finished.
         self.late_review
             .postpone_pause_while_running(cx.now, is_reviewing);
 
-        // An owner that is only briefly overdue may be restarting, and causes no gap. If none is
-        // long overdue, and none was at the last review, no gap has begun or ended.
-        let long_overdue = self.long_overdue_owners(cx);
-        if long_overdue.is_empty() && self.late_review.long_overdue.is_empty() {
-            return;
+        // An owner that is only briefly overdue may be restarting, and causes no gap.
+        let overdue_now = self.long_overdue_owners(cx);
+        let overdue_at_last_review = &self.late_review.long_overdue;
+        let gaps_may_begin = !overdue_now.is_empty();
+        let gaps_may_end = !overdue_at_last_review.is_empty();
+        if gaps_may_begin || gaps_may_end {
+            self.request_review_if_due(cx, overdue_now);
         }
-        self.request_review_if_due(cx, long_overdue);
     }
 
     /// Requests a review of all gaps, unless the last one that late owners caused is too recent. No
@@ -186,22 +189,24 @@ impl Verdicts {
         }
     }
 
-    /// Records an owner's report of its *streak*: the failures in a row that have not made its
-    /// target `down` yet. If the target later has a gap, the time of these failures counts as part
-    /// of the gap, so the alert is sent sooner. Any other report clears the record.
+    /// Remembers for how long a target that is still `up` has been failing at its owner. A `streak`
+    /// is the owner's count of the failures in a row.
+    ///
+    /// For example, a shop fails from 10:00, and its owner dies before reaching a verdict. While
+    /// the last streak is recent, the shop counts as unchecked since 10:00, so the alert is sent
+    /// sooner.
     pub(crate) fn streak_received(&mut self, cx: &Context<'_>, streak: &Streak) {
         let Some(slot) = cx.slot_of(&streak.target) else {
             return;
         };
 
-        // A streak is valid only for the status during which it was counted.
         let row = cx.row(slot);
-        let is_about_current_up = row.state() == State::Up && row.transition() == streak.transition;
-        if is_about_current_up && streak.failures > 0 {
+        let is_about_current_status = row.transition() == streak.transition;
+        let is_up_but_failing = row.state() == State::Up && streak.failures > 0;
+        if is_about_current_status && is_up_but_failing {
             let (interval, _timeout) = row.interval_and_timeout();
-            let since_first_failure = interval * u32::from(streak.failures - 1);
-            self.failing_elsewhere
-                .insert(slot, (cx.now, since_first_failure));
+            let failing_for = interval * u32::from(streak.failures - 1);
+            self.failing_elsewhere.insert(slot, (cx.now, failing_for));
         } else {
             self.failing_elsewhere.remove(&slot);
         }
@@ -373,13 +378,11 @@ impl Verdicts {
             .any(|&check| self.has_result(cx, check, since))
     }
 
-    /// For a target with `each` whose outage began at `outage_began`, returns the reason for which
-    /// some zone still sees it fail. Returns `None` if no zone does, or if any zone has recovered
-    /// since.
+    /// Returns why a target that is checked from each zone still fails, if no zone has recovered
+    /// since `outage_began`. Its alert then stays open, even if the overall state is `up`.
     ///
-    /// The overall state can turn `up` although nothing has recovered. For example, with `down_if:
-    /// all`, the target is `down` while its only zone with data fails, and `up` once a healthy zone
-    /// is back online. The alert must stay open then.
+    /// For example, with `down_if: all`, a shop is `down` while it fails in `eu` and `us` has no
+    /// live node. It turns `up` when a node in `us` returns, although nothing has recovered.
     pub(crate) fn lasting_failure(
         &self,
         cx: &Context<'_>,
@@ -387,21 +390,22 @@ impl Verdicts {
         outage_began: Wall,
     ) -> Option<Reason> {
         let checks = self.overalls.zone_checks(slot).iter();
-        let mut zone_rows = checks.map(|&check| cx.unmasked_row(check));
+        let zones = checks.map(|&check| cx.unmasked_row(check));
 
         // If several zones fail, only the first is considered.
-        let failing_zone = zone_rows.clone().find(|zone| zone.is_outage())?;
+        let failing_zone = zones.clone().find(|zone| zone.is_outage())?;
+        let original_failure_continues = failing_zone.since() <= outage_began;
 
-        // A zone that has turned `up` during the outage shows a real recovery. The exception is a
-        // new zone that was `up` from the start, while the failure that began the outage goes on.
-        let has_recovered = |zone: &Row| {
-            let came_up_during_outage = zone.state() == State::Up && zone.since() >= outage_began;
-            let has_first_status = zone.transition() == 1;
-            let original_failure_continues = failing_zone.since() <= outage_began;
-            let is_merely_new = has_first_status && original_failure_continues;
-            came_up_during_outage && !is_merely_new
+        let mut zones_that_came_up =
+            zones.filter(|zone| zone.state() == State::Up && zone.since() >= outage_began);
+        let has_any_zone_recovered = if original_failure_continues {
+            // A newly added zone, whose first status is `up`, has not recovered from anything.
+            let has_first_status = |zone: &Row| zone.transition() == 1;
+            zones_that_came_up.any(|zone| !has_first_status(zone))
+        } else {
+            zones_that_came_up.next().is_some()
         };
-        if zone_rows.any(has_recovered) {
+        if has_any_zone_recovered {
             return None;
         }
         Some(failing_zone.status().reason)

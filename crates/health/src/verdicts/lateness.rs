@@ -13,6 +13,8 @@
 //! A watermark's [`Basis`] says what it promises: `Settled` that the checks have left no verdict
 //! pending, and `Progress` only that they had results.
 
+use std::collections::BTreeMap;
+
 use base::{Duration, NodeId, Time};
 
 use super::Verdicts;
@@ -29,9 +31,8 @@ impl Verdicts {
         self.watermarks_reviewed == now
     }
 
-    /// Recomputes which watermarks are late and which owners are excused. Returns the events to
-    /// log: one for each watermark that has become late or has caught up, and one with the age of
-    /// each of this node's own, whether or not it has advanced.
+    /// Recomputes which watermarks are late. Returns the events to log: each change of lateness,
+    /// and the age of each of this node's own watermarks.
     ///
     /// `has_alert` returns whether there is already an alert about the named node. Such a node's
     /// restart does not make its watermarks punctual again.
@@ -40,54 +41,31 @@ impl Verdicts {
         cx: &Context<'_>,
         has_alert: impl Fn(&str) -> bool,
     ) -> Vec<LogEvent> {
-        let now = cx.now;
-        let has_just_woken = self.watermarks_reviewed < cx.continuity.woke();
-        self.watermarks_reviewed = now;
+        self.excused_watermarks = self.current_excuses(cx);
+        self.watermarks_reviewed = cx.now;
+        let late_before = std::mem::take(&mut self.late_watermarks);
         let send_spacing = cx.freshness.spacing(cx.cluster);
-
-        // Rebuild both tables, so that they drop the watermarks that this node no longer has.
-        let mut late_before = std::mem::take(&mut self.late_watermarks);
-        let excused_before = std::mem::take(&mut self.excused_watermarks);
 
         let mut events = Vec::new();
         for (&(owner, interval, basis), watermark) in cx.freshness.watermarks.held() {
-            // An owner may have a watermark of each basis for one interval. Only the newer one is
-            // reviewed, so the key needs no basis.
-            if is_superseded(cx, owner, interval, basis, watermark.at) {
-                continue;
-            }
-            let key = (owner, interval);
+            // Review only the newest watermark per owner and interval, and only if it has targets.
             let name = cx.members().name_of(owner);
-            let is_own = owner == cx.members().me;
-
-            // No watermark is expected from an owner that has no targets with this interval. If it gets
-            // some, its lateness is measured from the last time at which it was excused.
-            let (target_count, _checksum) = cx.freshness.assignments.of(&name, interval);
-            if target_count == 0 {
-                self.excused_watermarks.insert(key, now);
+            if is_superseded(cx, owner, interval, basis, watermark.at)
+                || !has_targets(cx, &name, interval)
+            {
                 continue;
             }
 
-            // This node could check nothing while it slept, so it is excused when it wakes.
-            let excused_at = if is_own && has_just_woken {
-                Some(now)
-            } else {
-                excused_before.get(&key).copied()
-            };
-            // Each review rebuilds the table of excuses, so an earlier one is entered again too.
-            if let Some(at) = excused_at {
-                self.excused_watermarks.insert(key, at);
-            }
-
-            // The log shows the real age, but only a part of it may be held against the owner.
-            let age = watermark.at.age(now);
+            let key = (owner, interval);
+            let age = watermark.at.age(cx.now);
+            let excused_at = self.excused_watermarks.get(&key).copied();
             let unexcused_age = unexcused_age(cx, owner, age, excused_at, || has_alert(&name));
             let is_late = are_all_targets_stale(unexcused_age, interval, send_spacing);
             if is_late {
                 self.late_watermarks.insert(key);
             }
 
-            let was_late = late_before.remove(&key);
+            let was_late = late_before.contains(&key);
             if is_late != was_late {
                 events.push(LogEvent::WatermarkLate {
                     owner: name,
@@ -96,8 +74,9 @@ impl Verdicts {
                     is_late,
                 });
             }
+
             // Despite its name, this event is logged at every review.
-            if is_own {
+            if owner == cx.members().me {
                 events.push(LogEvent::WatermarkAdvanced {
                     interval,
                     age,
@@ -107,6 +86,33 @@ impl Verdicts {
         }
         events
     }
+
+    /// Returns, for each owner and interval, the last time at which no watermark could be expected:
+    /// either the owner had no targets with that interval, or it is this node and had been asleep.
+    ///
+    /// The table is built anew, so that it drops the watermarks that this node no longer has.
+    fn current_excuses(&self, cx: &Context<'_>) -> BTreeMap<(NodeId, Duration), Time> {
+        let has_just_woken = self.watermarks_reviewed < cx.continuity.woke();
+
+        let mut excuses = BTreeMap::new();
+        for (&(owner, interval, _basis), _watermark) in cx.freshness.watermarks.held() {
+            let key = (owner, interval);
+            let name = cx.members().name_of(owner);
+            let was_asleep = owner == cx.members().me && has_just_woken;
+            if was_asleep || !has_targets(cx, &name, interval) {
+                excuses.insert(key, cx.now);
+            } else if let Some(&earlier) = self.excused_watermarks.get(&key) {
+                excuses.insert(key, earlier);
+            }
+        }
+        excuses
+    }
+}
+
+/// Whether the node named `owner` has any targets with this check interval.
+fn has_targets(cx: &Context<'_>, owner: &str, interval: Duration) -> bool {
+    let (target_count, _checksum) = cx.freshness.assignments.of(owner, interval);
+    target_count > 0
 }
 
 /// The part of a watermark's `age` that is held against its owner. The time before the owner was

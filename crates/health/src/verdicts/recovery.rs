@@ -61,16 +61,19 @@ fn can_any_node_end_outage(row: &Row, entry: &StatusEntry) -> bool {
 }
 
 impl Verdicts {
-    /// Decides whether a pass on this node must be ignored, because only other nodes have seen the target's
-    /// outage. If so, returns a message that names them. `None` means that the pass counts.
+    /// Returns why a pass on this node must not end the target's outage; `None` if the pass counts.
+    ///
+    /// For example, a shop fails from London but has always passed from Paris. Another pass from
+    /// Paris proves no recovery, so Paris leaves the end of the outage to London.
     pub(super) fn outage_elsewhere(&self, cx: &Context<'_>, slot: Slot) -> Option<Arc<str>> {
-        // The pass counts if the target is up, if one of this node's own checks has seen the
-        // failure, or if there are no other nodes. These tests need no stored status, and cover
-        // most passes.
+        // These tests need no stored status, and cover most passes.
         let active = &cx.active[slot.index()];
-        if active.counters.state == State::Up || active.has_failed || cx.is_alone {
+        let is_up = active.counters.state == State::Up;
+        let has_failed_here = active.has_failed;
+        if is_up || has_failed_here || cx.is_alone {
             return None;
         }
+
         // A target that is not up need not have an outage. It may be new, for example.
         let row = cx.row(slot);
         if !row.is_outage() {
@@ -82,25 +85,37 @@ impl Verdicts {
             return None;
         }
 
-        // Otherwise only the nodes that saw the failure may end the outage. This node can be one of
-        // them although `has_failed` is not set: as a voter, or from before its restart.
-        let me = &cx.members().name;
-        let mut observers = nodes_that_saw_failure(&entry);
-        if observers.contains(&me) {
+        let peers = self.peers_that_must_see_recovery(cx, slot, &entry);
+        if peers.is_empty() {
             return None;
+        }
+        let names = peers.join(", ");
+        Some(format!("it passes here, but has failed from {names}").into())
+    }
+
+    /// The peers to which this node leaves the end of an outage: those that saw the failure. Only
+    /// those that may check the target again count, or the outage could never end.
+    ///
+    /// There are none if this node saw the failure too, as a voter or before its restart.
+    fn peers_that_must_see_recovery<'a>(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        entry: &'a StatusEntry,
+    ) -> Vec<&'a str> {
+        let me = &cx.members().name;
+        let observers = nodes_that_saw_failure(entry);
+        if observers.contains(&me) {
+            return Vec::new();
         }
 
-        // If none of them can be expected to check the target again, the pass counts after all. The
-        // outage could otherwise never end. But if the target passed here even during the outage,
-        // another pass proves little, so this node then waits longer for a dead observer.
-        let votes = votes_in(&entry);
+        let votes = votes_in(entry);
         let has_voted_pass = votes.iter().any(|vote| vote.node == *me && saw_pass(vote));
-        observers.retain(|name| self.is_worth_waiting_for(cx, slot, name, has_voted_pass));
-        let names = Vec::from_iter(observers.into_iter().map(|name| &**name)).join(", ");
-        if names.is_empty() {
-            return None;
-        }
-        Some(format!("it passes here, but has failed from {names}").into())
+        observers
+            .into_iter()
+            .filter(|name| self.is_worth_waiting_for(cx, slot, name, has_voted_pass))
+            .map(|name| &**name)
+            .collect()
     }
 
     /// Whether to leave the end of an outage to the node `name`, which has seen the failure. `has_voted_pass`
