@@ -184,36 +184,45 @@ impl Holds {
         self.record_recovery(name, &before, EndTime::Local(wall));
     }
 
-    /// Returns `subject` with its incidents marked as pending where a hold makes them wait, and
-    /// with `resumed` brought up to date. Also records whether the target has a gap, and queues it
-    /// if that has changed.
+    /// Records whether the target has a gap, and returns `subject` with the target's holds applied.
     pub(super) fn track_gap_and_apply_holds(
         &mut self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
         slot: Slot,
-        mut subject: Subject,
+        subject: Subject,
     ) -> Subject {
         self.track_gap(slot, &subject);
+        self.apply_holds(cx, verdicts, slot, subject)
+    }
 
-        // The warning that only some zones see an outage waits while a zone's check is on hold, or
-        // while no zone is down any more.
+    /// Marks the incidents of `subject` as pending if their alerts must wait for a new failure.
+    ///
+    /// If a shop's maintenance ends at 10:00, a failure at 09:59 must not cause an alert. The
+    /// outage is pending while it waits for a check after 10:00.
+    fn apply_holds(
+        &self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        mut subject: Subject,
+    ) -> Subject {
         if self.holds_partial_warning(cx, verdicts, slot) {
             mark_partial_warning_pending(&mut subject);
         }
 
-        // The status has `resumed` only once the owner has written it, which is late, and possibly
-        // never after a gap. So also use the ends that this node has applied, if they are later.
+        // `resumed` is when the suppression ended: 10:00 in the example. This node may know that
+        // before the owner has written it to the status.
         subject.resumed = subject.resumed.max(self.latest_applied_end(slot));
 
-        match self.holds.get(&slot) {
-            Some(hold) if hold.blocks_alert => Subject {
-                // `awaits_check` delays other targets' alerts until this one is decided. That is
-                // worthwhile for a check, but not for a job's run, which may be hours away.
-                awaits_check: !hold.waits_for_job_run(),
-                ..subject.pending()
-            },
-            _ => subject,
+        let Some(hold) = self.holds.get(&slot).filter(|hold| hold.blocks_alert) else {
+            return subject;
+        };
+        Subject {
+            // The alerts of other targets wait for a check, but not for a job's run, which may be
+            // hours away.
+            awaits_check: !hold.waits_for_job_run(),
+            ..subject.pending()
         }
     }
 
@@ -294,33 +303,40 @@ impl Holds {
         }
     }
 
-    /// Does the work that depends on time: forgets old recoveries, queues the targets whose
-    /// rechecks are due, and advances the holds, which may end them or request checks. Call it once
-    /// a second.
+    /// Does the work that depends only on the passing of time. Call it once a second.
     pub(super) fn review(&mut self, cx: &Context<'_>, sources: &Sources<'_>) {
         let wall = cx.wall();
         self.recoveries
             .retain(|_, recovery| wall < after(recovery.end.at, RECOVERY_KEPT_FOR));
 
-        // `rechecks` is sorted by time and then by slot.
-        let last_slot = Slot(u32::MAX);
-        let until_now = ..=(cx.now, last_slot);
-        let due = self.rechecks.extract_if(until_now, |_| true);
-        self.queue.extend(due.map(|(_, slot)| slot));
+        self.queue_due_rechecks(cx.now);
+        for slot in self.holds_to_advance(cx) {
+            self.advance_hold(cx, sources, slot);
+        }
+    }
 
-        let mut to_advance = Vec::new();
+    /// Moves the targets whose rechecks are due to the queue.
+    fn queue_due_rechecks(&mut self, now: Time) {
+        while let Some(&(due_at, slot)) = self.rechecks.first()
+            && due_at <= now
+        {
+            self.rechecks.pop_first();
+            self.queue.insert(slot);
+        }
+    }
+
+    /// The targets on hold, except for jobs that are still down after their alerts were released.
+    /// Nothing changes for such a job until it succeeds, which queues it anyway.
+    fn holds_to_advance(&self, cx: &Context<'_>) -> Vec<Slot> {
+        let mut slots = Vec::new();
         for (&slot, hold) in &self.holds {
-            // Skip a job that is still down after its alert was released. Nothing changes for it
-            // until it succeeds, and that queues it anyway, because its row changes.
             let is_dead_job =
                 hold.waits_for_job_run() && hold.is_released() && cx.row(slot).is_outage();
             if !is_dead_job {
-                to_advance.push(slot);
+                slots.push(slot);
             }
         }
-        for slot in to_advance {
-            self.advance_hold(cx, sources, slot);
-        }
+        slots
     }
 
     /// Adds a candidate, to which all ends so far have been applied.
@@ -341,11 +357,9 @@ impl Holds {
         candidate
     }
 
-    /// Brings one target's hold up to date.
+    /// Begins, advances or ends one target's hold, which delays its alert until it fails again.
     ///
-    /// If the target has recovered, passes that on to its dependents. If it is no longer a
-    /// candidate or is paused, ends its hold. Otherwise, begins a hold if a new end affects it,
-    /// applies what the target's owner has reported in the status, and advances the hold.
+    /// Only a *candidate* can have a hold: a job, or a target with an outage or a gap.
     fn examine(
         &mut self,
         cx: &Context<'_>,
@@ -355,19 +369,20 @@ impl Holds {
     ) {
         let slot = row.slot;
         let wall = cx.wall();
-        // Take the target out of the candidates. It is put back below if it still is one.
+        // The target is put back below if it is still a candidate.
         let previous = self.take_candidate(slot);
         let outage_began = row.is_outage().then_some(row.status.since);
         let gap_began = self.gap_starts.get(&slot).copied();
 
         let has_incident = outage_began.is_some() || gap_began.is_some();
         if !has_incident {
+            // If `previous` had an incident, the target's dependents must learn of its recovery.
             self.record_end_of_incident(row, &previous, wall);
         }
 
         let is_job = sources.jobs.is_push(slot);
-        let is_candidate = has_incident || is_job;
-        if row.is_paused() || !is_candidate {
+        let is_candidate = (has_incident || is_job) && !row.is_paused();
+        if !is_candidate {
             return self.end_hold(slot);
         }
 
@@ -380,7 +395,6 @@ impl Holds {
             dependencies: subject.depends_on.clone(),
             outage_began,
             gap_began,
-            // Keep any excuse, and the record of which ends and rechecks have been applied.
             ..previous
         };
         self.hold_if_affected(cx, sources, row, &subject, &mut candidate);

@@ -34,15 +34,15 @@ impl Holds {
         }
     }
 
-    /// Makes a recovery known to the targets that depend on `name`, and queues them for
-    /// examination. The recovery is that of `name` itself, or of one of its dependencies: this is
-    /// called again for each failing dependent, so that a recovery travels along a chain such as
-    /// db, api, shop.
+    /// Tells the targets that depend on `name` of a recovery, and queues them for examination.
+    ///
+    /// Suppose that a shop depends on an API, which depends on a database. When the database
+    /// recovers, this is called for the database, and then for the API if that still fails.
     fn pass_on_recovery(&mut self, name: Arc<str>, mut recovery: Recovery) {
-        // Ignore a recovery that is no later than the last. This also stops one from circling in a
-        // dependency cycle.
+        // Skipping old news also stops a recovery from circling in a dependency cycle.
         let latest = self.recoveries.get(&name);
-        if latest.is_some_and(|latest| latest.end.at >= recovery.end.at) {
+        let is_already_known = latest.is_some_and(|latest| latest.end.at >= recovery.end.at);
+        if is_already_known {
             return;
         }
 
@@ -52,9 +52,7 @@ impl Holds {
             .map(|(_, slot)| *slot);
         self.queue.extend(dependents);
 
-        // A dependent applies only the ends whose number is above its `applied_up_to`. Give the
-        // recovery a new number, so that none skips it. `suppressions` has the counter for both
-        // kinds of end.
+        // Dependents skip the numbers that they have seen, so the recovery needs a new one.
         recovery.end.number = self.suppressions.next_number();
         self.recoveries.insert(name, recovery);
     }
@@ -77,8 +75,11 @@ impl Holds {
         self.record_recovery(row.name(), previous, time);
     }
 
-    /// Begins a hold if a new end affects the target. A job waits for its next run, unless its only
-    /// incident is a gap. Any other target waits for its next check.
+    /// Holds back a target's alert if its suppression has just ended, a dependency has just
+    /// recovered, or a recheck is due. The target must then fail again first.
+    ///
+    /// For example, if the gateway recovers at 10:00, the alert of the shop behind it waits for
+    /// another check. A job waits for its next run instead, unless its only incident is a gap.
     pub(super) fn hold_if_affected(
         &mut self,
         cx: &Context<'_>,
@@ -88,18 +89,19 @@ impl Holds {
         candidate: &mut Candidate,
     ) {
         let has_only_gap = candidate.gap_began.is_some() && candidate.outage_began.is_none();
-        let runs_if_job = sources.jobs.runs(cx, row.slot);
-        if let Some(runs) = runs_if_job
-            && !has_only_gap
-        {
-            self.hold_job_if_run_is_explained(cx, sources, row, subject, candidate, runs);
-        } else {
-            self.hold_for_check_if_affected(cx, sources, row, subject, candidate);
+        match sources.jobs.runs(cx, row.slot) {
+            Some(job_runs) if !has_only_gap => {
+                self.hold_job_if_run_is_explained(cx, sources, row, subject, candidate, job_runs);
+            }
+            _ => self.hold_for_check_if_affected(cx, sources, row, subject, candidate),
         }
     }
 
-    /// Holds the target's alert until its next failed check, if a new end affects it. Rechecks that
-    /// are due count as ends, and are marked as applied in `candidate`.
+    /// Keeps a target's alert back until its next failed check, if a reason for keeping quiet has
+    /// just ended or a recheck is due.
+    ///
+    /// For example, a shop is `down` when its maintenance window ends at 10:00. It may be back
+    /// already, so the alert waits for a check that fails after 10:00.
     fn hold_for_check_if_affected(
         &mut self,
         cx: &Context<'_>,
@@ -112,7 +114,6 @@ impl Holds {
             return;
         };
 
-        // Collect the ends since the incident began. The latest of them decides what to wait for.
         let mut ends =
             self.collect_ends_and_pass_on_recoveries(row, subject, candidate, incident_began);
         while let Some(recheck_at) =
@@ -126,15 +127,14 @@ impl Holds {
             return;
         };
 
-        // The wait after a maintenance window does not count as downtime. That remains so if this
-        // hold replaces an excused one.
-        let is_excused = ends.iter().any(|end| end.is_window) || self.is_excused(row.slot);
+        // The wait after a maintenance window is not downtime, even if another hold replaces it.
+        let has_window_ended = ends.iter().any(|end| end.is_window);
+        let is_excused = has_window_ended || self.is_excused(row.slot);
 
-        // When the target fails again, its owner writes the time of the end to `resumed` in the
-        // status, which ends the hold. The owner may have dated the end a little earlier than this
-        // node, so an earlier time can count too, but not one that belongs to a previous end.
-        let resumed_floor = self.earliest_time_of_end(latest, incident_began);
-        let hold = Hold::for_check(cx, row, latest, resumed_floor, is_excused);
+        // The target's owner reports the new failure together with the time of this end, which it
+        // may have dated a little earlier than this node has.
+        let earliest_accepted = self.earliest_time_of_end(latest, incident_began);
+        let hold = Hold::for_check(cx, row, latest, earliest_accepted, is_excused);
         self.begin_hold(row.slot, hold);
     }
 
@@ -183,10 +183,12 @@ impl Holds {
         end.cause_began.max(just_after_previous)
     }
 
-    /// Returns the ends that affect a target and have not been applied to it yet: the recoveries of
-    /// its dependencies, and the ends of its suppressions. Ends up to `since` are ignored.
+    /// Returns what has stopped keeping a target's alert quiet: a dependency has recovered, or a
+    /// window, silence or acknowledgement is over. Skips what happened up to `since`, or has been
+    /// applied to the target already.
     ///
-    /// If the target has an outage or a gap, also passes those recoveries on to its own dependents.
+    /// A target with an outage or a gap also passes each recovery on to its own dependents. If
+    /// shop depends on api, and api on db, the recovery of db may bring back both.
     pub(super) fn collect_ends_and_pass_on_recoveries(
         &mut self,
         row: &Row,
@@ -194,23 +196,18 @@ impl Holds {
         candidate: &Candidate,
         since: Wall,
     ) -> Vec<End> {
+        let has_outage_or_gap = candidate.incident_began().is_some();
         let mut ends = Vec::new();
         for dependency in &candidate.dependencies {
-            let Some(recovery) = self.new_recovery(dependency, candidate, since) else {
-                continue;
-            };
-            ends.push(recovery.end);
-
-            // File the recovery under this target's name too, so that its own dependents see it. In
-            // shop -> api -> db, the recovery of db may bring back both others.
-            let has_incident = candidate.incident_began().is_some();
-            if has_incident {
-                let own_name = row.shared_name();
-                self.pass_on_recovery(own_name, recovery);
+            if let Some(recovery) = self.new_recovery(dependency, candidate, since) {
+                ends.push(recovery.end);
+                if has_outage_or_gap {
+                    self.pass_on_recovery(row.shared_name(), recovery);
+                }
             }
         }
 
-        self.add_new_suppression_ends(&mut ends, subject, candidate, since);
+        ends.extend(self.new_suppression_ends(subject, candidate, since));
         ends
     }
 
@@ -228,26 +225,27 @@ impl Holds {
         applies.then_some(recovery)
     }
 
-    /// Adds to `ends` those of the suppressions that selected a target, if they are later than
-    /// `since` and new to it. Counts the matching in `work_done`.
-    fn add_new_suppression_ends(
+    /// Finds the silences, maintenance windows and acknowledgements that have stopped covering a
+    /// target after `since`, and returns their ends. Skips those already applied to the target.
+    fn new_suppression_ends(
         &mut self,
-        ends: &mut Vec<End>,
         subject: &Subject,
         candidate: &Candidate,
         since: Wall,
-    ) {
+    ) -> Vec<End> {
         let ended = self.suppressions.ended_after(since);
         let patterns = self.suppressions.quiet().patterns;
         self.work_done += ended.len();
+
+        let mut ends = Vec::new();
         for (end, suppression) in ended {
-            // `suppresses` is false outside the time of the suppression, which is over. So ask
-            // whether it selected the target at its start.
-            if candidate.is_new_end(end, since)
-                && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
-            {
+            // The suppression is over, so ask whether it covered the target when it began.
+            let covered_target =
+                || suppression.suppresses(subject, Kind::Outage, suppression.from, patterns);
+            if candidate.is_new_end(end, since) && covered_target() {
                 ends.push(*end);
             }
         }
+        ends
     }
 }

@@ -16,8 +16,12 @@ use crate::heartbeats::Runs;
 use crate::targets::{OpenRow, Row};
 
 impl Holds {
-    /// Holds a job's alert until its next run is overdue, if a suppression or a dependency's outage
-    /// that has just ended explains its missed or failed run. Also updates `candidate.is_excused`.
+    /// Gives a job until its next run before alerting, if its missed or failed run has an
+    /// explanation: a suppression or a dependency's outage that has just ended.
+    ///
+    /// For example, an hourly backup misses its 10:00 run during a maintenance window that ends at
+    /// 10:30. The alert then waits until the first run after 10:30 is overdue. If no sink has been
+    /// notified, the missed run is also *excused*, which means that it does not count as downtime.
     pub(super) fn hold_job_if_run_is_explained(
         &mut self,
         cx: &Context<'_>,
@@ -27,38 +31,41 @@ impl Holds {
         candidate: &mut Candidate,
         runs: Runs,
     ) {
-        let outage_or_run_at = candidate.outage_began.unwrap_or(failed_or_due_at(&runs));
+        // For a healthy job, this is its next run, which is still ahead.
+        let fails_from = candidate.outage_began.unwrap_or(failed_or_due_at(&runs));
 
-        // If that time is still ahead, the job is on schedule, and an earlier excuse lapses. This
-        // must come first, because `ends_explaining_run` reads `is_excused`.
-        let is_on_schedule = outage_or_run_at > cx.wall();
+        // Drop an old excuse first, because `ends_explaining_run` reads it.
+        let is_on_schedule = fails_from > cx.wall();
         if is_on_schedule {
             candidate.is_excused = false;
         }
 
-        let ends = self.ends_explaining_run(row, subject, candidate, &runs);
-        let Some(latest) = ends.iter().max_by_key(|end| end.at) else {
+        let explanations = self.ends_explaining_run(row, subject, candidate, &runs);
+        let Some(last_to_end) = explanations.iter().max_by_key(|end| end.at) else {
             return;
         };
 
-        // A run that was missed during a window is not downtime, unless a sink has been notified of
-        // it.
-        let began_in_window = ends
+        let failed_during_maintenance = explanations
             .iter()
-            .any(|end| end.is_window && end.cause_began <= outage_or_run_at);
-        if began_in_window && sources.alerts.notified_outage_start(row.name()).is_none() {
+            .any(|end| end.is_window && end.cause_began <= fails_from);
+        let was_notified = || sources.alerts.notified_outage_start(row.name()).is_some();
+        if failed_during_maintenance && !was_notified() {
             candidate.is_excused = true;
         }
 
-        // `hold_until_next_run` grants only one wait until the job next succeeds. Do not use up
-        // that wait while another suppression still covers the job.
+        // A job gets only one such wait until it next succeeds, so save it for the end of the last
+        // suppression.
         if !self.is_still_suppressed(subject, candidate) {
-            self.hold_until_next_run(cx, sources, row, candidate, latest);
+            self.hold_until_next_run(cx, sources, row, candidate, last_to_end);
         }
     }
 
-    /// The new ends of the suppressions and dependencies' outages that explain why a job has missed
-    /// or failed a run. If the job has an incident, also passes recoveries on to its dependents.
+    /// Finds out whether something that has just ended explains a job's missed or failed run.
+    ///
+    /// For example, a backup is due at 10:00 while its database is down, and the database recovers
+    /// at 10:05. That recovery is returned. So is the end of a suppression, such as maintenance.
+    ///
+    /// If the job has an incident, also passes the recoveries on to its dependents.
     fn ends_explaining_run(
         &mut self,
         row: &Row,
@@ -67,13 +74,15 @@ impl Holds {
         runs: &Runs,
     ) -> Vec<End> {
         let run_at = failed_or_due_at(runs);
+
         // A job is marked as down only some time after its run, and an end in between counts too.
-        // So look back to the earlier of the two times.
-        let look_back_to = candidate
-            .outage_began
-            .map_or(run_at, |began| began.min(run_at));
+        let trouble_began = match candidate.outage_began {
+            Some(outage_began) => outage_began.min(run_at),
+            None => run_at,
+        };
+
         let mut ends =
-            self.collect_ends_and_pass_on_recoveries(row, subject, candidate, look_back_to);
+            self.collect_ends_and_pass_on_recoveries(row, subject, candidate, trouble_began);
         ends.retain(|end| explains_missed_run(end, run_at, runs, candidate));
         ends
     }
@@ -90,12 +99,10 @@ impl Holds {
         })
     }
 
-    /// Begins the wait for a job's first run after `end`, unless the job has already had a wait
-    /// since its last success. Without that limit, recurring windows could hide a dead job for
-    /// ever.
+    /// Keeps a job's alert back until its first run after `end` is overdue.
     ///
-    /// There is one exception, a *renewal*: if the run that the earlier wait was for fell into the
-    /// outage of a dependency, the job had no chance, and gets another wait.
+    /// A job gets only one such chance until it succeeds, or a nightly maintenance window could
+    /// hide a dead backup for ever. The chance is renewed if a dependency was down for that run.
     fn hold_until_next_run(
         &mut self,
         cx: &Context<'_>,
@@ -104,24 +111,22 @@ impl Holds {
         candidate: &mut Candidate,
         end: &End,
     ) {
-        // A job's hold is kept until the job succeeds, even after its alert was released. So any
-        // wait since the last success is still in `holds`.
-        let earlier_wait = self
+        // A job's hold stays in `holds` until the job succeeds, even after its alert was released.
+        let earlier_hold = self
             .holds
             .get(&row.slot)
             .filter(|hold| hold.waits_for_job_run());
-        let is_renewal = match (earlier_wait, row.definition.probe.push()) {
-            (Some(hold), Some(push)) => hold.awaited_run_during(end, push.grace),
-            _ => false,
+        let is_renewal = match (earlier_hold, row.definition.probe.push()) {
+            (None, _) => false,
+            (Some(hold), Some(job)) if hold.awaited_run_during(end, job.grace) => true,
+            // The job has had its chance.
+            (Some(_), _) => return,
         };
-        if earlier_wait.is_some() && !is_renewal {
-            return;
-        }
         let Some(deadline) = sources.jobs.deadline_after(cx, row.slot, end.at) else {
             return;
         };
 
-        // Move `is_excused` from the candidate to the hold, so that it applies to this wait only.
+        // The excuse applies to this hold only.
         let is_excused = std::mem::take(&mut candidate.is_excused);
         let mut hold = Hold::for_run(cx, end.at, deadline, is_excused);
         hold.is_renewal = is_renewal;

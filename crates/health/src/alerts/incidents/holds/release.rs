@@ -115,8 +115,11 @@ fn lowest_confirming_resumed(cx: &Context<'_>, row: &OpenRow, end: &End, floor: 
 }
 
 impl Hold {
-    /// A hold that waits for the target to fail a check after `end`. A `resumed` in the status that
-    /// is before `resumed_floor` cannot be about this end.
+    /// A hold that delays an alert until the target fails a check after `end`, such as the end of a
+    /// silence. `is_excused` is set if the wait does not count as downtime.
+    ///
+    /// The owner reports that failure by writing the time of the end to [`Status::resumed`]. A time
+    /// before `resumed_floor` belongs to an earlier end.
     pub(super) fn for_check(
         cx: &Context<'_>,
         row: &OpenRow,
@@ -272,19 +275,19 @@ impl Holds {
         }
     }
 
-    /// If a job's status says that its owner waits for the next run, begins a hold for the same run
-    /// on this node.
+    /// Makes this node hold back a job's alert for as long as the job's owner does.
+    ///
+    /// Suppose that maintenance of a backup ends at 10:00. The owner writes 10:00 to the status as
+    /// `resumed`, and waits for the next run. This node must wait for the same run.
     fn adopt_owners_wait_if_job(&mut self, cx: &Context<'_>, sources: &Sources<'_>, row: &OpenRow) {
         let slot = row.slot;
         let Some(owner_waits_since) = row.status.resumed else {
             return;
         };
 
-        // Keep this node's hold if it is for the same wait, or for a second wait that the owner's
-        // status does not show yet.
         let own_hold = self.holds.get(&slot);
-        let needs_new_hold = own_hold.is_none_or(|hold| hold.is_replaced_by(owner_waits_since));
-        if !needs_new_hold {
+        let is_up_to_date = own_hold.is_some_and(|hold| !hold.is_replaced_by(owner_waits_since));
+        if is_up_to_date {
             return;
         }
 
@@ -292,12 +295,11 @@ impl Holds {
         let Some(deadline) = sources.jobs.deadline_after(cx, slot, owner_waits_since) else {
             return;
         };
-        // The owner shows an excused job as `unknown` instead of down.
+
+        // The owner shows a job as `unknown` instead of down if maintenance excuses its run.
         let is_excused = row.status.state == State::Unknown && !row.is_outage();
-        self.begin_hold(
-            slot,
-            Hold::for_run(cx, owner_waits_since, deadline, is_excused),
-        );
+        let hold = Hold::for_run(cx, owner_waits_since, deadline, is_excused);
+        self.begin_hold(slot, hold);
     }
 
     /// Ends the target's hold if it is over, or else requests what it waits for.
@@ -352,8 +354,8 @@ impl Holds {
         }
     }
 
-    /// Stops holding the alert if there was time for one more attempt, and still no node can check
-    /// the target. Returns whether it did. An outage that can be checked keeps waiting.
+    /// Lets a held alert go out if there was time for one more attempt, and still no node can check
+    /// the target. Returns whether it did.
     fn give_up_if_uncheckable(
         &mut self,
         cx: &Context<'_>,
@@ -363,25 +365,24 @@ impl Holds {
     ) -> bool {
         let row = cx.row(slot);
         let (_, timeout) = row.interval_and_timeout();
-        let one_more_attempt = RETRY_AFTER + timeout;
-        if cx.now.since(held_since) < one_more_attempt {
+        let had_time_to_retry = cx.now.since(held_since) >= RETRY_AFTER + timeout;
+        if !had_time_to_retry {
             return false;
         }
 
-        // A target is held either for an outage or for a gap.
-        let is_held_for_gap = !row.is_outage();
-        if is_held_for_gap {
-            // The gap has lasted, so its alert may go out.
+        // Without an outage, the held alert itself says that no node can check the target.
+        if !row.is_outage() {
             self.end_hold(slot);
-            true
-        } else if verdicts.gap_cause(cx, slot).is_some() {
-            // No check can confirm the outage, so release its alert. Keep the hold, because other
-            // nodes may see no gap and keep waiting, so a later failure must still be reported.
-            self.release(slot);
-            true
-        } else {
-            false
+            return true;
         }
+
+        let is_uncheckable = verdicts.gap_cause(cx, slot).is_some();
+        if is_uncheckable {
+            // Unlike `end_hold`, this keeps watching for a failure. Other nodes may see no gap, and
+            // still be waiting to hear of that failure.
+            self.release(slot);
+        }
+        is_uncheckable
     }
 
     /// Whether a target that is checked from each zone is still down in one of them. False while
@@ -434,9 +435,10 @@ impl Holds {
         }
     }
 
-    /// Holds the alert of a job that has not run since the end, and lets it go out once `deadline`
-    /// has passed. Meanwhile, the owner announces the wait. Ends the hold if the job turns out to
-    /// have missed no run.
+    /// Holds a job's alert until `deadline`, to give the job a chance to run again.
+    ///
+    /// For example, a backup misses its run during maintenance that ends at 10:00. Its alert waits
+    /// until its first run after 10:00 is overdue.
     fn wait_for_first_run(
         &mut self,
         cx: &Context<'_>,
@@ -450,8 +452,10 @@ impl Holds {
         self.set_blocks_alert(slot, is_waiting);
 
         if is_hold_needless(&hold, runs, newest_status) {
+            // The job has missed no run after all.
             self.end_hold(slot);
         } else if is_waiting && cx.owns(slot) {
+            // Tell the other nodes, so that they hold the alert too.
             self.announce_wait(slot, hold, newest_status);
         }
     }
@@ -466,22 +470,24 @@ impl Holds {
         }
     }
 
-    /// Requests the write that tells the other nodes of the wait for a job's run, unless `status`
-    /// shows it already. Only for a job that this node owns.
+    /// Tells the other nodes, through the job's status, that its alert waits for its next run. Does
+    /// nothing if `status` says so already. Only the job's owner may call this.
     fn announce_wait(&mut self, slot: Slot, hold: Hold, status: &Status) {
-        // An excused job is shown as `unknown` instead of down. An outage can be `unknown` too, but
-        // is no excuse.
-        let shows_excuse = status.state == State::Unknown && !status.is_outage();
-        let lacks_excuse = hold.is_excused && !shows_excuse;
-        if hold.is_announced_in(status) && !lacks_excuse {
-            return;
-        }
+        let is_announced = hold.is_announced_in(status);
+        let follows_maintenance = hold.is_excused;
 
-        self.effects.push_back(if hold.is_excused {
-            // This write sets both the state and `resumed`.
-            Effect::Excuse(slot, hold.cause_ended)
-        } else {
-            Effect::SetResumed(slot, Some(hold.cause_ended))
-        });
+        if follows_maintenance {
+            // A run that was missed during maintenance is no outage, so the status must also show
+            // the job as `unknown` instead of down.
+            let is_unknown_without_outage = status.state == State::Unknown && !status.is_outage();
+            let is_up_to_date = is_announced && is_unknown_without_outage;
+            if !is_up_to_date {
+                self.effects
+                    .push_back(Effect::Excuse(slot, hold.cause_ended));
+            }
+        } else if !is_announced {
+            self.effects
+                .push_back(Effect::SetResumed(slot, Some(hold.cause_ended)));
+        }
     }
 }

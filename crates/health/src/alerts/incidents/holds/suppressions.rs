@@ -118,8 +118,8 @@ fn start_of(suppression: &Silence, active_since: &BTreeMap<Arc<str>, Wall>) -> W
 }
 
 impl Suppressions {
-    /// Brings the lists of active and ended suppressions up to date. Returns whether any has ended
-    /// since the last call.
+    /// Finds out which suppressions are active now. Returns whether any has ended since the last
+    /// call.
     pub(super) fn update(&mut self, alerts: &Alerts, now: Time, wall: Wall) -> bool {
         let quiet = alerts.quiet();
         if self.is_current(quiet, now, wall) {
@@ -132,7 +132,6 @@ impl Suppressions {
         self.valid_until = quiet.next(wall);
         self.ended.retain(|(end, _)| is_recent(end.at, wall));
 
-        // Find the suppressions that are active now.
         let active = self.find_active(alerts, now, wall);
         let active_since = self.starts_of(&active);
         self.elapses_at = active
@@ -142,27 +141,36 @@ impl Suppressions {
         let was_active = std::mem::replace(&mut self.active, active);
         let was_active_since = std::mem::replace(&mut self.active_since, active_since);
 
-        // Record the ends. All nodes know a scheduled one, but each learns of an early one at its
-        // own time.
+        self.record_ends(was_active, &was_active_since, wall)
+    }
+
+    /// Adds the suppressions that have just ended to `ended`. Returns whether there were any.
+    fn record_ends(
+        &mut self,
+        was_active: Vec<Arc<Silence>>,
+        was_active_since: &BTreeMap<Arc<str>, Wall>,
+        wall: Wall,
+    ) -> bool {
         let expired = self.newly_expired(wall);
         let cut_short = self.cut_short(was_active, wall);
-        let has_ended = !expired.is_empty() || !cut_short.is_empty();
+        let has_any_ended = !expired.is_empty() || !cut_short.is_empty();
+
+        // A silence until 10:00 expires at 10:00 on every node.
         for suppression in expired {
-            let end = End::new(
-                start_of(&suppression, &was_active_since),
-                EndTime::Agreed(suppression.until),
-            );
+            let began = start_of(&suppression, was_active_since);
+            let end = End::new(began, EndTime::Agreed(suppression.until));
             self.add_end(end, suppression);
         }
+
+        // If it is deleted at 09:30, each node learns of that at its own time.
         for suppression in cut_short {
-            let end = End::new(
-                start_of(&suppression, &was_active_since),
-                EndTime::Local(wall),
-            );
+            let began = start_of(&suppression, was_active_since);
+            let end = End::new(began, EndTime::Local(wall));
             self.add_end(end, suppression);
         }
+
         self.ended.sort_by_key(|(end, _)| end.at);
-        has_ended
+        has_any_ended
     }
 
     /// By name, since when each of the suppressions in `active` has been active. One that was
@@ -203,23 +211,26 @@ impl Suppressions {
 
     /// The suppressions that have recently expired, and whose scheduled end is not recorded yet.
     fn newly_expired(&self, wall: Wall) -> Vec<Arc<Silence>> {
-        // A suppression can end twice here: this node may cut it short, for example because its
-        // wall clock is behind, and later it reaches its scheduled end. Peers may know only the
-        // second end, so this node must record that too. So only an agreed end counts as recorded.
-        let recorded_expiries: BTreeSet<_> = self
-            .ended
-            .iter()
-            .filter(|(end, _)| end.is_time_agreed)
-            .map(|(_, suppression)| (&suppression.id, suppression.until))
-            .collect();
-
+        let recorded = self.recorded_scheduled_ends();
         self.listed()
             .filter(|suppression| {
                 let was_ever_active = suppression.from < suppression.until;
                 let has_just_ended = was_ever_active && is_recent(suppression.until, wall);
-                has_just_ended && !recorded_expiries.contains(&(&suppression.id, suppression.until))
+                has_just_ended && !recorded.contains(&(&suppression.id, suppression.until))
             })
             .cloned()
+            .collect()
+    }
+
+    /// The ID and the end time of each suppression that is recorded as having ended on schedule.
+    ///
+    /// An early end does not count. If this node's clock is behind, it may end a silence at 10:58
+    /// that lasts until 11:00. It must record 11:00 too, because its peers may know only that end.
+    fn recorded_scheduled_ends(&self) -> BTreeSet<(&Arc<str>, Wall)> {
+        self.ended
+            .iter()
+            .filter(|(end, _)| end.is_time_agreed)
+            .map(|(_, suppression)| (&suppression.id, suppression.until))
             .collect()
     }
 
