@@ -63,9 +63,10 @@ impl Recurrences {
         self.0.remove(&(slot, Topic::Latency));
     }
 
-    /// Counts a check, and returns the warning after it. That is the one that the check has
-    /// `found`, except that a `stored` warning that is recurring stays until it has had enough
-    /// clean checks.
+    /// Returns the warning that a target has after a check, and keeps one open that comes and goes.
+    ///
+    /// For example, a shop that is slow, fast and soon slow again has a *recurring* warning. That
+    /// ends only after [`RECURRENCE_CHECKS`] fast checks in a row.
     pub(super) fn apply_check(
         &mut self,
         probed: &Probed,
@@ -87,14 +88,12 @@ impl Recurrences {
             self.0.insert(key, count);
         }
 
-        let is_recurring = match next {
-            Next::KeptOpen { .. } => return stored.clone(),
-            Next::Recurring { .. } => true,
-            Next::RecentlyEnded { .. } | Next::Ordinary => false,
-        };
+        if matches!(next, Next::KeptOpen { .. }) {
+            return stored.clone();
+        }
         TopicWarning {
             warning: found.warning,
-            is_recurring,
+            is_recurring: matches!(next, Next::Recurring { .. }),
         }
     }
 }
@@ -114,33 +113,33 @@ enum Next {
 }
 
 impl Next {
-    /// The next state of a recurring warning that has had `clean_before` clean checks in a row
-    /// before this one. `None` counts as zero.
+    /// The next state of a warning that keeps coming back. It ends only after [`RECURRENCE_CHECKS`]
+    /// clean checks in a row, which are passes without the cause of the warning.
+    ///
+    /// `clean_before` is the number of such checks before this one. `None` counts as zero.
     fn while_recurring(
         change: Change,
         clean_before: Option<u8>,
         is_conclusive: bool,
         is_clean: bool,
     ) -> Self {
-        // An inconclusive check neither adds to the run of clean checks nor breaks it.
-        let continues_run = is_clean || !is_conclusive;
-        let run_if_continued = clean_before.unwrap_or(0) + u8::from(is_conclusive);
+        let has_found_problem = is_conclusive && !is_clean;
+        // An inconclusive check leaves the count as it is.
+        let clean_checks = clean_before.unwrap_or(0) + u8::from(is_conclusive && is_clean);
+
         match change {
             // A changed setting has ended the warning, which takes effect at once.
             Change::Ends if !is_clean => Self::Ordinary,
-            // There have been too few clean checks so far.
-            Change::Ends if run_if_continued < RECURRENCE_CHECKS => Self::KeptOpen {
-                clean_checks: run_if_continued,
-            },
+            Change::Ends if clean_checks < RECURRENCE_CHECKS => Self::KeptOpen { clean_checks },
             Change::Ends => Self::RecentlyEnded { checks_since: 0 },
-            // A clean check can leave the warning unchanged. For example, it takes several fast
-            // checks to end a latency warning.
-            Change::Neither if continues_run => Self::Recurring {
+
+            Change::Begins => Self::Recurring { clean_checks: None },
+            Change::Neither if has_found_problem => Self::Recurring { clean_checks: None },
+            // For example, one fast check is clean, but it takes several to end a latency warning.
+            Change::Neither => Self::Recurring {
                 // Stop counting at the limit, so that the count cannot overflow.
-                clean_checks: Some(run_if_continued.min(RECURRENCE_CHECKS)),
+                clean_checks: Some(clean_checks.min(RECURRENCE_CHECKS)),
             },
-            // The check was not clean or has found a new warning, so the run starts over.
-            Change::Neither | Change::Begins => Self::Recurring { clean_checks: None },
         }
     }
 

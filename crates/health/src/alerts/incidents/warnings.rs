@@ -73,6 +73,32 @@ impl Streak {
         };
         *self = Self { is_slow, length };
     }
+
+    /// Counts a check, and returns the warning after it. `found` is the warning that this check
+    /// alone calls for. It replaces the `stored` one once [`IN_A_ROW`] checks disagree with that.
+    fn count_check(&mut self, stored: Option<Warning>, found: Option<Warning>) -> Option<Warning> {
+        let is_slow = found.is_some();
+        let was_slow = stored.is_some();
+        if is_slow == was_slow {
+            *self = Self { is_slow, length: 0 };
+            return stored;
+        }
+
+        self.extend(is_slow);
+        if self.length >= IN_A_ROW {
+            found
+        } else {
+            stored
+        }
+    }
+
+    /// Notes a check that has failed or has no latency. That is no sign of being fast, so it breaks
+    /// a streak of fast checks, but not one of slow checks.
+    const fn interrupt_if_fast(&mut self) {
+        if !self.is_slow {
+            self.length = 0;
+        }
+    }
 }
 
 impl Thresholds {
@@ -173,9 +199,9 @@ fn warning_of_topic(
 /// Completes an expiry warning with the name of its certificate or domain. Returns any other
 /// warning unchanged.
 ///
-/// If the `stored` warning is about the same expiry, its name stays until the target's check or
-/// owner changes. Servers behind a load balancer can present different certificates with the same
-/// expiry, and the name would otherwise be rewritten after every check.
+/// The name in the `stored` warning stays until the target's check or owner changes. Servers behind
+/// a load balancer can present different certificates with the same expiry, and the name would
+/// otherwise change after every check.
 fn with_asset_name(
     cx: &Context<'_>,
     probed: &Probed,
@@ -185,19 +211,18 @@ fn with_asset_name(
     let Warning::Expiry(expiry, steps, _) = warning else {
         return warning;
     };
-    let name_stored_for_same_expiry = stored
+    let stored_name = stored
         .filter(|stored| matches!(stored, Warning::Expiry(warned, ..) if *warned == expiry))
         .and_then(Warning::asset_name);
 
-    // `had_result` is reset when the target comes to this node, and when its check changes.
-    let is_first_result_here = !cx.active[probed.slot.index()].had_result;
-    let may_rename = name_stored_for_same_expiry.is_none() || is_first_result_here;
+    let is_new_check_or_owner = !cx.active[probed.slot.index()].had_result;
+    let needs_name = stored_name.is_none() || is_new_check_or_owner;
 
-    // A warning can outlast a check that saw another asset or none. Such a check must not name it.
-    let name = if has_check_seen_same_asset(cx, probed, expiry) && may_rename {
+    // A check that saw another certificate or domain, or none, cannot supply the name.
+    let name = if needs_name && has_check_seen_same_asset(cx, probed, expiry) {
         probed.asset_name.as_ref()
     } else {
-        name_stored_for_same_expiry
+        stored_name
     };
     Warning::Expiry(expiry, steps, name.cloned())
 }
@@ -257,8 +282,7 @@ impl Incidents {
         }
         let is_first_check = !active.had_result;
         if is_first_check {
-            // The target has just come to this node, or its check has changed. Any counts of clean
-            // checks are from before that, and no longer valid.
+            // The target is new here or its check has changed, so earlier counts no longer apply.
             self.recurrences.forget(slot);
         }
 
@@ -269,31 +293,27 @@ impl Incidents {
 
         let expiry = self.next_expiry_warning(cx, probed, &stored_expiry);
         let latency = self.next_latency_warning(cx, probed, &stored_latency);
-        let mut warnings = Vec::from_iter(expiry.warning.into_iter().chain(latency.warning));
-        // `containers.rs` derives the warnings about the container. They share the store entry.
         let container = probed.container.as_deref();
+        let mut warnings = Vec::new();
+        warnings.extend(expiry.warning);
+        warnings.extend(latency.warning);
         warnings.extend(containers::warnings(container, stored, cx.wall()));
 
-        let defect_keeps_warnings =
-            Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
-        if warnings == stored || defect_keeps_warnings {
+        if warnings == stored {
+            return;
+        }
+        if Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty() {
             return;
         }
 
-        // Store with the warnings what later checks need in order to end them, even on another
-        // node: the warning period, and which topics are recurring.
+        // Later checks, even on another node, need these two to know when the warnings end.
         let warning_period = self.period_of_expiry_warning(probed, &warnings);
-        let recurring_topics = [
+        let recurring = [
             expiry.is_recurring.then_some(Topic::Expiry),
             latency.is_recurring.then_some(Topic::Latency),
         ];
-        self.write_warnings(
-            cx,
-            slot,
-            &warnings,
-            warning_period,
-            recurring_topics.into_iter().flatten(),
-        );
+        let recurring = recurring.into_iter().flatten();
+        self.write_warnings(cx, slot, &warnings, warning_period, recurring);
     }
 
     /// The warning period that applies to the expiry warning among `warnings`. Zero if there is no
@@ -452,8 +472,8 @@ impl Incidents {
         }
     }
 
-    /// Whether a `stored` expiry warning stays as it is, after a check that has found
-    /// `found_expiry` and by itself calls for `new_warning`. False if there is no stored one.
+    /// Whether the `stored` warning that a certificate or domain expires soon stays unchanged after
+    /// a check. If not, `new_warning`, which is based on `found_expiry` alone, replaces it.
     fn keeps_expiry_warning(
         &self,
         cx: &Context<'_>,
@@ -466,37 +486,35 @@ impl Incidents {
             return false;
         };
 
-        // A warning that was turned off ends, even if the check did not reach the certificate.
         let period = self.thresholds.warning_period(probed, warned_expiry.of);
-        if period.is_zero() {
+        let is_turned_off = period.is_zero();
+        if is_turned_off {
             return false;
         }
 
-        // The check found a different expiry, or none. That replaces the warning if the check
-        // passed, or if the new expiry is sooner. Any other check proves no renewal, because it may
-        // not have reached the old certificate.
+        // Another expiry, or none, counts if the check has passed or the new date is sooner. A
+        // failed check proves no renewal, because it may not have reached the old certificate.
         if found_expiry != Some(warned_expiry) {
             let has_passed = probed.result == CheckResult::Passed;
-            let is_sooner = found_expiry.is_some_and(|seen| seen.at < warned_expiry.at);
-            let replaces_warning = has_passed || is_sooner;
-            return !replaces_warning;
+            let expires_sooner = found_expiry.is_some_and(|found| found.at < warned_expiry.at);
+            let is_replaced = has_passed || expires_sooner;
+            return !is_replaced;
         }
 
-        // A warning about the same expiry stays until it reaches a further step.
+        // The warning is raised again in steps, such as 7 and 3 days before the expiry.
         if let Some(&Warning::Expiry(_, new_steps_passed, _)) = new_warning {
-            return new_steps_passed <= stored_steps_passed;
+            let has_reached_next_step = new_steps_passed > stored_steps_passed;
+            return !has_reached_next_step;
         }
 
-        // The same expiry no longer calls for a warning. Either the user has shortened the period,
-        // which ends the warning, or this node's clock is behind that of the node that raised it,
-        // and the warning stays.
+        // The same expiry now seems too far off for a warning. Unless the user has changed the
+        // period, this node's clock is merely behind, so the warning stays.
         let period_when_raised = stored_warning_period(cx, probed.slot);
         period_when_raised == Some(micros(period))
     }
 
-    /// Counts a check towards the streak of slow or fast ones, and returns the latency warning
-    /// after it, regardless of recurrence. [`IN_A_ROW`] slow checks begin a warning, and as many
-    /// fast ones end the `stored` one.
+    /// The latency warning after this check. [`IN_A_ROW`] slow checks begin a warning, and as many
+    /// fast ones end it. Until then, the `stored` one stays as it is.
     fn latency_warning_by_streak(
         &mut self,
         cx: &mut Context<'_>,
@@ -509,36 +527,19 @@ impl Incidents {
             return if passed { None } else { stored };
         };
 
-        let latency_if_passed = if passed { probed.latency } else { None };
-        let Some(took) = latency_if_passed else {
-            // The check failed or has no latency. That is no sign of being fast, so it breaks a
-            // streak of fast checks, but not one of slow checks.
-            if !streak.is_slow {
-                streak.length = 0;
-            }
+        let Some(took) = probed.latency.filter(|_| passed) else {
+            streak.interrupt_if_fast();
             return stored;
         };
+
         let is_slow = took > limit;
-        if is_slow && took.saturating_sub(probed.late) <= limit {
-            // Ignore this check, which was slow only because this node stalled during the probe.
+        let took_without_own_stall = took.saturating_sub(probed.late);
+        let is_this_node_to_blame = is_slow && took_without_own_stall <= limit;
+        if is_this_node_to_blame {
             return stored;
         }
 
-        let has_warning = stored.is_some();
-        if is_slow == has_warning {
-            // The check agrees with the current state, so no change is building up.
-            *streak = Streak { is_slow, length: 0 };
-            return stored;
-        }
-
-        streak.extend(is_slow);
-        if streak.length < IN_A_ROW {
-            stored
-        } else if is_slow {
-            Some(Warning::Slow(cx.wall(), took, limit))
-        } else {
-            // Enough fast checks end the warning.
-            None
-        }
+        let found = is_slow.then(|| Warning::Slow(cx.wall(), took, limit));
+        streak.count_check(stored, found)
     }
 }
