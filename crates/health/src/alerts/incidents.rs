@@ -120,7 +120,7 @@ pub(crate) struct Incidents {
     awaiting_own_disk: PendingWrites<Vec<u8>>,
     /// By key, for each pending write of delivery records: the versions of the peers' entries that
     /// `alerts` had seen before it. The write may replace those.
-    replaceable_peer_entries: BTreeMap<Vec<u8>, Vec<Version>>,
+    seen_peer_entries: BTreeMap<Vec<u8>, Vec<Version>>,
     /// The writes that are not on a second disk yet, as store version to the write's number in
     /// `alerts`.
     awaiting_second_disk: BTreeMap<Version, u64>,

@@ -65,12 +65,26 @@ struct Absence {
 }
 
 impl Absence {
+    fn new(why: Why, since: Wall, grace_ends_at: Time, now: Time) -> Self {
+        Self {
+            since,
+            grace_ends_at,
+            is_notifiable: why.is_confirmed() && grace_ends_at <= now,
+            why,
+        }
+    }
+
     /// Whether the absence keeps its start and its grace period if its reason is now `why`.
     ///
     /// A reason that changes before the absence is notifiable restarts the grace period. For
     /// example, the reason changes when a dead node returns but is late with its checks.
     fn continues_as(&self, why: &Why) -> bool {
         self.why == *why || (self.is_notifiable && why.is_confirmed())
+    }
+
+    /// Whether the change from `old` can start or stop an alert.
+    fn alerts_differently_from(&self, old: &Self) -> bool {
+        self.is_notifiable != old.is_notifiable || self.why.lost_zone != old.why.lost_zone
     }
 
     /// Describes the absence to the alerts state machine. Its incident is pending until the grace
@@ -125,9 +139,8 @@ impl Absences {
             .filter_map(|(name, absence)| Some((name, absence.since, absence.why.text.as_ref()?)))
     }
 
-    /// Replaces the absences with those in `absent`. Returns the id and the subject of each absence
-    /// that must be reported to the state machine: it is new, or its zone or whether it is
-    /// notifiable has changed. Absences that have ended are dropped and not returned.
+    /// Replaces the absences with those in `absent`, and returns the id and the subject of each one
+    /// that is new, or that alerts differently now. Absences that have ended are not returned.
     ///
     /// `restored_start` looks up, by subject id, the start of an absence that began before this
     /// node restarted.
@@ -142,29 +155,17 @@ impl Absences {
         let mut changed = Vec::new();
         for (name, why) in absent {
             let previous = before.remove(&name);
-            let (since, grace_ends_at) = match &previous {
-                Some(previous) if previous.continues_as(&why) => {
-                    (previous.since, previous.grace_ends_at)
-                }
-                // A new absence starts now, unless it began before this node restarted.
-                _ => {
-                    let since =
-                        restored_start(&node_id(&name)).map_or(wall, |start| start.min(wall));
-                    (since, now + grace_left(since, wall))
-                }
-            };
-            let absence = Absence {
-                since,
-                grace_ends_at,
-                is_notifiable: why.is_confirmed() && grace_ends_at <= now,
-                why,
+            let continued = previous.as_ref().filter(|old| old.continues_as(&why));
+            let absence = if let Some(old) = continued {
+                Absence::new(why, old.since, old.grace_ends_at, now)
+            } else {
+                let restored = restored_start(&node_id(&name));
+                let since = restored.map_or(wall, |start| start.min(wall));
+                let grace_ends_at = now + grace_left(since, wall);
+                Absence::new(why, since, grace_ends_at, now)
             };
 
-            let has_changed = previous.is_none_or(|previous| {
-                previous.is_notifiable != absence.is_notifiable
-                    || previous.why.lost_zone != absence.why.lost_zone
-            });
-            if has_changed {
+            if previous.is_none_or(|old| absence.alerts_differently_from(&old)) {
                 changed.push((node_id(&name), absence.subject(&name)));
             }
             self.0.insert(name, absence);

@@ -142,51 +142,57 @@ pub(super) fn decide_condition(
     }
 }
 
-/// The condition and the next watch of a target whose status shows an outage.
+/// Decides whether the outage in a target's status counts now, or must wait for another check.
 ///
-/// The outage counts at once, unless it was already old when this node learned of it, and so may be
-/// over. It is then pending until a check confirms it or the wait for that check ends.
+/// Suppose that this node first learns at 10:00 that a shop has been down since 08:00. The shop may
+/// have recovered, so the outage is pending until a check confirms it or the wait ends.
 fn during_outage(
     facts: &Facts,
     outage: OutageFacts,
     watch: Watch,
     now: Time,
 ) -> (Condition, Option<Watch>) {
-    // Doubt begins when this node learns of an old outage, and lasts while the wait runs. A
-    // confirming check ends it.
-    let was_waiting = watch.until.is_some();
-    let is_doubted =
-        outage.may_be_outdated && (outage.is_newly_learned || was_waiting) && !facts.is_confirmed;
-    if !is_doubted {
-        return (Condition::Outage, None);
+    match wait_for_confirmation(facts, outage, watch, now) {
+        Some(next_watch) => (Condition::PendingOutage, Some(next_watch)),
+        None => (Condition::Outage, None),
+    }
+}
+
+/// Begins or continues the wait for a check that confirms an old outage. Returns `None` if no wait
+/// is needed, or if it has run out.
+fn wait_for_confirmation(
+    facts: &Facts,
+    outage: OutageFacts,
+    watch: Watch,
+    now: Time,
+) -> Option<Watch> {
+    let needs_confirmation = outage.may_be_outdated && !facts.is_confirmed;
+    if !needs_confirmation {
+        return None;
     }
 
-    // A target that works again needs this long to be marked as up.
-    let rise_time = facts.interval * u32::from(facts.rise);
-    // A running wait keeps its deadline.
-    let base_deadline = watch
-        .until
-        .unwrap_or(now + confirmation_wait(outage, rise_time));
-
-    // If the last check passed, the target is about to be marked as up, so wait for that too. The
-    // watch remembers that result in case this node stops checking the target.
-    let last_check_passed = outage.last_check_passed.unwrap_or(watch.last_check_passed);
-    let deadline = if last_check_passed {
-        base_deadline + rise_time
-    } else {
-        base_deadline
+    let time_to_recover = facts.interval * u32::from(facts.rise);
+    let deadline = match watch.until {
+        Some(running_deadline) => running_deadline,
+        None if outage.is_newly_learned => now + confirmation_wait(outage, time_to_recover),
+        None => return None,
     };
-    if now < deadline {
-        // Store the deadline without the extension, so that the extension is not added twice, and
-        // a failed check withdraws it.
-        let next_watch = Watch {
-            last_check_passed,
-            ..Watch::ending_at(base_deadline)
-        };
-        (Condition::PendingOutage, Some(next_watch))
+
+    // After a passed check, also wait for the target to be marked as up. The extra time is not
+    // stored, so a failed check withdraws it. The watch keeps the result in case this node stops
+    // checking the target.
+    let last_check_passed = outage.last_check_passed.unwrap_or(watch.last_check_passed);
+    let extra_time = if last_check_passed {
+        time_to_recover
     } else {
-        (Condition::Outage, None)
-    }
+        Duration::ZERO
+    };
+
+    let is_waiting = now < deadline + extra_time;
+    is_waiting.then_some(Watch {
+        last_check_passed,
+        ..Watch::ending_at(deadline)
+    })
 }
 
 /// How long to wait for a check that confirms an outage. That is longer after a reconnection,
@@ -214,48 +220,65 @@ fn during_gap(
     }
 }
 
-/// The condition and the next watch of a target that has neither an outage nor a lasting gap.
+/// The condition of a target that has neither an outage nor a lasting gap, and a [`Watch`] if it
+/// must be examined again at its next result.
 ///
-/// The target is clear, unless sinks were notified of an incident whose end is not proven yet.
-/// `Clear` would send them a recovery, and a mere lack of bad news does not justify that.
+/// If sinks were notified of an incident, `Clear` sends them a recovery. That needs proof that the
+/// incident is over, and a mere lack of bad news is not enough.
 fn without_outage_or_lasting_gap(
     facts: &Facts,
     watch: Watch,
     now: Time,
 ) -> (Condition, Option<Watch>) {
-    // A gap whose cause is gone gets a watch without a time limit. The target is then examined
-    // again at its first result, which closes the gap.
-    let watch_for_first_result = (facts.gap == Gap::Ending).then(Watch::default);
     let Some(began) = facts.notified_start else {
-        return (Condition::Clear, watch_for_first_result);
+        return (Condition::Clear, watch_to_close_gap(facts));
     };
-
-    // A later result or a pause has ended the notified incident, unless one of the zones still
-    // fails.
-    if facts.has_changed_since_notified {
-        return match facts.lasting_failure {
-            Some(reason) => (Condition::StillDown(began, reason), watch_for_first_result),
-            None => (Condition::Clear, watch_for_first_result),
-        };
+    if !facts.has_changed_since_notified {
+        return clear_once_results_are_steady(facts, watch, now);
     }
 
-    // The status has not changed since the notification, as is usual for a gap. Only a new result
-    // or a pause (`is_confirmed`) can then show that the incident is over.
+    // A result or a pause has ended the incident, unless one of the zones still fails.
+    let condition = match facts.lasting_failure {
+        Some(reason) => Condition::StillDown(began, reason),
+        None => Condition::Clear,
+    };
+    (condition, watch_to_close_gap(facts))
+}
+
+/// Decides whether a notified incident is over although the status has not changed.
+///
+/// For example, a shop stays `up` while no node can check it. Only a new result or a pause shows
+/// that this gap is over. If the link loses packets, one result may be luck, so more must follow.
+fn clear_once_results_are_steady(
+    facts: &Facts,
+    watch: Watch,
+    now: Time,
+) -> (Condition, Option<Watch>) {
     let steady_at = watch
         .steady_at
         .unwrap_or(now + time_to_rule_out_luck(facts));
     let may_be_luck = facts.is_lossy && now < steady_at;
     if facts.is_confirmed && !may_be_luck {
-        return (Condition::Clear, watch_for_first_result);
+        return (Condition::Clear, watch_to_close_gap(facts));
     }
 
-    // A target with a young gap needs no watch, because the gap's timer has it examined again.
-    let next_watch = (facts.gap != Gap::Young).then_some(Watch {
+    // A young gap needs no watch, because its own timer has the target examined again.
+    if facts.gap == Gap::Young {
+        return (Condition::AwaitingResult, None);
+    }
+
+    let next_watch = Watch {
         // A missing result restarts the wait for steady ones.
         steady_at: facts.is_confirmed.then_some(steady_at),
         ..Watch::default()
-    });
-    (Condition::AwaitingResult, next_watch)
+    };
+    (Condition::AwaitingResult, Some(next_watch))
+}
+
+/// A watch without a time limit, if the cause of the target's gap is gone. The target is then
+/// examined again at its first result, which closes the gap.
+fn watch_to_close_gap(facts: &Facts) -> Option<Watch> {
+    (facts.gap == Gap::Ending).then(Watch::default)
 }
 
 /// How long [`Facts::is_confirmed`] must stay true on a lossy link, where one result may be luck.

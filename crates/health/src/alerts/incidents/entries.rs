@@ -48,9 +48,11 @@ impl Incidents {
         self.awaiting_second_disk.insert(version, write_number);
     }
 
-    /// Prepares a write of delivery records, which replaces what the peers have stored under `key`.
-    /// Returns `value` with those of their records that the state machine has not seen, even if the
-    /// write is a deletion. Otherwise, those alerts would never get a recovery.
+    /// Returns `value` plus the delivery records that peers have stored under `key` and that the
+    /// alerts state machine has not seen yet. This applies to a deletion (`None`) too.
+    ///
+    /// For example, a peer has just recorded that it sent "shop is down". If this node's write
+    /// erased that record, no node would send "shop is up".
     fn keep_unseen_deliveries(
         &mut self,
         cx: &Context<'_>,
@@ -58,35 +60,28 @@ impl Incidents {
         value: Option<Vec<u8>>,
     ) -> Option<Vec<u8>> {
         let store = &cx.cluster.store;
-        let is_from_other_writer = |entry: &Held<'_>| Some(entry.version.origin) != store.origin();
         let mut peer_entries = store.entries(key);
-        peer_entries.retain(is_from_other_writer);
+        peer_entries.retain(|entry| Some(entry.version.origin) != store.origin());
 
-        // The first call notes which entries count as seen, and the second merges all others.
-        self.note_replaceable_peer_entries(cx, key, &peer_entries);
+        self.note_seen_peer_entries(cx, key, &peer_entries);
         self.with_unseen_deliveries(key, &peer_entries, value)
     }
 
-    /// Notes which of the peers' entries under `key` the next write may replace.
-    ///
-    /// The state machine is shown an entry once it is on this node's disk, so only those entries
-    /// are replaceable. Replacing any other would lose a peer's record of a delivery, which is why
-    /// [`Self::with_unseen_deliveries`] copies their records into the write.
-    ///
-    /// The note lasts until this node's write is on disk too ([`Self::entry_stored`]).
-    fn note_replaceable_peer_entries(
+    /// Remembers which of the peers' entries under `key` the alerts state machine has already seen.
+    /// A write of the key may discard only those.
+    fn note_seen_peer_entries(
         &mut self,
         cx: &Context<'_>,
         key: &Vec<u8>,
         peer_entries: &[Held<'_>],
     ) {
-        // While a write is pending, the state machine is shown no entries under its key, so the
-        // note from before that write still says what it has seen.
+        // The state machine sees nothing new under a key while this node's write of it is pending.
         let has_earlier_write_pending = self.awaiting_own_disk.contains(key);
         if has_earlier_write_pending {
             return;
         }
 
+        // Otherwise, it has seen every entry that is on this node's disk.
         let is_on_disk = |version: &Version| cx.cluster.store.claims(*version);
         let seen: Vec<Version> = peer_entries
             .iter()
@@ -94,7 +89,7 @@ impl Incidents {
             .filter(is_on_disk)
             .collect();
         if !seen.is_empty() {
-            self.replaceable_peer_entries.insert(key.clone(), seen);
+            self.seen_peer_entries.insert(key.clone(), seen);
         }
     }
 
@@ -111,7 +106,7 @@ impl Incidents {
         value: Option<Vec<u8>>,
     ) -> Option<Vec<u8>> {
         let seen = self
-            .replaceable_peer_entries
+            .seen_peer_entries
             .get(key)
             .map_or(&[][..], Vec::as_slice);
         let unseen: Vec<&[u8]> = peer_entries
@@ -146,8 +141,8 @@ impl Incidents {
         if !are_own_writes_on_disk {
             return;
         }
-        // No write of this key is pending now, so forget which peer entries it could replace.
-        self.replaceable_peer_entries.remove(&key_bytes);
+        // No write of this key is pending now, so forget which peer entries were seen before it.
+        self.seen_peer_entries.remove(&key_bytes);
 
         let values = entries
             .iter()
@@ -198,33 +193,41 @@ impl Incidents {
         self.alerts.next_recheck(name, None).is_some()
     }
 
-    /// Handles a change to the delivery records about `subject`: reports a stored record as
-    /// [`Effect::Notified`], and touches the target if it must be examined again. `values` is empty
-    /// if the records were deleted.
+    /// Handles a change to the records of what sinks were sent about `subject`.
     fn apply_delivery_records(
         &mut self,
         cx: &mut Context<'_>,
         subject: &Arc<str>,
         values: &[Vec<u8>],
     ) {
-        let is_deleted = values.is_empty();
-        if is_deleted {
-            // Once its outage and its last record are gone, an examination must take the target out
-            // of `zones_changed_in_outage`. Skip that if the set is empty, because a mass recovery
-            // deletes thousands of records.
-            let has_any_zone_change = !self.zones_changed_in_outage.is_empty();
-            if has_any_zone_change && !self.alerts.has_outage_or_record(subject) {
-                self.touch_named(cx, subject);
-            }
+        if values.is_empty() {
+            self.delivery_records_deleted(cx, subject);
+        } else {
+            self.delivery_record_stored(cx, subject);
+        }
+    }
+
+    /// Reports that a sink was notified about `subject`. This node may have to send the next
+    /// message, so it examines the target again if `alerts` may have forgotten it as healthy.
+    fn delivery_record_stored(&mut self, cx: &mut Context<'_>, subject: &Arc<str>) {
+        self.effects
+            .push_back(Effect::Notified(Arc::clone(subject)));
+
+        let may_be_forgotten = !self.alerts.has_outage_or_record(subject);
+        if may_be_forgotten {
+            self.touch_named(cx, subject);
+        }
+    }
+
+    /// Examines a fully recovered target again, which takes it out of `zones_changed_in_outage`.
+    fn delivery_records_deleted(&mut self, cx: &mut Context<'_>, subject: &str) {
+        // A mass recovery deletes thousands of records, so avoid needless examinations.
+        if self.zones_changed_in_outage.is_empty() {
             return;
         }
 
-        self.effects
-            .push_back(Effect::Notified(Arc::clone(subject)));
-        // The state machine may have forgotten a target that had neither an outage nor a record.
-        // This node may have to send the next message about the target, so describe it again.
-        let may_be_forgotten = !self.alerts.has_outage_or_record(subject);
-        if may_be_forgotten {
+        let has_fully_recovered = !self.alerts.has_outage_or_record(subject);
+        if has_fully_recovered {
             self.touch_named(cx, subject);
         }
     }

@@ -52,22 +52,33 @@ impl Incidents {
         }
     }
 
-    /// Stores this node's faults if they have changed. Also deletes the stored faults and gaps of
-    /// nodes that have not been members for a while, for example after a rename.
+    /// Stores this node's faults if they have changed, and deletes the faults and gaps of former
+    /// members.
     fn write_faults(&mut self, cx: &mut Context<'_>) {
-        let me = Arc::clone(&cx.members().name);
-        let is_member = |name: &str| *name == *me || cx.members().knows(name);
-        let mut orphans = self.faults.track_orphans(cx.now, is_member);
-        // Every node notes how long those entries have been orphaned, but only the live member
-        // whose name sorts first deletes them.
-        orphans.retain(|_| cx.cluster.is_first());
+        let former_members = self.former_members_to_clean_up(cx);
 
+        let me = Arc::clone(&cx.members().name);
         if let Some(entry) = self.faults.changed_entry(&me, cx.now, cx.wall()) {
             self.write_entry(cx, Key::Faults(me), Some(entry));
         }
-        for name in orphans {
+
+        for name in former_members {
             self.delete_faults_of(cx, &name);
             self.delete_gaps_of(cx, &name);
+        }
+    }
+
+    /// The nodes that have not been members for a while, for example after a rename. Every node
+    /// tracks them, but only the live member whose name sorts first cleans up.
+    fn former_members_to_clean_up(&mut self, cx: &Context<'_>) -> Vec<Arc<str>> {
+        let members = cx.members();
+        let is_member = |name: &str| *name == *members.name || members.knows(name);
+        let former_members = self.faults.track_orphans(cx.now, is_member);
+
+        if cx.cluster.is_first() {
+            former_members
+        } else {
+            Vec::new()
         }
     }
 

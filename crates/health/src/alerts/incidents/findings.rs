@@ -130,38 +130,36 @@ impl Incidents {
         self.findings.remove(slot);
     }
 
-    /// Replaces a target's finding after the target has been examined. It gets a new one only if
-    /// its `subject` has a gap that can be alerted on, and fewer than [`GAPS_MAX`] other targets
-    /// have one.
+    /// Updates what the journal is told about a target's gap, after the target has been examined.
+    /// Only gaps that can be alerted on are kept, and at most [`GAPS_MAX`] of them.
     pub(super) fn update_finding(&mut self, slot: Slot, subject: Option<&Subject>) {
-        // Drop the old finding. The time since which the target has had no result is kept until its
-        // gap closes.
         self.findings.by_slot.remove(&slot);
         if !self.gaps.is_open(slot) {
             self.findings.without_result_since.remove(&slot);
         }
 
-        let Some(subject) = subject.filter(|subject| has_alertable_gap(subject)) else {
-            return;
-        };
-        if self.findings.by_slot.len() >= GAPS_MAX {
-            return;
+        let has_room = self.findings.by_slot.len() < GAPS_MAX;
+        if let Some(subject) = subject
+            && has_alertable_gap(subject)
+            && has_room
+        {
+            let gap = self.describe_gap_for_journal(slot, subject);
+            self.findings.by_slot.insert(slot, gap);
         }
+    }
 
+    /// Describes the gap in `subject`, and notes whether this node's own connection causes it.
+    fn describe_gap_for_journal(&self, slot: Slot, subject: &Subject) -> FoundGap {
         let observed = Observed {
             topic: Topic::new(IncidentKind::Gap, &subject.name),
             began: self.gap_start_for_journal(slot, subject),
             cause: Cause::of(subject),
         };
         let detail_says_cut_off = is_cut_off_detail(subject.detail.as_deref());
-        let is_caused_by_own_connection = subject.lacks_uplink() || detail_says_cut_off;
-        self.findings.by_slot.insert(
-            slot,
-            FoundGap {
-                observed,
-                is_caused_by_own_connection,
-            },
-        );
+        FoundGap {
+            observed,
+            is_caused_by_own_connection: subject.lacks_uplink() || detail_says_cut_off,
+        }
     }
 
     /// When a target's current gap began, counted from when the target first had no result. That
@@ -174,11 +172,11 @@ impl Incidents {
             .backdated_start(slot, opened.max(subject.since))
     }
 
-    /// Notes whether this node is cut off, and returns the absences and gaps that it observes now.
-    /// Call it once a second.
+    /// Returns what the journal should record now: absent nodes, and targets without results
+    /// (gaps). Call it once a second, because it also tracks when this node was last cut off.
     ///
-    /// A node that is cut off has a gap for every target, although its peers probably check them.
-    /// Those gaps are left out here. Such a gap reaches the journal only through an alert about it.
+    /// Gaps that exist only because this node is or has just been cut off are left out, since its
+    /// peers probably check those targets.
     pub(crate) fn observed(&mut self, cx: &Context<'_>) -> Vec<Observed> {
         self.findings.note_if_cut_off(cx);
 
@@ -190,7 +188,6 @@ impl Incidents {
                 began,
                 cause: Cause::new(description),
             });
-        // Leave out the gaps that come from being cut off, now or a moment ago.
         let gaps = self
             .findings
             .by_slot

@@ -84,6 +84,14 @@ enum Stage {
     Incident,
 }
 
+/// How a new gap starts.
+#[derive(Clone, Copy, Debug)]
+struct GapStart {
+    since: Wall,
+    /// A gap with the same reason was an incident before this node's restart.
+    continues_incident: bool,
+}
+
 /// What is stored about the open gaps that share a reason, so that they can resume after a restart.
 #[derive(Debug, Default)]
 struct Summary {
@@ -106,6 +114,15 @@ impl Summary {
             found_within: PEER_TIMEOUT,
             has_incident: false,
         }
+    }
+
+    /// Adds a gap, so that it can continue after a restart. `found_within` is how long a restarted
+    /// node needs to detect the gap again.
+    fn add_gap(&mut self, start: GapStart, found_within: Duration) {
+        self.count += 1;
+        self.since = self.since.max(start.since);
+        self.found_within = self.found_within.max(found_within);
+        self.has_incident |= start.continues_incident;
     }
 }
 
@@ -214,12 +231,10 @@ pub(crate) struct Gaps {
 }
 
 impl Gaps {
-    /// Records that a target cannot be checked because of `cause`. Returns the gap's start if the
-    /// gap is an incident, and `None` while it is young.
+    /// Records that a target cannot be checked because of `cause`. Returns the gap's start once it
+    /// has lasted long enough to be an incident, and `None` until then.
     ///
-    /// Opens a gap unless the target has one. `cause` may make a young gap due earlier, or show
-    /// that a node has returned to the target's zones. `earliest_start` is the last time at which
-    /// the target is known to have had a result, so no gap starts earlier.
+    /// `earliest_start` is when the target is last known to have had a result.
     pub(crate) fn open_or_update(
         &mut self,
         now: Time,
@@ -231,19 +246,20 @@ impl Gaps {
     ) -> Option<Wall> {
         let waits = Waits::of(definition, cause);
         if !self.is_open(slot) {
-            // Gaps are grouped by the class of their cause. A gap starts now, unless it continues
-            // one from before this node's restart.
-            let class = cause.class();
-            let since = self.date_and_count_gap(&class, wall, earliest_start, definition, waits);
-            self.open_young_gap(now, wall, slot, class, since, waits);
+            let reason = cause.class();
+            let start = self.start_of_new_gap(&reason, wall, earliest_start, waits);
+
+            // A restarted node finds the gap again at the next check. The grace is a margin.
+            let found_within = definition.interval + waits.grace;
+            let summary = self.summaries.entry(reason.clone()).or_default();
+            summary.add_gap(start, found_within);
+
+            self.open_young_gap(now, wall, slot, reason, start.since, waits);
         }
 
-        // The target may have been without a result before the cause appeared, which counts towards
-        // the wait.
-        self.bring_forward(
-            slot,
-            now + waits.left_after_waiting(cause.without_result_for),
-        );
+        // Time without a result counts towards the wait, even from before the cause appeared.
+        let incident_at = now + waits.left_after_waiting(cause.without_result_for);
+        self.bring_forward(slot, incident_at);
 
         let gap = self.open.get_mut(&slot).expect("the gap is open");
         gap.note_zone_return(now, cause);
@@ -284,32 +300,29 @@ impl Gaps {
         }
     }
 
-    /// Returns the start of a new gap, and counts the gap in the summary of its reason. The gap
-    /// starts at `wall`, or at the start of the inherited gap that it continues.
-    fn date_and_count_gap(
-        &mut self,
+    /// Decides when a new gap starts. That is normally now, at `wall`.
+    ///
+    /// But suppose that a shop's gap began at 10:00 and is an incident. If this node restarts at
+    /// 10:05 and finds a gap for the same reason, that gap still starts at 10:00.
+    fn start_of_new_gap(
+        &self,
         reason: &AlertReason,
         wall: Wall,
         earliest_start: Wall,
-        definition: &Definition,
         waits: Waits,
-    ) -> Wall {
-        let continued = self.summary_to_continue(reason, wall, waits);
-        // The gap cannot start before the target's last result, nor in the future if the clock was
-        // set back.
-        let since = continued.map_or(wall, |old| old.since.max(earliest_start).min(wall));
-        let continues_incident = continued.is_some_and(|old| old.has_incident);
-
-        let summary = self.summaries.entry(reason.clone()).or_default();
-        summary.count += 1;
-        // The next process will give this one start to all gaps with this reason. Keep the latest,
-        // so that none is dated too early.
-        summary.since = summary.since.max(since);
-        // A restarted node finds the gap again at the target's next check, which is within an
-        // interval. The grace period serves as a margin.
-        summary.found_within = summary.found_within.max(definition.interval + waits.grace);
-        summary.has_incident |= continues_incident;
-        since
+    ) -> GapStart {
+        match self.summary_to_continue(reason, wall, waits) {
+            Some(old) => GapStart {
+                // The gap cannot start before the target's last result, nor in the future if the
+                // clock was set back.
+                since: old.since.max(earliest_start).min(wall),
+                continues_incident: old.has_incident,
+            },
+            None => GapStart {
+                since: wall,
+                continues_incident: false,
+            },
+        }
     }
 
     /// The summary from before the restart that a new gap with this reason continues. One that

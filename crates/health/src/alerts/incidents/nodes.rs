@@ -171,48 +171,42 @@ impl Incidents {
         verdicts: &Verdicts,
         attendance: &Attendance,
     ) -> BTreeMap<Arc<str>, Why> {
-        let cluster = &*cx.cluster;
         let lost_zones = &attendance.lost_zones;
+        let mut absent = BTreeMap::new();
 
-        // A suspect raises no alert, but is tracked as an unconfirmed absence.
-        let suspects = attendance.suspects.iter().cloned();
-        let mut absent: BTreeMap<_, _> = suspects.map(|name| (name, Why::SUSPECTED)).collect();
-        let mut add = |name: &Arc<str>, text: &str, lost_zone: Option<&Arc<str>>| {
-            let text = Some(text.into());
-            let lost_zone = lost_zone.cloned();
-            absent.insert(Arc::clone(name), Why { text, lost_zone });
-        };
-
-        // A node that is late or isolated counts as absent only if a second node is alive. A lone
-        // node raises alerts about its targets' gaps instead.
-        let in_any_zone = None;
-        let has_live_peer = || cluster.living_in(in_any_zone) > 1;
-        let is_alive_and_not_alone =
-            |name: &&Arc<str>| cluster.members().living(name).is_some() && has_live_peer();
-        for name in attendance.late.iter().filter(is_alive_and_not_alone) {
-            add(name, "the node's checks are overdue", None);
+        for name in &attendance.suspects {
+            absent.insert(Arc::clone(name), Why::SUSPECTED);
         }
-        for name in self.isolated.iter().filter(is_alive_and_not_alone) {
-            let why = "the node cannot reach any target; other nodes have taken over its checks";
-            add(name, why, None);
+        for name in &attendance.late {
+            if is_alive_and_not_alone(cx, name) {
+                let why = confirmed_absence("the node's checks are overdue");
+                absent.insert(Arc::clone(name), why);
+            }
         }
-
-        // Add the members that are dropped, dead or unseen, and the lost zones.
+        for name in &self.isolated {
+            if is_alive_and_not_alone(cx, name) {
+                let why = confirmed_absence(
+                    "the node cannot reach any target; other nodes have taken over its checks",
+                );
+                absent.insert(Arc::clone(name), why);
+            }
+        }
         for name in &self.dropped {
-            add(name, SILENT, None);
+            absent.insert(Arc::clone(name), confirmed_absence(SILENT));
         }
-        for (name, zone) in cluster.members().missing() {
+        for (name, zone) in cx.cluster.members().missing() {
             // If the member's whole zone is lost, the zone's alert suppresses the member's.
-            let lost_zone = zone.filter(|zone| lost_zones.contains_key(*zone));
-            add(name, SILENT, lost_zone);
+            let mut why = confirmed_absence(SILENT);
+            why.lost_zone = zone.filter(|zone| lost_zones.contains_key(*zone)).cloned();
+            absent.insert(Arc::clone(name), why);
         }
-        for (zone, why) in lost_zones {
-            add(&alerts::zone_as_node(zone), why, None);
+        for (zone, text) in lost_zones {
+            absent.insert(alerts::zone_as_node(zone), confirmed_absence(text));
         }
 
         // If this node is disconnected, its peers only seem absent. Raise no alerts about them if
-        // the gaps of targets report the problem already. Without such gaps, the alerts about the
-        // peers are kept, because they may be the only sign of it.
+        // the alerts about unchecked targets report the problem already. Otherwise, the alerts
+        // about the peers may be the only sign of it.
         if verdicts.uplink().is_disconnected() && gaps_report_disconnection(cx, verdicts) {
             absent.values_mut().for_each(Why::make_unconfirmed);
         }
@@ -322,6 +316,21 @@ impl Incidents {
             self.write_entry(cx, Key::Isolation(me), is_isolated.then(Vec::new));
         }
     }
+}
+
+/// An absence that raises an alert with this `text`.
+fn confirmed_absence(text: &str) -> Why {
+    Why {
+        text: Some(text.into()),
+        lost_zone: None,
+    }
+}
+
+/// Whether a node is alive, and is not the only live one. A lone node that fails to check raises
+/// alerts about its unchecked targets instead of one about itself.
+fn is_alive_and_not_alone(cx: &Context<'_>, name: &Arc<str>) -> bool {
+    let in_any_zone = None;
+    cx.cluster.members().living(name).is_some() && cx.cluster.living_in(in_any_zone) > 1
 }
 
 /// Whether this process started less than [`RESTART`] ago.

@@ -85,6 +85,20 @@ impl AwaitedReport {
             ..cause
         }
     }
+
+    /// The time until the report is overdue.
+    const fn time_left(&self) -> Duration {
+        self.limit.saturating_sub(self.waited)
+    }
+
+    /// Counts the wait towards a gap with another `cause`, if a recent check shows the failure.
+    fn backdate_if_still_failing(&self, cause: Cause) -> Cause {
+        if self.is_failure_current {
+            self.backdate(cause)
+        } else {
+            cause
+        }
+    }
 }
 
 impl Incidents {
@@ -149,13 +163,12 @@ impl Incidents {
         targets
     }
 
-    /// Returns the cause of a target's gap, or `None` if the target has no gap. While the owner's
-    /// report of a zone's failure is awaited, also sets the timer for it in `reports_due`.
+    /// Returns the cause of a target's gap, or `None` if it has no gap. Also schedules another
+    /// examination for when an awaited report is overdue.
     ///
-    /// Usually the cause is the one that `verdicts` knows. The exception is a target that is down
-    /// in one of its zones, while its owner has not reported that yet. An owner behind a lossy link
-    /// may never do so, and nobody would be alerted. So an overdue report can itself be a gap, and
-    /// the time spent waiting for it counts towards the delay of the gap's alert.
+    /// A missing report can itself be a gap. For example, zone `us` sees a shop down, but the
+    /// shop's owner is behind a lossy link and never reports that. Without a gap, nobody would be
+    /// alerted.
     fn find_gap_cause_and_set_report_timer(
         &mut self,
         cx: &Context<'_>,
@@ -164,6 +177,7 @@ impl Incidents {
     ) -> Option<Cause> {
         // The timer is set again below if the report is still awaited.
         self.reports_due.remove(&slot);
+
         let known_cause = verdicts.gap_cause(cx, slot);
         let Some(report) = self.awaited_report(cx, verdicts, slot) else {
             return known_cause;
@@ -172,18 +186,9 @@ impl Incidents {
             return Some(report.backdate(Cause::silent_owner()));
         }
 
-        // Examine the target again when the report is overdue.
-        let wait = report.limit.saturating_sub(report.waited);
-        self.reports_due
-            .insert(slot, cx.now + wait.max(REEXAMINE_MIN));
-
-        // If the target has a gap for another cause, the wait counts towards that gap too, but only
-        // if a recent check shows the failure. A zone that was absent may show one that is over.
-        if report.is_failure_current {
-            known_cause.map(|cause| report.backdate(cause))
-        } else {
-            known_cause
-        }
+        let examine_at = cx.now + report.time_left().max(REEXAMINE_MIN);
+        self.reports_due.insert(slot, examine_at);
+        known_cause.map(|cause| report.backdate_if_still_failing(cause))
     }
 
     /// The report that this node awaits from a target's owner. `None` if there is nothing to
@@ -204,11 +209,11 @@ impl Incidents {
         })
     }
 
-    /// Returns a target's subject, with the incident that its [`Condition`] calls for. Returns
-    /// `None` if there is nothing to tell the alerts state machine.
+    /// Describes a target and its current incident for the alerts state machine. Returns `None` if
+    /// there is nothing to tell.
     ///
-    /// On the way, opens or closes the target's gap, renews its watch, and notes whether it waits
-    /// for a dependency's verdict.
+    /// Also updates the target's *gap* (a period without results) and its *watch* (a wait for a
+    /// check that decides the incident).
     fn examine_target(
         &mut self,
         cx: &Context<'_>,
@@ -216,20 +221,18 @@ impl Incidents {
         pauses: &Pauses,
         slot: Slot,
     ) -> Option<Subject> {
-        let mut gap_cause = self.find_gap_cause_and_set_report_timer(cx, verdicts, slot);
-        if Defect::GapsAreSilent.is_in(cx.defect) {
-            gap_cause = None;
-        }
-        // Read this before `update_gap` can close the gap. If the target has proved to be down, the
-        // outage takes over the gap's start.
+        let gap_cause = self.reportable_gap_cause(cx, verdicts, slot);
+        // The gap may be closed below. If the target has proved to be down, its outage takes over
+        // this start.
         let previous_gap_start = self.gaps.incident_start(slot);
-        // Take the watch out. `update_condition` puts the next one in, if one is still needed.
+        // `update_condition` inserts a new watch if one is still needed.
         let previous_watch = self.watches.remove(&slot).unwrap_or_default();
 
         let row = cx.unmasked_row(slot);
-        // A target that has no verdict yet, no alert and no gap cannot have an incident.
         let has_no_verdict_yet = row.transition() == 0;
-        if has_no_verdict_yet && !self.alerts.is_tracked(row.name()) && gap_cause.is_none() {
+        let has_nothing_to_report =
+            has_no_verdict_yet && !self.alerts.is_tracked(row.name()) && gap_cause.is_none();
+        if has_nothing_to_report {
             self.gaps.close(slot);
             return None;
         }
@@ -247,7 +250,7 @@ impl Incidents {
         self.forget_zone_change_once_recovered(slot, condition, &facts);
 
         let mut subject = self.describe(cx, pauses, &row);
-        // The alert waits while a dependency is being checked, which may turn out to be the cause.
+        // A shop's alert waits while its gateway is being checked, which may prove to be the cause.
         if !subject.depends_on.is_empty() && verdicts.awaits_dependency(cx, &row) {
             subject.awaits_check = true;
             self.waiting_dependents.insert(slot);
@@ -260,6 +263,21 @@ impl Incidents {
             previous_gap_start,
         };
         Some(self.with_incident(cx, slot, &row, subject, examination))
+    }
+
+    /// Returns the cause of a target's gap, or `None` if it has no gap. Also schedules another
+    /// examination if a report from the target's owner is awaited.
+    fn reportable_gap_cause(
+        &mut self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+    ) -> Option<Cause> {
+        let cause = self.find_gap_cause_and_set_report_timer(cx, verdicts, slot);
+        if Defect::GapsAreSilent.is_in(cx.defect) {
+            return None;
+        }
+        cause
     }
 
     /// Gives `subject` the incident that the target's condition calls for, if any, and marks it as
@@ -362,9 +380,10 @@ impl Incidents {
         subject
     }
 
-    /// Adds a gap that began at `since` to a subject, as an incident. Also sets the subject's
-    /// *onset*, the interval in which the trouble began, by which alerts that may have one cause
-    /// are grouped.
+    /// Adds an incident to `subject` for a gap that began at `since`.
+    ///
+    /// Also sets the *onset*: the time between the last result and the first missing one. Alerts
+    /// are grouped by their onsets.
     fn with_gap_and_onset(
         &self,
         cx: &Context<'_>,
@@ -374,19 +393,16 @@ impl Incidents {
         since: Wall,
         cause: Cause,
     ) -> Subject {
-        // The target may have been without a result even before the gap opened.
-        let first_missing_result = self.findings.backdated_start(slot, since);
-        // The last result came at most this long before the first missing one.
-        let result_interval_max = subject.falls_in;
-        subject.onset = Some(gap_onset(first_missing_result, result_interval_max));
+        let first_missing_result_at = self.findings.backdated_start(slot, since);
+        let max_time_between_results = subject.falls_in;
+        subject.onset = Some(gap_onset(first_missing_result_at, max_time_between_results));
 
-        // If the gap is due to lost zones, make the target depend on them. A sink then gets one
-        // alert per zone instead of one per target.
-        let lost_zones: &[Arc<str>] = match cx.zones_of(slot) {
+        // Blaming the zones gives a sink one alert per lost zone instead of one per target.
+        let zones_to_blame: &[Arc<str>] = match cx.zones_of(slot) {
             Some(zones) if cause.is_no_live_node() => zones,
             _ => &[],
         };
-        with_gap_incident(subject, row, since, cause, lost_zones)
+        with_gap_incident(subject, row, since, cause, zones_to_blame)
     }
 }
 

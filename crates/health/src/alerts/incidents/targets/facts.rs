@@ -149,9 +149,8 @@ impl Incidents {
         }
     }
 
-    /// Opens or keeps a target's gap if there is a `cause` for one, and records for the journal
-    /// when the target first had no result. Without a cause, closes the gap if it can. Returns the
-    /// state of the gap.
+    /// Updates a target's *gap*, a time in which no node can check it, and returns the gap's state.
+    /// `cause` is why no node can check it now, or `None` if one can.
     fn update_gap(
         &mut self,
         cx: &Context<'_>,
@@ -163,18 +162,21 @@ impl Incidents {
         let Some(cause) = cause else {
             return self.close_gap_if_answered(slot, facts);
         };
-
-        // Neither the journal's start of the gap nor its own may reach into an earlier incident.
         let wall = cx.wall();
-        let boundary = last_incident_boundary(row);
-        self.findings
-            .record_without_result_since(slot, wall, boundary, cause.without_result_for);
-        let earliest_start = earliest_gap_start(cx, slot, boundary, wall);
 
-        let start_if_incident =
+        // A gap may be dated back, but not into the previous incident.
+        let not_before = last_incident_boundary(row);
+
+        // The journal shows since when the target has had no result.
+        self.findings
+            .record_without_result_since(slot, wall, not_before, cause.without_result_for);
+
+        // A gap becomes an incident only once it has lasted for some time.
+        let earliest_start = earliest_gap_start(cx, slot, not_before, wall);
+        let incident_start =
             self.gaps
                 .open_or_update(cx.now, wall, slot, earliest_start, &row.definition, cause);
-        match start_if_incident {
+        match incident_start {
             Some(since) => Gap::Lasting {
                 since,
                 returned_at: self.uplink_or_zone_returned_at(cx, slot, cause),
