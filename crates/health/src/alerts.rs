@@ -226,36 +226,32 @@ impl Alerts {
         }
     }
 
-    /// Removes the flapping incidents of stable targets, and gives long outages their own alert.
-    /// Returns when the next of these is due.
+    /// Applies the two timeouts of flapping targets, and returns when the next one is due.
+    ///
+    /// The short outages of a flapping shop share one alert. If the shop stays down, that outage
+    /// gets an alert of its own. If its state stays the same for long enough, the flapping ends.
     fn expire_flapping_subjects(&mut self, wall: Wall) -> Option<Wall> {
-        let mut next_expiry: Option<Wall> = None;
-        let mut note_expiry = |at: Wall| {
-            next_expiry = Some(next_expiry.map_or(at, |next| next.min(at)));
-        };
+        let has_passed = |timeout: Wall| timeout <= wall;
         for (id, subject) in &mut self.subjects {
-            // Until `continues_until`, the current outage counts as one more short outage of the
-            // flapping target, and shares the alert of the earlier ones.
-            match subject.continues_until {
-                Some(at) if at > wall => note_expiry(at),
-                Some(_) => {
-                    Arc::make_mut(subject).continues_until = None;
-                    // Drop the cached matches: an acknowledgement of the earlier outages no longer
-                    // covers this one.
-                    self.silences.forget(id);
-                }
-                None => {}
+            let needs_own_alert = subject.continues_until.is_some_and(has_passed);
+            if needs_own_alert {
+                Arc::make_mut(subject).continues_until = None;
+                // Drop the cached matches, because an acknowledgement of the earlier outages no
+                // longer covers this one.
+                self.silences.forget(id);
             }
 
-            // The flapping ends at `look_at`.
-            match subject.look_at {
-                Some(at) if at > wall => note_expiry(at),
-                Some(_) => end_flapping(Arc::make_mut(subject)),
-                None => {}
+            let has_become_stable = subject.look_at.is_some_and(has_passed);
+            if has_become_stable {
+                end_flapping(Arc::make_mut(subject));
             }
         }
 
-        next_expiry
+        self.subjects
+            .values()
+            .flat_map(|subject| [subject.continues_until, subject.look_at])
+            .flatten()
+            .min()
     }
 
     /// Drops subjects that have neither an incident nor a delivery record.

@@ -118,34 +118,32 @@ impl<'a> Acknowledgements<'a> {
     }
 }
 
-/// Whether `alert` is about the incident that was acknowledged at `acknowledged_at`, and not about
-/// a later one of the same kind and subject.
+/// Whether `alert` is about the incident that an operator acknowledged at `acknowledged_at`.
+///
+/// For example, acknowledging a shop's outage of 10:00 does not cover its next one at 11:00.
 fn is_same_incident(scope: &Scope, acknowledged_at: Wall, alert: &OpenAlert) -> bool {
-    let subject = &alert.subject;
-    let incident_kind = alert.id.kind.incident();
-    let acknowledged_start = scope.began;
-
-    // A warning about a certificate or a domain has the expiry in place of a start. A renewal
-    // changes it.
+    // For a certificate or a domain, `began` holds the expiry, which a renewal changes.
     if alert.id.kind.is_expiry_warning() {
-        return acknowledged_start == alert.began;
+        return scope.began == alert.began;
     }
 
-    // Whatever began before the current incident's floor belongs to an earlier incident.
+    // Whatever began before the time that `floor` returns belongs to an earlier incident.
+    let subject = &alert.subject;
     let was_for_earlier_incident = subject
-        .incident(incident_kind)
-        .is_some_and(|incident| acknowledged_start < subject.floor(incident));
+        .incident(alert.id.kind.incident())
+        .is_some_and(|current| scope.began < subject.floor(current));
     if was_for_earlier_incident {
         return false;
     }
-    // The floor suffices to tell a target's outages apart.
+
+    // That test suffices to tell a target's outages apart.
     if alert.id.kind == AlertKind::Outage {
         return true;
     }
 
-    // Any other incident must also have begun before it was acknowledged. If clocks differ,
-    // `acknowledged_start` can be later than `acknowledged_at`, so allow the later of the two.
-    let latest_allowed_start = acknowledged_start.max(acknowledged_at);
+    // Any other incident must also have begun before it was acknowledged. If clocks differ, the
+    // start that the acknowledgement names can be later than that, and is allowed too.
+    let latest_allowed_start = scope.began.max(acknowledged_at);
     alert.earliest_start <= latest_allowed_start
 }
 
@@ -158,22 +156,42 @@ fn is_unmarked_gap(alert: &OpenAlert, record: &DeliveryRecord) -> bool {
     alert.id.kind == AlertKind::Gap && !record.is_gap
 }
 
-impl Alerts {
-    /// Decides the fate of each unexpired acknowledgement. Call this before each evaluation.
-    ///
-    /// - If the recovery of its incident is due, it is ended, here and in the store.
-    /// - If it applies to an open alert, it goes into `silences.acknowledged`, where the evaluation
-    ///   finds it.
-    /// - Otherwise it goes into `lapsed`, which tells the API that it has no effect.
-    ///
-    /// Skips those that follow a target's status, because `silences.rs` matches them like any
-    /// silence.
-    pub(super) fn review_acknowledgements(&mut self, now: Time, wall: Wall) {
-        let acknowledgements = Acknowledgements::new(self, now, wall);
-        let mut acknowledged: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        let mut lapsed = BTreeSet::new();
-        let mut ended = Vec::new();
+/// The acknowledgements, sorted by their effect.
+#[derive(Default)]
+struct Review {
+    /// Those that apply to an open alert, by its subject and kind.
+    acknowledged: BTreeMap<(Arc<str>, Kind), Vec<Acknowledged>>,
+    /// The ids of those that apply to no open alert. The API reports that they have no effect.
+    lapsed: BTreeSet<Arc<str>>,
+    /// Those whose incident is over, changed to expire now.
+    ended: Vec<Silence>,
+}
 
+impl Alerts {
+    /// Updates which acknowledgements suppress an alert, and ends those whose incident is over.
+    /// Call this before each evaluation.
+    pub(super) fn review_acknowledgements(&mut self, now: Time, wall: Wall) {
+        let review = self.classify_acknowledgements(now, wall);
+
+        self.silences.acknowledged = review.acknowledged;
+        // A new `Arc` causes a new status to be published, so keep an unchanged one.
+        if *self.lapsed != review.lapsed {
+            self.lapsed = Arc::new(review.lapsed);
+        }
+
+        // Apply each end here at once, so that the coming evaluation need not wait for the store.
+        for silence in review.ended {
+            let key = Key::Silence(Arc::clone(&silence.id));
+            self.apply_stored(now, wall, key.clone(), &[silence.encode()]);
+            self.write(key, Some(silence.encode()));
+        }
+    }
+
+    /// Sorts the unexpired acknowledgements by their effect. Skips those of a target's own outage,
+    /// which are matched like ordinary silences.
+    fn classify_acknowledgements(&self, now: Time, wall: Wall) -> Review {
+        let acknowledgements = Acknowledgements::new(self, now, wall);
+        let mut review = Review::default();
         for (scope, silence) in acknowledgements.by_name.values().flatten() {
             if scope.follows_status() {
                 continue;
@@ -183,38 +201,23 @@ impl Alerts {
             let kind = scope.alert.kind.incident();
             let alert = self.open_alert(&scope.alert, wall);
             if self.must_end_acknowledgement(&subject_id, kind, now) {
-                ended.push(Silence {
+                review.ended.push(Silence {
                     until: wall,
                     updated: wall.max(silence.updated),
                     ..Silence::clone(silence)
                 });
             } else if alert.is_some_and(|alert| acknowledgements.applies(scope, silence, &alert)) {
-                let applied = Acknowledged {
+                let of_incident = review.acknowledged.entry((subject_id, kind)).or_default();
+                of_incident.push(Acknowledged {
                     title: Arc::clone(silence.title()),
                     cause: scope.cause.as_ref().map(AlertId::subject),
-                };
-                acknowledged
-                    .entry((subject_id, kind))
-                    .or_default()
-                    .push(applied);
+                });
             } else {
-                lapsed.insert(Arc::clone(&silence.id));
+                review.lapsed.insert(Arc::clone(&silence.id));
             }
         }
 
-        self.silences.acknowledged = acknowledged;
-        // Keep the old `Arc` if nothing has changed, because a new one causes a new status to be
-        // published.
-        if *self.lapsed != lapsed {
-            self.lapsed = Arc::new(lapsed);
-        }
-
-        // Apply each end here at once, so that the coming evaluation need not wait for the store.
-        for silence in ended {
-            let key = Key::Silence(Arc::clone(&silence.id));
-            self.apply_stored(now, wall, key.clone(), &[silence.encode()]);
-            self.write(key, Some(silence.encode()));
-        }
+        review
     }
 
     /// The acknowledgements to forward to a sink that supports them, such as a pager: one for each

@@ -411,30 +411,18 @@ enum Outcome {
     Retry(Arc<str>),
 }
 
-/// Records the sink's `answer` to an attempt to send the bulletin `id`. Either the bulletin is
-/// marked as sent, because it was delivered or is given up, or the record says when to try again.
+/// Records the sink's `answer` to an attempt to send the bulletin `id`. The bulletin is marked as
+/// sent if it was delivered or is given up. Otherwise, the record says when to try again.
 /// Also updates the sink's latest error and the time of its last delivery, which operators see.
 fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer) {
-    // Prepare for a retry. `failures`, `pause` and `reached` apply only to further attempts at this
-    // bulletin, so they have no effect if there are none.
-    let previous = record.attempt.for_bulletin(id);
-    let failures = previous.failures + 1;
-    let mut attempt = Attempt {
-        serial: record.attempt.serial + 1,
-        id,
-        failures,
-        pause: back_off(failures),
-        reached: previous.reached,
-        failure: None,
-    };
-
+    let mut attempt = next_attempt_assuming_failure(&record.attempt, id);
     let outcome = apply_answer(&mut attempt, answer);
-    let is_finished = matches!(outcome, Outcome::Delivered | Outcome::GivenUp(_));
+    let needs_retry = matches!(outcome, Outcome::Retry(_));
+
     match outcome {
         Outcome::Delivered => record.delivered = record.delivered.max(Some(wall)),
         Outcome::GivenUp(why) | Outcome::Retry(why) => {
-            // Consecutive errors keep the time of the first, even if they are of different
-            // bulletins.
+            // The sink has been failing since its first error after the last delivery.
             let previous_error = record.attempt.failure.as_ref();
             let failing_since = previous_error.map_or(wall, |(since, _)| *since);
             attempt.failure = Some((failing_since, why));
@@ -442,10 +430,25 @@ fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: A
     }
     record.attempt = attempt;
 
-    if is_finished {
+    if !needs_retry {
         mark_sent(record, news, wall);
     }
     record.trim();
+}
+
+/// The attempt that follows `latest`, with one more failure of the bulletin `id` and a longer
+/// pause. Those values matter only if the bulletin fails, so they are harmless after a delivery.
+fn next_attempt_assuming_failure(latest: &Attempt, id: u64) -> Attempt {
+    let previous = latest.for_bulletin(id);
+    let failures = previous.failures + 1;
+    Attempt {
+        serial: latest.serial + 1,
+        id,
+        failures,
+        pause: back_off(failures),
+        reached: previous.reached,
+        failure: None,
+    }
 }
 
 /// Decides what `answer` means for the bulletin. Notes in `attempt` which recipients were reached,
