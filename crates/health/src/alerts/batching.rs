@@ -51,34 +51,42 @@ impl Waiting {
     /// The priority of the message for `alert`, or `None` if the alert is held back. An alert that
     /// is known to have been attempted is never held back.
     fn priority_unless_held(&self, alert: &Alert, is_attempted: bool) -> Option<Priority> {
-        let record = &alert.record;
-        let is_in_blocked_pair = !is_attempted && self.blocked.contains(&alert.incident());
-        if !is_attempted && self.holds(alert, is_in_blocked_pair) {
-            return None;
+        if is_attempted {
+            return Some(usual_priority(alert));
         }
 
-        // `is_delivered` is reset when an alert that was delivered before must be sent again. That
-        // is not a reminder.
-        let is_reminder = record.delivery_count > 0 && record.is_delivered;
-        Some(match alert.act {
-            Act::Begins if record.kind == Kind::Outage && !is_reminder => Priority::Outage,
+        let has_failed_again = self.blocked.contains(&alert.incident());
+        if self.holds(alert, has_failed_again) {
+            None
+        } else if has_failed_again && alert.act == Act::Ends {
             // The alert about the new failure waits for this recovery, which makes it urgent.
-            Act::Ends if is_in_blocked_pair => Priority::BlockingRecovery,
-            Act::Ends => Priority::Recovery,
-            Act::Begins | Act::Repeats | Act::Acknowledges => Priority::Routine,
-        })
+            Some(Priority::BlockingRecovery)
+        } else {
+            Some(usual_priority(alert))
+        }
     }
 
-    /// Whether `alert`, which has not been attempted yet, must wait. `is_in_blocked_pair` says that
-    /// its subject has recovered and failed again. The new alert then waits for the recovery, so
-    /// the recovery must not wait.
-    fn holds(&self, alert: &Alert, is_in_blocked_pair: bool) -> bool {
+    /// Whether `alert`, which has not been attempted yet, must wait. If its subject has recovered
+    /// and `has_failed_again`, the new alert waits for the recovery, so the recovery must not wait.
+    fn holds(&self, alert: &Alert, has_failed_again: bool) -> bool {
         let is_outage = alert.record.kind == Kind::Outage;
         match alert.act {
-            Act::Begins => is_in_blocked_pair || (is_outage && self.holds_outages),
-            Act::Ends => !is_in_blocked_pair && is_outage && self.holds_recoveries,
+            Act::Begins => has_failed_again || (is_outage && self.holds_outages),
+            Act::Ends => !has_failed_again && is_outage && self.holds_recoveries,
             Act::Repeats | Act::Acknowledges => false,
         }
+    }
+}
+
+/// The priority of an alert for which no other alert waits.
+fn usual_priority(alert: &Alert) -> Priority {
+    let record = &alert.record;
+    // An alert that must be sent again has `is_delivered` reset, and is not a reminder.
+    let is_reminder = record.delivery_count > 0 && record.is_delivered;
+    match alert.act {
+        Act::Begins if record.kind == Kind::Outage && !is_reminder => Priority::Outage,
+        Act::Ends => Priority::Recovery,
+        Act::Begins | Act::Repeats | Act::Acknowledges => Priority::Routine,
     }
 }
 
@@ -141,8 +149,8 @@ impl Alerts {
         fill_queue(delivery, batches);
     }
 
-    /// Decides which of the alerts that have not been attempted yet wait for others, and starts or
-    /// clears the timers that limit those waits.
+    /// Decides which new alerts wait briefly, so that related ones can share one message. Also
+    /// starts or clears the timers that limit those waits.
     fn decide_waiting(
         &mut self,
         sink: &Sink,
@@ -152,16 +160,9 @@ impl Alerts {
         wall: Wall,
         is_any_target_failing: &dyn Fn() -> bool,
     ) -> Waiting {
-        let unattempted = |act| -> Vec<&Alert> {
-            due.alerts
-                .iter()
-                .filter(|alert| alert.act == act && delivery.is_unattempted(alert))
-                .collect()
-        };
-        let problems = unattempted(Act::Begins);
-        let recoveries = unattempted(Act::Ends);
-        // A subject that has recovered and failed again has both alerts due. Its recovery must go
-        // first.
+        let problems = unattempted_alerts(delivery, due, Act::Begins);
+        let recoveries = unattempted_alerts(delivery, due, Act::Ends);
+        // A subject that has recovered and failed again must report its recovery first.
         let blocked = blocked_incidents(&problems, &recoveries);
 
         // Only outages wait here, because `hold_back_warnings` has already held back the warnings.
@@ -171,36 +172,60 @@ impl Alerts {
         let outages_waited =
             time_waited_if_below_max(&mut delivery.outages_waiting_since, &outages, now);
         let holds_outages = outages_waited.is_some_and(|waited| {
-            // Further alerts are known to be about to become due. Even an overdue alert waits for
-            // those.
-            if are_more_alerts_imminent(sink, due, waited, wall) {
-                return true;
-            }
-            // Otherwise further outages are only suspected, and an overdue alert does not wait for
-            // a suspicion.
-            if self.is_any_overdue(sink, &outages, wall) {
-                return false;
-            }
-            self.may_be_mass_outage(&outages, waited, wall)
-                || self.has_just_seen_failing_checks(now, is_any_target_failing)
+            are_more_alerts_imminent(sink, due, waited, wall)
+                || self.waits_for_suspected_outages(
+                    sink,
+                    &outages,
+                    waited,
+                    now,
+                    wall,
+                    is_any_target_failing,
+                )
         });
 
-        let recoveries_waited = time_waited_if_below_max(
-            &mut delivery.recoveries_waiting_since,
-            &outage_recoveries,
-            now,
-        );
-        let holds_recoveries = recoveries_waited.is_some_and(|waited| {
-            outage_recoveries
-                .iter()
-                .any(|recovery| self.expects_more_recoveries(delivery, recovery, waited))
-        });
+        let holds_recoveries = self.decide_recoveries_wait(delivery, &outage_recoveries, now);
 
         Waiting {
             holds_outages,
             holds_recoveries,
             blocked,
         }
+    }
+
+    /// Whether the alerts about `outages` wait because further outages are suspected. A mere
+    /// suspicion is no reason to delay an alert that is overdue.
+    fn waits_for_suspected_outages(
+        &mut self,
+        sink: &Sink,
+        outages: &[&Alert],
+        waited: Duration,
+        now: Time,
+        wall: Wall,
+        is_any_target_failing: &dyn Fn() -> bool,
+    ) -> bool {
+        if self.is_any_overdue(sink, outages, wall) {
+            return false;
+        }
+
+        self.may_be_mass_outage(outages, waited, wall)
+            || self.has_just_seen_failing_checks(now, is_any_target_failing)
+    }
+
+    /// Decides whether `recoveries` wait for further ones, and updates the timer of that wait.
+    fn decide_recoveries_wait(
+        &self,
+        delivery: &mut Delivery,
+        recoveries: &[&Alert],
+        now: Time,
+    ) -> bool {
+        let since = &mut delivery.recoveries_waiting_since;
+        let Some(waited) = time_waited_if_below_max(since, recoveries, now) else {
+            return false;
+        };
+
+        recoveries
+            .iter()
+            .any(|recovery| self.expects_more_recoveries(delivery, recovery, waited))
     }
 
     /// Whether one of the alerts about `outages` has been due for [`OVERDUE`], which ends the wait
@@ -260,23 +285,31 @@ impl Alerts {
         let is_attempted = delivery.is_attempted(alert);
         let priority = waiting.priority_unless_held(alert, is_attempted)?;
 
-        // Use this node's own count of failures. If it has none, the doubtful attempts count as
-        // failures. They are stored in the record, and so include those of other nodes.
-        let own_failures = retry.map(|retry| retry.failures);
+        let failures_on_this_node = retry.map(|retry| retry.failures);
+        // An attempt that may have reached only some recipients counts as a failure too. Such
+        // attempts are stored in the record, and so include those of other nodes.
         let doubtful_attempts = alert.doubt().map(|doubt| doubt.attempts.into());
-        let failures = own_failures.or(doubtful_attempts);
 
-        let is_keyed = sink.is_keyed && !Defect::GroupsShareAMessage.is_in(self.defect);
         Some(BatchKey {
             priority,
-            failures,
+            failures: failures_on_this_node.or(doubtful_attempts),
             is_attempted,
             retry_batch: retry.map(|retry| retry.batch_number),
             act: alert.act,
             kind: record.kind,
-            group: is_keyed.then_some(record.group),
+            group: self.needs_message_per_group(sink).then_some(record.group),
             reached: record.reached.clone(),
         })
+    }
+
+    /// Whether alerts of different groups must go to `sink` in separate messages.
+    fn needs_message_per_group(&self, sink: &Sink) -> bool {
+        if Defect::GroupsShareAMessage.is_in(self.defect) {
+            return false;
+        }
+
+        // A sink such as PagerDuty tracks each group under a key of its own.
+        sink.is_keyed
     }
 
     /// Whether `outages` suggests that more targets are about to go down: at least two have just
@@ -312,6 +345,14 @@ impl Alerts {
         self.failing_seen_at
             .is_some_and(|at| now.since(at) < PEER_VERDICT_WAIT)
     }
+}
+
+/// The due alerts with this `act` that no node is known to have tried to send.
+fn unattempted_alerts<'a>(delivery: &Delivery, due: &'a Due, act: Act) -> Vec<&'a Alert> {
+    due.alerts
+        .iter()
+        .filter(|alert| alert.act == act && delivery.is_unattempted(alert))
+        .collect()
 }
 
 fn only_outages(mut alerts: Vec<&Alert>) -> Vec<&Alert> {

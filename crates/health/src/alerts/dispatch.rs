@@ -118,34 +118,41 @@ impl Alerts {
         take_batch(sink, delivery, now)
     }
 
-    /// Resets the timer that limits how long alerts like those in `batch` wait for each other.
+    /// Resets the timer that limits how long alerts like those in `batch` wait to share a message.
+    /// Call this when `batch` starts.
     ///
-    /// Call this when `batch` starts. If the timer kept running, the next alerts would find their
-    /// wait used up, and would be sent one by one. The timer stays while a similar message is still
-    /// queued, whose alerts must not wait twice. Retries do not use the timer.
+    /// For example, outages have waited and are sent together at 10:00. Without a reset, an outage
+    /// at 10:01 would find its wait used up, and would be sent alone.
     fn reset_batching_timer(&self, delivery: &mut Delivery, batch: &Batch) {
-        let is_alike = |other: &Batch| {
-            !other.is_retry() && other.act() == batch.act() && other.kind() == batch.kind()
-        };
-        if batch.is_retry() || delivery.queue.iter().any(is_alike) {
+        // Retries do not use the timer.
+        if batch.is_retry() {
+            return;
+        }
+
+        // The alerts of a queued message have waited already, and must not wait twice.
+        let is_same_type_queued = delivery.queue.iter().any(|queued| {
+            !queued.is_retry() && queued.act() == batch.act() && queued.kind() == batch.kind()
+        });
+        if is_same_type_queued {
             return;
         }
 
         match (batch.act(), batch.kind()) {
             (Act::Begins, Kind::Outage) => delivery.outages_waiting_since = None,
             (Act::Ends, Kind::Outage) => delivery.recoveries_waiting_since = None,
-            _ => {
-                // Warnings and their recoveries have one timer per *collection* of alerts that wait
-                // for each other. Reminders, repeats and acknowledgements belong to none, so look
-                // for an alert that does. If the batch has no such alert, no timer is reset.
-                let collection = batch
-                    .alerts
-                    .iter()
-                    .find_map(|alert| self.collection(delivery, alert));
-                if let Some(collection) = collection {
-                    delivery.warnings_waiting_since.remove(&collection);
-                }
-            }
+            _ => self.reset_warning_timer(delivery, batch),
+        }
+    }
+
+    /// Resets the timer of the warnings in `batch`, or of their recoveries. Does nothing if the
+    /// batch has only alerts that never wait, such as reminders.
+    fn reset_warning_timer(&self, delivery: &mut Delivery, batch: &Batch) {
+        let timer_key = batch
+            .alerts
+            .iter()
+            .find_map(|alert| self.collection(delivery, alert));
+        if let Some(timer_key) = timer_key {
+            delivery.warnings_waiting_since.remove(&timer_key);
         }
     }
 
@@ -166,7 +173,8 @@ impl Alerts {
         delivery.subtract_started_recoveries(&batch);
         self.reset_batching_timer(delivery, &batch);
 
-        let unconfirmed_writes = self.store_first_records(sink, delivery, &mut batch);
+        group_new_alerts(sink, &mut batch);
+        let unconfirmed_writes = self.store_first_records(sink, delivery, &batch);
 
         let message = self.message(sink, delivery, &batch, wall);
         batch.closes_group = message.items.iter().any(|item| item.closes_group);
@@ -184,55 +192,55 @@ impl Alerts {
     /// Stores a delivery record for each alert in `batch` that has none, and returns the numbers of
     /// the writes. If this node dies while sending, the next sender then knows that the sink may
     /// need a recovery.
-    ///
-    /// Those alerts form a new group, except for any that has joined a group or has kept the group
-    /// of an earlier attempt.
     fn store_first_records(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
-        batch: &mut Batch,
+        batch: &Batch,
     ) -> BTreeSet<u64> {
+        if Defect::NotifiesBeforeWriting.is_in(self.defect) {
+            return BTreeSet::new();
+        }
+
         let mut writes = BTreeSet::new();
-        let mut new_group = None;
-        for alert in batch.alerts.iter_mut().filter(|alert| alert.is_first) {
-            if !alert.record.has_group() {
-                alert.record.group =
-                    *new_group.get_or_insert_with(|| new_group_id(sink, &alert.id, &alert.record));
-            }
-            if !Defect::NotifiesBeforeWriting.is_in(self.defect) {
-                delivery.put_record(&alert.id, alert.record.clone());
-                writes.insert(self.write_records(sink, delivery, &alert.id));
-            }
+        for alert in batch.alerts.iter().filter(|alert| alert.is_first) {
+            delivery.put_record(&alert.id, alert.record.clone());
+            writes.insert(self.write_records(sink, delivery, &alert.id));
         }
         writes
     }
 }
 
 /// Removes the next message from the queue, without the alerts that are outdated or must wait for a
-/// response. Discards the messages that this leaves empty.
+/// response. Discards the messages that this leaves empty. The next evaluation finds the skipped
+/// alerts again if they are still due.
 fn take_batch(sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> {
-    // Concurrent requests may arrive in any order, and a recovery must not overtake its alert. So
-    // skip an alert if a message about the same incident is in flight.
+    // Concurrent requests may arrive in any order, and a recovery must not overtake its alert.
     let incidents_in_flight: BTreeSet<_> = delivery.in_flight().map(Alert::incident).collect();
 
-    // A keyed sink sees a whole group as one incident. So a group's recoveries also wait while its
-    // other alerts are in flight, and the reverse. The set holds (group, is a recovery).
-    let is_recovery = |alert: &Alert| alert.act == Act::Ends;
-    let groups_in_flight: BTreeSet<_> = if sink.is_keyed {
-        delivery
-            .in_flight()
-            .map(|alert| (alert.record.group, is_recovery(alert)))
-            .collect()
-    } else {
-        BTreeSet::new()
-    };
+    // A keyed sink sees a whole group as one incident, so a group's recoveries also wait while its
+    // other alerts are in flight, and the reverse.
+    let mut groups_sending_recoveries = BTreeSet::new();
+    let mut groups_sending_other_alerts = BTreeSet::new();
+    if sink.is_keyed {
+        for alert in delivery.in_flight() {
+            if alert.act == Act::Ends {
+                groups_sending_recoveries.insert(alert.record.group);
+            } else {
+                groups_sending_other_alerts.insert(alert.record.group);
+            }
+        }
+    }
+
     let must_wait = |alert: &Alert| {
-        let conflicting = (alert.record.group, !is_recovery(alert));
-        incidents_in_flight.contains(&alert.incident()) || groups_in_flight.contains(&conflicting)
+        let could_overtake_in_group = if alert.act == Act::Ends {
+            groups_sending_other_alerts.contains(&alert.record.group)
+        } else {
+            groups_sending_recoveries.contains(&alert.record.group)
+        };
+        incidents_in_flight.contains(&alert.incident()) || could_overtake_in_group
     };
 
-    // A skipped alert is not lost, because the next evaluation finds it again if it is still due.
     loop {
         let index = next_in_queue(delivery, now)?;
         let mut batch = delivery.queue.remove(index)?;
@@ -265,6 +273,18 @@ const fn in_flight_max(batch: &Batch) -> usize {
         (Some(_), _) => 2,
         (None, Priority::Recovery | Priority::Routine) => 3,
         (None, Priority::Outage | Priority::BlockingRecovery) => 4,
+    }
+}
+
+/// Puts the new alerts in `batch` into one new group. An alert that has joined a group, or has one
+/// from an earlier attempt, stays in that group.
+fn group_new_alerts(sink: &Sink, batch: &mut Batch) {
+    let mut new_group = None;
+    for alert in &mut batch.alerts {
+        if alert.is_first && !alert.record.has_group() {
+            alert.record.group =
+                *new_group.get_or_insert_with(|| new_group_id(sink, &alert.id, &alert.record));
+        }
     }
 }
 
