@@ -346,7 +346,7 @@ impl Evaluation<'_> {
         incident: &Incident,
     ) -> bool {
         match incident.kind {
-            Kind::Flapping => self.withholds_flapping_warning(delivery, id, subject),
+            Kind::Flapping => !self.gets_flapping_warning(delivery, id, subject),
             Kind::Certificate | Kind::Domain => {
                 // For these kinds, `began` is the time of the expiry.
                 let has_expired = incident.began <= self.wall;
@@ -378,8 +378,10 @@ impl Evaluation<'_> {
                 .has_failed_alert(id, record.kind, record.began)
     }
 
-    /// The record for the first alert about an incident, or for an alert with a new key if the
-    /// incident has outgrown the subject's `records`.
+    /// The delivery record for an alert that the sink should treat as new.
+    ///
+    /// That is usually the first alert about an incident. It can also be a later one: a shop that
+    /// could not be checked proves to be down, and the pager must ring again.
     fn new_record(
         &self,
         records: &[DeliveryRecord],
@@ -387,12 +389,14 @@ impl Evaluation<'_> {
         incident: &Incident,
     ) -> DeliveryRecord {
         let mut record = DeliveryRecord::new(incident, self.wall);
-        // Mark a gap, so that the pager rings again if the target then proves to be down. A sink
-        // with `repeat` (Alertmanager) has no keys, and sees one alert for both.
-        record.is_gap =
-            incident.kind == Kind::Outage && subject.is_unchecked && self.sink.repeat.is_none();
 
-        // If the incident has a record already, it has outgrown it, and needs a new key.
+        // Mark an unchecked target, so that it gets a new alert if it proves to be down. A sink
+        // with `repeat` (Alertmanager) has no keys, and sees one alert for both.
+        let is_only_unchecked = incident.kind == Kind::Outage && subject.is_unchecked;
+        record.is_gap = is_only_unchecked && self.sink.repeat.is_none();
+
+        // The sink tells alerts apart by a key that is derived from `began`, so a later alert about
+        // the same incident needs a different start.
         if let Some(start) = unused_start(records, subject, incident) {
             record.began = start;
         }
@@ -421,28 +425,36 @@ impl Evaluation<'_> {
         subject: &Subject,
         outage: &Incident,
     ) -> bool {
-        // Count the earlier outages of a flapping target towards the delay. A target that is down
-        // most of the time, but never for long, would otherwise never be reported as down. A gap
-        // does not continue those outages, because the target may be healthy.
-        let mut delay = self.sink.after;
-        let is_gap = subject.is_unchecked;
-        if !is_gap && let Some(flapping) = self.unsilenced_flapping(id, subject) {
-            delay = delay.saturating_sub(flapping.downtime);
-        }
-
+        let delay = self.outage_delay(id, subject);
         if self.has_lasted(outage.began, delay) {
             return true;
         }
 
-        // An alert that is almost due already suppresses the alerts of the target's dependents.
-        // Otherwise, a dependent that went down slightly earlier would be reported before its
-        // cause.
+        // An alert that is almost due already suppresses those of the target's dependents.
+        // Otherwise, a shop that failed just before its gateway would be reported before its cause.
         let due_at = after(outage.began, delay);
-        let is_imminent = due_at <= after(self.wall, DEPENDENCY_WAIT);
-        if is_imminent && !subject.is_node {
+        let is_due_soon = due_at <= after(self.wall, DEPENDENCY_WAIT);
+        if is_due_soon && !subject.is_node {
             self.due.outages_due_soon.insert(Arc::clone(id));
         }
         false
+    }
+
+    /// How long an outage must last before the sink is alerted.
+    ///
+    /// The earlier downtime of a flapping target counts. With a delay of 5 minutes, a shop that
+    /// keeps failing for 3 minutes at a time would otherwise never be reported as down.
+    fn outage_delay(&mut self, id: &Arc<str>, subject: &Subject) -> Duration {
+        let full_delay = self.sink.after;
+        // A target that merely cannot be checked may be healthy, so it gets the full delay.
+        if subject.is_unchecked {
+            return full_delay;
+        }
+
+        match self.unsilenced_flapping(id, subject) {
+            Some(flapping) => full_delay.saturating_sub(flapping.downtime),
+            None => full_delay,
+        }
     }
 
     /// The target's flapping, unless one of its last outages began during a silence or maintenance.
@@ -507,11 +519,12 @@ impl Evaluation<'_> {
                 .is_some_and(|span| self.has_lasted(sent.sent_at, span))
     }
 
-    /// Whether the warning about an expired certificate or domain is withheld, because the sink
-    /// learns of the expiry through the target's outage, or because it is too early to tell.
+    /// Whether to withhold the warning about an expired certificate or domain, so that the sink
+    /// does not get two alerts for one problem.
     ///
-    /// The warning is then merely not sent. Its incident stays open, because ending it would tell
-    /// the sink that the certificate or domain was renewed.
+    /// For example, a shop's certificate expires at 10:00, and the shop goes down for that reason.
+    /// The alert about the outage is then enough. The warning's incident stays open, because ending
+    /// it would tell the sink that the certificate was renewed.
     fn withholds_expiry_warning(
         &mut self,
         delivery: &Delivery,
@@ -519,9 +532,9 @@ impl Evaluation<'_> {
         subject: &Subject,
     ) -> bool {
         let Some(outage) = subject.incident(Kind::Outage) else {
-            // Withhold the warning while the target has no verdict, because it may go down. If it
-            // is up, such as a domain whose renewal is merely unpaid, the warning is needed.
-            return subject.state == State::Unknown;
+            // A target that stays up, such as one whose domain is merely unpaid, needs the warning.
+            let may_still_go_down = subject.state == State::Unknown;
+            return may_still_go_down;
         };
         let is_caused_by_expiry = matches!(
             subject.typed_reason,
@@ -531,34 +544,32 @@ impl Evaluation<'_> {
             return false;
         }
 
-        let is_sent = delivery
+        let was_outage_sent = delivery
             .records(id)
             .iter()
             .any(|record| record.is_about(subject, outage));
-        if is_sent {
-            return true;
-        }
-        // Whether the sink gets a pending outage is known only after its check, so wait for that.
-        if outage.level == PENDING {
+        let is_outage_waiting_for_check = outage.level == PENDING;
+        if was_outage_sent || is_outage_waiting_for_check {
             return true;
         }
 
-        // The outage is decided but unsent, so it replaces the warning only if it will be sent.
+        // An unsent outage replaces the warning only if it will be sent.
         self.is_for_sink(subject, outage)
             && self.suppression(id, subject, Kind::Outage) == Suppression::Clear
     }
 
-    /// Whether the warning that this target is flapping is withheld from the sink. Outages during
-    /// silences, such as restarts during maintenance, do not count as flapping, unless the warning
-    /// has been sent already.
-    fn withholds_flapping_warning(
+    /// Whether the sink should have a warning that this target is flapping.
+    ///
+    /// Outages during silences, such as restarts during maintenance, do not cause a warning. A
+    /// warning that has already been sent stays in effect.
+    fn gets_flapping_warning(
         &mut self,
         delivery: &Delivery,
         id: &Arc<str>,
         subject: &Subject,
     ) -> bool {
         let Some(incident) = subject.incident(Kind::Flapping) else {
-            return true;
+            return false;
         };
 
         let is_sent = delivery
@@ -566,8 +577,7 @@ impl Evaluation<'_> {
             .iter()
             .any(|record| record.is_about(subject, incident));
         let counts_as_flapping = is_sent || self.flaps_outside_silences(id, subject);
-        let gets_warning = counts_as_flapping && self.is_for_sink(subject, incident);
-        !gets_warning
+        counts_as_flapping && self.is_for_sink(subject, incident)
     }
 
     /// Whether the warning is not silenced, and at least [`FLAPS`] outages began outside silences.

@@ -33,40 +33,15 @@ impl Outage<'_> {
 }
 
 impl Evaluation<'_> {
-    /// Drops a target's outage alert if the sink was, is being or is about to be notified of a
-    /// dependency's outage, or if the dependency's alert waits for a check. Lists all such targets
-    /// in [`Delivery::suppressed_dependents`].
+    /// Drops the outage alerts of targets whose dependency is down, if the sink is told about that
+    /// cause instead. Lists those targets in [`Delivery::suppressed_dependents`].
     pub(super) fn suppress_dependents(&mut self, delivery: &mut Delivery) {
         delivery.suppressed_dependents.clear();
         if !self.due.has_dependents {
             return;
         }
 
-        let outages = current_outages(self.subjects);
-
-        // An alert that keeps failing may never arrive, so it suppresses nothing.
-        let due_and_not_stuck: BTreeSet<&Arc<str>> = self
-            .due
-            .alerts
-            .iter()
-            .filter(|alert| alert.record.kind == Kind::Outage && !delivery.retries.is_stuck(alert))
-            .map(|alert| &alert.id)
-            .collect();
-        let suppresses_dependents = |outage: &Outage<'_>| {
-            let is_about_to_be_sent = || {
-                due_and_not_stuck.contains(outage.id)
-                    || self.due.outages_due_soon.contains(outage.id)
-            };
-            // If the alert about a dependency waits for a check, its dependents wait too. The
-            // result decides whether they need alerts of their own.
-            outage.subject.awaits_check
-                || is_about_to_be_sent()
-                || outage.is_delivered(delivery)
-                || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
-        };
-        delivery.suppressed_dependents =
-            self.outages_with_notified_cause(&outages, suppresses_dependents);
-
+        delivery.suppressed_dependents = self.dependents_to_suppress(delivery);
         self.due.alerts.retain(|alert| {
             let is_suppressed = alert.record.kind == Kind::Outage
                 && delivery.suppressed_dependents.contains(&alert.id);
@@ -74,41 +49,64 @@ impl Evaluation<'_> {
         });
     }
 
-    /// The ids of the `outages` that depend on a notified outage, directly or through other outages.
+    /// The targets that depend on an outage that the sink knows of, or may soon be told about.
+    fn dependents_to_suppress(&self, delivery: &Delivery) -> BTreeSet<Arc<str>> {
+        let outages = current_outages(self.subjects);
+        if Defect::UnnotifiedCauseSuppresses.is_in(self.defect) {
+            return self.outages_with_notified_cause(&outages, |_outage| true);
+        }
+
+        // An alert that keeps failing may never arrive, so it suppresses nothing.
+        let due_now: BTreeSet<&Arc<str>> = self
+            .due
+            .alerts
+            .iter()
+            .filter(|alert| alert.record.kind == Kind::Outage && !delivery.retries.is_stuck(alert))
+            .map(|alert| &alert.id)
+            .collect();
+
+        self.outages_with_notified_cause(&outages, |outage| {
+            // If an alert waits for a check, its dependents wait too. The result decides whether
+            // they need alerts of their own.
+            let may_be_sent_soon = outage.subject.awaits_check
+                || due_now.contains(outage.id)
+                || self.due.outages_due_soon.contains(outage.id);
+            may_be_sent_soon || outage.is_delivered(delivery)
+        })
+    }
+
+    /// The ids of the `outages` that depend on a notified one, directly or through other outages.
+    ///
+    /// If a shop depends on an API, the API on a database, and all three are down, then a
+    /// notification about the database covers both the API and the shop.
     fn outages_with_notified_cause(
         &self,
         outages: &[Outage<'_>],
         is_notified: impl Fn(&Outage<'_>) -> bool,
     ) -> BTreeSet<Arc<str>> {
         let graph = cause_graph(outages);
+        let mut covers_dependents = vec![false; outages.len()];
+        let mut covered = BTreeSet::new();
 
-        // For each outage, whether the sink knows of that outage or of a dependency's outage.
-        let mut is_reported_or_explained = vec![false; outages.len()];
-        let mut dependents = BTreeSet::new();
-
-        // A component is one target, or all targets of a dependency cycle. The components of
-        // dependencies come first, so their `is_reported_or_explained` is final when a dependent
-        // reads it.
+        // Dependencies come before their dependents. A component is one target or a whole cycle.
+        // It is decided as a unit, so that the targets of a cycle do not cover each other.
         for component in graph.components() {
-            // Read `is_reported_or_explained` for the whole component before writing it for any of
-            // its targets. The targets of a cycle would otherwise suppress each other, and none
-            // would be reported.
             let mut parents = component.iter().flat_map(|index| graph.parents(*index));
-            // A `Defect` is a deliberate bug that only tests turn on.
-            let cycle_explains_itself =
-                component.len() > 1 && Defect::CyclesSuppress.is_in(self.defect);
-            let is_explained =
-                parents.any(|parent| is_reported_or_explained[*parent]) || cycle_explains_itself;
-            let explains_dependents =
-                is_explained || component.iter().any(|index| is_notified(&outages[*index]));
+            let mut is_covered = parents.any(|parent| covers_dependents[*parent]);
+            if Defect::CyclesSuppress.is_in(self.defect) {
+                is_covered |= component.len() > 1;
+            }
+
+            let is_covered_or_notified =
+                is_covered || component.iter().any(|index| is_notified(&outages[*index]));
             for index in component {
-                is_reported_or_explained[index] = explains_dependents;
-                if is_explained {
-                    dependents.insert(Arc::clone(outages[index].id));
+                covers_dependents[index] = is_covered_or_notified;
+                if is_covered {
+                    covered.insert(Arc::clone(outages[index].id));
                 }
             }
         }
-        dependents
+        covered
     }
 }
 
@@ -128,20 +126,17 @@ fn current_outages(subjects: &BTreeMap<Arc<str>, Arc<Subject>>) -> Vec<Outage<'_
 
 /// Links each outage, by its index in `outages`, to its *parents*: the outages of its dependencies
 /// that can explain it.
+///
+/// A gateway that is down explains any problem of the shop behind it. A gateway that cannot be
+/// checked may be healthy, so it explains only a shop that cannot be checked either.
 fn cause_graph(outages: &[Outage<'_>]) -> Graph {
     let dependencies = outages
         .iter()
         .map(|outage| (&**outage.id, &*outage.subject.depends_on));
     let mut graph = Graph::new(dependencies);
-    // A dependency that no node can check may be healthy, so it explains only why no node can check
-    // a dependent either. Drop the other links to it.
+
     let is_unchecked = |index: usize| outages[index].subject.is_unchecked;
-    graph.retain(|dependent, dependency| {
-        if is_unchecked(dependency) {
-            is_unchecked(dependent)
-        } else {
-            true
-        }
-    });
+    let is_down = |index: usize| !is_unchecked(index);
+    graph.retain(|dependent, dependency| is_down(dependency) || is_unchecked(dependent));
     graph
 }

@@ -29,12 +29,8 @@ use crate::alerts::record::{DeliveryRecord, Ring};
 use crate::alerts::{Act, CERTAIN, FLAPS_FOR, Kind, Subject, is_node};
 
 impl Evaluation<'_> {
-    /// Visits the delivery records of the next `slice_size` subjects, and returns whether all have
-    /// now been visited. A record whose incident has ended needs a recovery, and any other may need
-    /// a repeat.
-    ///
-    /// Also adds each record to the summaries of its group: `Due::groups`, [`Delivery::open_kinds`]
-    /// and the group's members.
+    /// Finds the recoveries and repeats that are due for the next `slice_size` subjects, and
+    /// returns whether all have now been visited. The same pass rebuilds the groups' summaries.
     pub(super) fn find_recoveries_and_repeats(
         &mut self,
         delivery: &mut Delivery,
@@ -52,33 +48,26 @@ impl Evaluation<'_> {
                 {
                     self.add_to_group_summary(id, record, subject, &delivery.rechecks);
                 }
-                // Every group that has a record gets an entry, even if all of its incidents have ended.
-                let open_kind = delivery.open_kinds.entry(record.group).or_default();
+                // A group gets an entry even if all of its incidents have ended.
+                delivery.open_kinds.entry(record.group).or_default();
 
-                // A peer's record may arrive before its incident. While that incident is awaited,
-                // count it as open, so that no false recovery is sent.
-                let is_open = delivery.awaited_incidents.contains_key(id)
-                    || self.is_still_open(id, subject, record);
+                // A peer's record may arrive before its incident. Count that incident as open, so
+                // that no false recovery is sent.
+                let is_awaited = delivery.awaited_incidents.contains_key(id);
+                let is_open = is_awaited || self.is_still_open(id, subject, record);
                 if !is_open {
                     self.push_recovery(id, record);
                     continue;
                 }
 
-                // An incident keeps its group open only if the sink is known to have received its
-                // alert. If a retry succeeds later, that reopens the group.
+                // An incident keeps its group open only if the sink is known to have its alert.
                 let was_ever_delivered = record.delivery_count > 0;
                 if was_ever_delivered {
-                    // The most severe `Kind` sorts first.
-                    let most_severe = open_kind.map_or(record.kind, |kind| kind.min(record.kind));
-                    *open_kind = Some(most_severe);
+                    keep_group_open(&mut delivery.open_kinds, record);
                     add_member(&mut delivery.members_by_group, id, record);
                 }
 
-                // Some sinks need each open incident once in every round of repeats. Unlike
-                // `delivery_count`, `is_delivered` is reset when the alert must be sent again, and
-                // that resend takes the place of the repeat.
-                let needs_repeats = self.sink.repeat.is_some() && record.is_delivered;
-                if needs_repeats && !delivery.repeated.contains(&(Arc::clone(id), record.kind)) {
+                if self.is_repeat_due(delivery, id, record) {
                     self.push(id, Act::Repeats, record.clone());
                 }
             }
@@ -86,6 +75,14 @@ impl Evaluation<'_> {
 
         self.due.last_record = last.cloned();
         remaining.next().is_none()
+    }
+
+    /// Whether the sink has yet to get an open incident in this round of repeats. An alert that is
+    /// about to be sent again anyway needs no repeat.
+    fn is_repeat_due(&self, delivery: &Delivery, id: &Arc<str>, record: &DeliveryRecord) -> bool {
+        self.sink.repeat.is_some()
+            && record.is_delivered
+            && !delivery.repeated.contains(&(Arc::clone(id), record.kind))
     }
 
     /// Adds the recovery of `record` to the alerts that are due.
@@ -100,9 +97,11 @@ impl Evaluation<'_> {
         self.push(id, Act::Ends, record);
     }
 
-    /// Adds the record of an outage to the summary of its group. If the record shares the group's
-    /// ring and that sharing has just ended, adds a copy with the time of the recheck instead, and
-    /// queues the copy for storing.
+    /// Adds the record of an outage to the summary of its group. If the outage needs a recheck that
+    /// has just been scheduled, also queues the record for storing with that time.
+    ///
+    /// For example, a shop's outage was only added to an earlier alert, so it has paged nobody.
+    /// The shop is checked again later, and gets an alert of its own if it still fails.
     fn add_to_group_summary(
         &mut self,
         id: &Arc<str>,
@@ -110,15 +109,18 @@ impl Evaluation<'_> {
         subject: &Subject,
         recheck_time_by_group: &BTreeMap<u64, Wall>,
     ) {
-        if record.ring == Ring::Shared
-            && let Some(recheck_at) = recheck_time_by_group.get(&record.group)
+        let has_joined_earlier_alert = record.ring == Ring::Shared;
+        if has_joined_earlier_alert
+            && let Some(&recheck_at) = recheck_time_by_group.get(&record.group)
         {
-            let updated = DeliveryRecord {
-                ring: Ring::Recheck(*recheck_at),
+            let with_recheck = DeliveryRecord {
+                ring: Ring::Recheck(recheck_at),
                 ..record.clone()
             };
-            self.due.groups.add(&updated, subject);
-            self.due.records_to_store.push((Arc::clone(id), updated));
+            self.due.groups.add(&with_recheck, subject);
+            self.due
+                .records_to_store
+                .push((Arc::clone(id), with_recheck));
         } else {
             self.due.groups.add(record, subject);
         }
@@ -196,4 +198,12 @@ impl Evaluation<'_> {
         let is_stable = self.has_lasted(flapping.changed_at, time_to_become_stable);
         !is_stable
     }
+}
+
+/// Marks the group of `record` as open, with the most severe kind of incident seen in it so far.
+fn keep_group_open(open_kinds: &mut BTreeMap<u64, Option<Kind>>, record: &DeliveryRecord) {
+    let open_kind = open_kinds.entry(record.group).or_default();
+    // The most severe `Kind` sorts first.
+    let most_severe = open_kind.map_or(record.kind, |kind| kind.min(record.kind));
+    *open_kind = Some(most_severe);
 }
