@@ -139,29 +139,24 @@ impl Alerts {
         }
     }
 
-    /// How much longer than usual to wait for the incident that a peer's `records` about `id`
-    /// describe, before concluding that it has ended and sending the recovery.
-    ///
-    /// Returns [`LOSSY_MAX`] if a peer's link is lossy and a delayed write could still show that no
-    /// recovery is due. Otherwise returns zero.
+    /// How much longer to delay the recovery for `id` because a peer's writes may arrive late.
     fn extra_wait_for_lossy_peer(&self, id: &str, records: &[DeliveryRecord]) -> Duration {
-        if !self.has_lossy_peer {
-            return Duration::ZERO;
-        }
-
-        // Only the faulty peer itself can report its fault, and that report may be among the
-        // delayed writes.
-        let may_fault_be_in_transit =
-            node_of_fault(id).is_some() && !self.subjects.contains_key(id);
-        // A count of 0 means that the peer wrote the record before an attempt whose result is not
-        // known here. If that attempt has failed, the record's deletion is still on its way, and
-        // the sink would get a recovery for an alert that it never saw.
-        let may_deletion_be_in_transit = records.iter().all(|record| record.delivery_count == 0);
-        if may_fault_be_in_transit || may_deletion_be_in_transit {
+        if self.has_lossy_peer && self.could_late_write_cancel_recovery(id, records) {
             LOSSY_MAX
         } else {
             Duration::ZERO
         }
+    }
+
+    /// Whether a write that is still in transit could show that the sink needs no recovery for the
+    /// `records` about `id`.
+    fn could_late_write_cancel_recovery(&self, id: &str, records: &[DeliveryRecord]) -> bool {
+        // Only a node itself can report its fault, such as a full disk. While that report is
+        // missing, the fault may still exist.
+        let lacks_fault_report = node_of_fault(id).is_some() && !self.subjects.contains_key(id);
+        // A peer writes a record before it sends the alert, and deletes it if the sending fails.
+        let may_alert_be_unsent = records.iter().all(|record| record.delivery_count == 0);
+        lacks_fault_report || may_alert_be_unsent
     }
 
     /// Tracks how long this node's link to `sink` is down or lossy. When the link works again after
@@ -184,24 +179,18 @@ impl Alerts {
         }
     }
 
-    /// When the sink of `delivery` works again after a long failure, suspends the calls to all dead
-    /// man's switches for a while. Alerts may have piled up, and no call may claim that alerting
-    /// works until they are sent.
+    /// Suspends the calls to all dead man's switches for a while when a sink works again after a
+    /// long failure. Those calls claim that alerting works, so the piled-up alerts must go first.
     fn suspend_all_switches_after_failure(
         &mut self,
         delivery: &mut Delivery,
         now: Time,
         wall: Wall,
     ) {
-        let failure = delivery.failures.get(FAILING_MARK);
-        let has_just_recovered = delivery.was_failing_for_long && failure.is_none();
-        if has_just_recovered {
+        let has_long_failure_ended = track_long_failure(delivery, wall);
+        if has_long_failure_ended {
             self.all_switches_suspended_until = now + SWITCH_SUSPENSION;
         }
-        let is_failing_for_long =
-            failure.is_some_and(|failure| wall >= after(failure.at, LONG_FAILURE));
-        // Remember this for the next evaluation, which may find that the sink works again.
-        delivery.was_failing_for_long = is_failing_for_long;
 
         // Evaluate again when the suspension ends, so that its end is published.
         if self.all_switches_suspended_until > now {
@@ -273,9 +262,7 @@ impl Alerts {
         }
     }
 
-    /// Turns the result of a finished search into the sink's queue: drops the alerts that must not
-    /// be sent, adds those about whole groups, updates the stored failures, and holds back the
-    /// alerts that wait for others.
+    /// Turns the alerts that a finished search has found into the sink's queue of messages.
     fn finish_evaluation(
         &mut self,
         sink: &Sink,
@@ -285,28 +272,9 @@ impl Alerts {
         wall: Wall,
         is_any_target_failing: &dyn Fn() -> bool,
     ) {
-        // A group stays open while it has unsent recoveries. Count them first, because a recovery
-        // that is dropped below may still have to be sent later.
-        delivery.recount_unsent_recoveries(&due.alerts);
-        self.drop_unreliable_alerts(sink, delivery, &mut due, now, wall);
+        self.select_alerts_to_send(sink, delivery, &mut due, now, wall);
 
-        // Evaluate again when the next alert becomes due.
-        if let Some(next) = due.next_due_at {
-            self.evaluate_at_wall(now, wall, next);
-        }
-
-        // A failed first attempt may have deleted the record, and with it the alert's group.
-        restore_groups_of_retries(delivery, &mut due.alerts);
-
-        // Add the alerts that are about whole groups: the recovery that closes a group, and the
-        // notice that all of its alerts are acknowledged.
-        due.alerts.extend(closing_recoveries(delivery));
-        due.alerts
-            .extend(self.due_acknowledgements(sink, delivery, now, wall));
-
-        self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
-
-        // All due alerts are known now, which shows whether the sink still counts as failing.
+        // The alerts that remain show whether the sink still counts as failing.
         self.keep_failing_while_in_doubt(sink, delivery, &due.alerts, now);
         self.forget_obsolete_failures(sink, delivery, &due, now);
 
@@ -315,6 +283,32 @@ impl Alerts {
         // It takes another evaluation to store the times of new rechecks in the records.
         self.needs_evaluation |= !delivery.rechecks.is_empty();
         self.enqueue(sink, delivery, due, now, wall, is_any_target_failing);
+    }
+
+    /// Drops the alerts in `due` that must not be sent, and adds those about whole groups. Also
+    /// schedules an evaluation for when the next alert becomes due.
+    fn select_alerts_to_send(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        due: &mut Due,
+        now: Time,
+        wall: Wall,
+    ) {
+        // Count first, because a recovery that is dropped now still keeps its group open.
+        delivery.recount_unsent_recoveries(&due.alerts);
+        self.drop_unreliable_alerts(sink, delivery, due, now, wall);
+        if let Some(next) = due.next_due_at {
+            self.evaluate_at_wall(now, wall, next);
+        }
+
+        // A failed first attempt may have deleted the record, and with it the alert's group.
+        restore_groups_of_retries(delivery, &mut due.alerts);
+
+        due.alerts.extend(closing_recoveries(delivery));
+        due.alerts
+            .extend(self.due_acknowledgements(sink, delivery, now, wall));
+        self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
     }
 
     /// Lets new outages join groups, holds back the alerts that wait for more changes of their
@@ -580,4 +574,16 @@ fn closing_recoveries(delivery: &Delivery) -> impl Iterator<Item = Alert> {
         .iter()
         .filter(|(group, _)| !delivery.open_kinds.contains_key(group))
         .map(|(_, recovery)| recovery.clone())
+}
+
+/// Records whether all nodes have failed to reach a sink for [`LONG_FAILURE`]. Returns `true` if
+/// such a failure has ended since the previous call.
+fn track_long_failure(delivery: &mut Delivery, wall: Wall) -> bool {
+    let failed_at = delivery
+        .failures
+        .get(FAILING_MARK)
+        .map(|failure| failure.at);
+    let has_ended = delivery.was_failing_for_long && failed_at.is_none();
+    delivery.was_failing_for_long = failed_at.is_some_and(|at| wall >= after(at, LONG_FAILURE));
+    has_ended
 }

@@ -87,37 +87,36 @@ impl Faults {
         }
     }
 
-    /// The new value of this node's entry, if the agent's reports call for a change. After a
-    /// restart, a published fault stays in the entry until the agent reports that it is over.
+    /// Returns the encoded list of this node's faults, if it differs from the published one. After
+    /// a restart, a published fault stays in the list until the agent reports that it is over.
     pub(crate) fn changed_entry(&self, me: &str, now: Time, wall: Wall) -> Option<Vec<u8>> {
-        let before = self.entries.get(me).cloned().unwrap_or_default();
-        let mut entry = before.clone();
+        let published = self.entries.get(me).cloned().unwrap_or_default();
+        let mut entry = published.clone();
 
         for (fault, report) in &self.reports {
-            let lasted = now.since(report.first_failure.unwrap_or(now));
-            match (&report.text, entry.get_mut(fault)) {
-                // A published fault continues, perhaps with another description.
-                (Some(text), Some((_, published_text))) => *published_text = Arc::clone(text),
-                // A new fault has lasted long enough to be published, and no peer's warning covers
-                // it.
-                (Some(text), None)
-                    if lasted >= FAULT_GRACE && !self.is_published_by_peer(*fault, text) =>
-                {
-                    let millis = i64::try_from(lasted.as_millis()).unwrap_or(i64::MAX);
-                    let began = Wall(wall.0.saturating_sub(millis));
-                    entry.insert(*fault, (began, Arc::clone(text)));
-                }
-                // A published fault has been absent long enough to be withdrawn.
-                (None, Some(_)) if report.is_over(now) => {
+            let Some(text) = &report.text else {
+                // The fault is absent. Withdraw it once it has stayed away for long enough.
+                if report.is_over(now) {
                     entry.remove(fault);
                 }
-                // The fault is too recent, covered by a peer, only just gone, or was never
-                // published.
-                (Some(_), None) | (None, _) => {}
+                continue;
+            };
+
+            if let Some((_began, published_text)) = entry.get_mut(fault) {
+                // The fault is already published, but its description may have changed.
+                *published_text = Arc::clone(text);
+                continue;
+            }
+
+            let lasted = now.since(report.first_failure.unwrap_or(now));
+            if lasted >= FAULT_GRACE && !self.is_published_by_peer(*fault, text) {
+                let millis = i64::try_from(lasted.as_millis()).unwrap_or(i64::MAX);
+                let began = Wall(wall.0.saturating_sub(millis));
+                entry.insert(*fault, (began, Arc::clone(text)));
             }
         }
 
-        (entry != before).then(|| encode(&entry))
+        (entry != published).then(|| encode(&entry))
     }
 
     /// Whether another node has already published the same fault of target discovery, so that one
@@ -177,22 +176,23 @@ impl Faults {
         self.entries.contains_key(node)
     }
 
-    /// Notes which nodes have an entry but are not members, for example after a rename. Returns
-    /// those for which that has been so for [`ORPHAN_GRACE`], whose entries are to be deleted.
+    /// Returns the nodes whose published faults should be deleted, because they have not been
+    /// members for [`ORPHAN_GRACE`]. This happens after a rename, for example.
     pub(crate) fn track_orphans(
         &mut self,
         now: Time,
         is_member: impl Fn(&str) -> bool,
     ) -> Vec<Arc<str>> {
-        let since = |node| self.orphans.get(node).copied().unwrap_or(now);
-        let unknown = self.entries.keys().filter(|node| !is_member(node));
-        self.orphans = unknown
-            .map(|node| (Arc::clone(node), since(node)))
-            .collect();
-
-        let all = self.orphans.iter();
-        let expired = all.filter(|(_, since)| now.since(**since) >= ORPHAN_GRACE);
-        expired.map(|(node, _)| Arc::clone(node)).collect()
+        let previous_orphans = std::mem::take(&mut self.orphans);
+        let mut expired = Vec::new();
+        for node in self.entries.keys().filter(|node| !is_member(node)) {
+            let orphaned_at = previous_orphans.get(node).copied().unwrap_or(now);
+            self.orphans.insert(Arc::clone(node), orphaned_at);
+            if now.since(orphaned_at) >= ORPHAN_GRACE {
+                expired.push(Arc::clone(node));
+            }
+        }
+        expired
     }
 }
 

@@ -146,14 +146,13 @@ impl Groups {
         }
     }
 
-    /// Applies the groups to the due `alerts` of one sink:
+    /// Combines the due `alerts` of one sink so that one cause wakes the operator only once.
     ///
-    /// 1. Lets each new outage join an existing group, if one has the same cause.
-    /// 2. Removes the alerts and recoveries that still wait for more changes of their group.
-    /// 3. Lists in `delivery.rechecks` the groups whose sharing has ended.
+    /// For example, a switch fails and takes a shop down. When a mail server behind it is found
+    /// down a minute later, its alert joins the shop's group and does not ring the pager again.
     ///
-    /// Also drops the obsolete entries of `delivery.gaps_ended`. Returns when the next evaluation
-    /// is needed, because a wait or a sharing ends or a recheck is due.
+    /// Removes the alerts that should wait for more news about their group, and lists the groups
+    /// to check again in `delivery.rechecks`. Returns when the next evaluation is needed.
     pub(super) fn arrange(
         mut self,
         sink: &Sink,
@@ -163,7 +162,6 @@ impl Groups {
         wall: Wall,
     ) -> Option<Wall> {
         forget_ended_gaps(delivery, subjects);
-        // `schedule_rechecks` fills this again.
         delivery.rechecks.clear();
 
         // A sink with `repeat` (Alertmanager) groups alerts by its own rules.
@@ -173,17 +171,18 @@ impl Groups {
 
         self.index_joinable_groups(delivery, alerts, wall);
 
-        // The end of a group's wait depends on all of its changes. So first take them all out, and
-        // only then put back those whose wait is over.
-        let changes = self.join_groups_and_take_changes(sink, delivery, subjects, alerts, wall);
-        // Both steps need the waits that the changes have been added to.
-        let next_sharing_deadline = self.schedule_rechecks(delivery, wall);
-        let next_wait_end = self.put_back_ready_changes(changes, delivery, alerts, wall);
-        earlier(next_sharing_deadline, next_wait_end)
+        // Each alert that updates a group can extend that group's wait. So take them all out first,
+        // and only then decide which waits are over.
+        let taken = self.join_groups_and_take_changes(sink, delivery, subjects, alerts, wall);
+        let next_recheck = self.schedule_rechecks(delivery, wall);
+        let next_wait_end = self.put_back_ready_changes(taken, delivery, alerts, wall);
+        earlier(next_recheck, next_wait_end)
     }
 
-    /// Returns to `alerts` the `changes` whose wait is over. The result is the earliest end of the
-    /// other waits.
+    /// Moves the alerts and recoveries whose group has finished waiting from `changes` to `alerts`.
+    ///
+    /// The others are dropped, and a later evaluation finds them again. Returns when the first of
+    /// them becomes ready.
     fn put_back_ready_changes(
         &self,
         changes: Vec<Alert>,
@@ -191,19 +190,22 @@ impl Groups {
         alerts: &mut Vec<Alert>,
         wall: Wall,
     ) -> Option<Wall> {
-        let mut next_wait_end = None;
+        let mut next_ready_at = None;
         for alert in changes {
             let key = alert.record.group;
-            match self.by_key[&key].wait_until(alert.act, delivery.is_open(key), wall) {
-                Some(end) => next_wait_end = earlier(next_wait_end, Some(end)),
+            let group = &self.by_key[&key];
+            match group.wait_until(alert.act, delivery.is_open(key), wall) {
+                Some(ready_at) => next_ready_at = earlier(next_ready_at, Some(ready_at)),
                 None => alerts.push(alert),
             }
         }
-        next_wait_end
+        next_ready_at
     }
 
-    /// Lets each new outage in `alerts` join a group if it can. Removes and returns the alerts that
-    /// are changes of a group, after adding each to that group's wait.
+    /// Removes and returns the alerts that update an existing group, such as a member's recovery.
+    /// These wait for further updates, so that one message can report them all.
+    ///
+    /// A new outage first joins a group if it can, and may then be such an update itself.
     fn join_groups_and_take_changes(
         &mut self,
         sink: &Sink,
@@ -213,21 +215,27 @@ impl Groups {
         wall: Wall,
     ) -> Vec<Alert> {
         let mut subject_cursor = Cursor::new(subjects);
-        let is_change = |alert: &mut Alert| {
-            let Some(subject) = subject_cursor.find(&alert.id) else {
-                return false;
+        let mut waiting = Vec::new();
+        for mut alert in std::mem::take(alerts) {
+            let must_wait = match subject_cursor.find(&alert.id) {
+                // Only outages are grouped by cause.
+                Some(subject) if alert.record.kind == Kind::Outage => {
+                    let is_new_outage = !alert.record.has_group();
+                    if is_new_outage {
+                        self.try_join(&mut alert, subject, subjects, delivery, wall);
+                    }
+                    self.add_to_wait_if_change(sink, delivery, &alert, subject, wall)
+                }
+                _ => false,
             };
-            // Only outages are grouped by cause.
-            if alert.record.kind != Kind::Outage {
-                return false;
+
+            if must_wait {
+                waiting.push(alert);
+            } else {
+                alerts.push(alert);
             }
-            let is_new_outage = !alert.record.has_group();
-            if is_new_outage {
-                self.try_join(alert, subject, subjects, delivery, wall);
-            }
-            self.add_to_wait_if_change(sink, delivery, alert, subject, wall)
-        };
-        alerts.extract_if(.., is_change).collect()
+        }
+        waiting
     }
 
     /// If `alert` is a change of an existing group, extends that group's wait and returns true.
@@ -254,10 +262,11 @@ impl Groups {
         match alert.act {
             Act::Begins => group.try_extend_alert_wait(alert, subject, sink_delay),
             Act::Ends => {
-                let Some(at) = note_recovery_if_may_wait(alert, subject, delivery, wall) else {
+                if !may_recovery_wait(alert, subject) {
                     return false;
-                };
-                group.extend_recovery_wait(subject, at);
+                }
+                let recovered_at = note_recovery_time(alert, subject, delivery, wall);
+                group.extend_recovery_wait(subject, recovered_at);
                 true
             }
             Act::Repeats | Act::Acknowledges => false,
@@ -278,8 +287,8 @@ impl Groups {
         self.by_cause.retain_and_sort(is_joinable);
     }
 
-    /// Lets a new outage join a group that may have the same cause, by giving `alert` that group's
-    /// key and a shared ring. If there is no such group, the alert is unchanged, and will ring.
+    /// Adds a new outage to a group that may have the same cause, so that it does not wake the
+    /// operator again. If there is no such group, `alert` is unchanged.
     fn try_join(
         &self,
         alert: &mut Alert,
@@ -298,14 +307,12 @@ impl Groups {
         };
 
         let group = &self.by_key[&key];
-        // Always `Some`: `index_joinable_groups` has dropped the groups that it is too late to
-        // join.
+        // This is always `Some`, because `by_cause` has only groups that can still be joined.
         if let Some(ring) = group.sharing.ring_for_joiner(wall) {
-            alert.record.group = key;
-            alert.record.ring = ring;
-            // For rollbacks: an acknowledged gap is stored with an unused second key, so that an
-            // older release still rings if the target then goes down.
-            alert.record.is_acknowledged = is_gap_joining_acknowledged_group(&alert.record, group);
+            let record = &mut alert.record;
+            record.group = key;
+            record.ring = ring;
+            record.is_acknowledged = is_gap_joining_acknowledged_group(record, group);
         }
     }
 
@@ -393,41 +400,34 @@ fn forget_ended_gaps(delivery: &mut Delivery, subjects: &BTreeMap<Arc<str>, Arc<
     });
 }
 
-/// Returns when the target recovered. The wait of `recovery` counts from that time. The end of a
-/// gap is noted in `delivery.gaps_ended`, so that later evaluations get the same time.
-///
-/// Returns `None` if the recovery must not wait, because the target was deleted, is not up, or is
-/// in a new gap. If it has failed again, for example, its next alert cannot be sent before this
-/// recovery.
-fn note_recovery_if_may_wait(
+/// Whether a recovery may wait for others of its group, which it may only while the target is up.
+/// If a shop has failed again, for example, its new alert cannot be sent before this recovery.
+fn may_recovery_wait(recovery: &Alert, subject: &Subject) -> bool {
+    let is_up = subject.state == State::Up && !subject.is_gone;
+    // A target stays `Up` during a gap, which is an incident of the kind `Outage`.
+    let is_in_new_gap = ends_gap(recovery, subject) && subject.incident(Kind::Outage).is_some();
+    is_up && !is_in_new_gap
+}
+
+/// Whether the `recovery` of a target that is up ends a gap: a time in which no node could check
+/// it. Unlike a failure, a gap leaves the target's state unchanged.
+fn ends_gap(recovery: &Alert, subject: &Subject) -> bool {
+    subject.since < recovery.record.began
+}
+
+/// Returns when the target recovered. No status records the end of a gap, so this remembers the
+/// time at which this node first saw it.
+fn note_recovery_time(
     recovery: &Alert,
     subject: &Subject,
     delivery: &mut Delivery,
     wall: Wall,
-) -> Option<Wall> {
-    if subject.state != State::Up || subject.is_gone {
-        return None;
+) -> Wall {
+    if !ends_gap(recovery, subject) {
+        return subject.since;
     }
-
-    // After an ordinary outage, the status says since when the target is up.
-    let came_up_since_incident_began = subject.since >= recovery.record.began;
-    if came_up_since_incident_began {
-        return Some(subject.since);
-    }
-
-    // The state has been `Up` throughout, so the incident was a gap, which leaves the state
-    // unchanged. Gaps have the kind `Outage`. The target is up, so such an incident is a new gap.
-    let is_in_new_gap = subject.incident(Kind::Outage).is_some();
-    if is_in_new_gap {
-        return None;
-    }
-
-    // No status records the end of a gap, so use the time at which this node first saw it.
-    let ended_at = delivery
-        .gaps_ended
-        .entry(Arc::clone(&recovery.id))
-        .or_insert(wall);
-    Some(*ended_at)
+    let id = Arc::clone(&recovery.id);
+    *delivery.gaps_ended.entry(id).or_insert(wall)
 }
 
 impl Group {
@@ -443,41 +443,48 @@ impl Group {
         self.recovery_wait = Some(wait.merged_with(self.recovery_wait));
     }
 
-    /// If `alert` may wait for more changes of this group, adds it to the group's wait and returns
-    /// true. Alerts about jobs, which are targets that send heartbeats, never wait.
-    ///
-    /// `sink_delay` is the time by which the sink delays the first alert about an outage.
+    /// Holds `alert` back, if allowed, so that one message can report several changes of this
+    /// group. Returns whether the alert waits.
     fn try_extend_alert_wait(
         &mut self,
         alert: &Alert,
         subject: &Subject,
         sink_delay: Duration,
     ) -> bool {
-        if !self.may_alert_wait(alert) {
-            return false;
-        }
-        // The deadline counts from the first failed check, which is not known for a job.
-        let Some(onset) = subject.onset else {
+        let Some(wait) = self.wait_for_alert(alert, subject, sink_delay) else {
             return false;
         };
+        self.alert_wait = Some(wait.merged_with(self.alert_wait));
+        true
+    }
 
-        // The sink delays only the first alert about an outage, not its confirmation.
+    /// How long `alert` may wait for more changes of this group; `None` if it must not wait.
+    /// `sink_delay` is the time by which the sink delays the first alert about an outage.
+    fn wait_for_alert(
+        &self,
+        alert: &Alert,
+        subject: &Subject,
+        sink_delay: Duration,
+    ) -> Option<Wait> {
+        if !self.may_alert_wait(alert) {
+            return None;
+        }
+        // A job, which sends heartbeats, has no first failed check, and so never waits.
+        let first_failed_at = subject.onset?.failed_at;
+
         let delay = if alert.is_first {
             sink_delay
         } else {
             Duration::ZERO
         };
-        // The alert is not due before the target has entered its current state. For a confirmation,
-        // or after a gap, that is later than the record's start.
+        // If a gap from 10:00 is confirmed as an outage at 10:05, that alert is due at 10:05.
         let became_due = after(alert.record.began, delay).max(subject.since);
-        let cause_began = self.cause_began_at(onset.failed_at);
-        let wait = Wait {
+        let cause_began = self.cause_began_at(first_failed_at);
+        Some(Wait {
             last_change: became_due,
             quiet_at: after(became_due, GROUP_QUIET),
             deadline: alert_deadline(subject, cause_began, became_due, delay),
-        };
-        self.alert_wait = Some(wait.merged_with(self.alert_wait));
-        true
+        })
     }
 
     /// Whether the target of `alert`, which has this group's key, is joining the group, or is
@@ -534,8 +541,12 @@ fn alert_deadline(
     expected_by.min(after(became_due, longest_useful_wait(subject)))
 }
 
-/// When the alerts about the other targets should be due. The parameters are those of
-/// [`alert_deadline`].
+/// Estimates when all targets that broke together with `subject` will have their alerts due.
+///
+/// For example, a gateway fails at 10:00 (`cause_began`), and the targets behind it take up to two
+/// minutes to be marked as down. Their alerts are then expected shortly after 10:02, plus the time
+/// by which the sink delays alerts. `became_due` is when the alert about `subject` could first have
+/// been sent.
 fn others_expected_by(
     subject: &Subject,
     cause_began: Wall,
@@ -543,13 +554,14 @@ fn others_expected_by(
     sink_delay: Duration,
 ) -> Wall {
     // A broken target is marked as down within `down_within`, and the nodes report within `GATHER`.
-    let all_due_by = after(cause_began, subject.down_within + GATHER + sink_delay);
-    let were_checks_missed = became_due > all_due_by;
-    if !were_checks_missed {
-        return all_due_by;
+    let usual_time_to_alert = subject.down_within + GATHER + sink_delay;
+    let usually_due_by = after(cause_began, usual_time_to_alert);
+    let is_on_time = became_due <= usually_due_by;
+    if is_on_time {
+        return usually_due_by;
     }
-    // This alert is late, so the others may be late too. Give them the time for one more check, but
-    // no longer than any alert waits for a batch.
+
+    // This alert is late, so the others may be late too.
     let time_for_one_more_check = subject.falls_in;
     after(became_due, time_for_one_more_check.min(BATCH_WAIT_MAX))
 }

@@ -169,9 +169,7 @@ impl Alerts {
         sender::order(key, &able)
     }
 
-    /// Applies the current state of a target or node; `None` means that it was removed. Holds back
-    /// its queued alerts, updates the timer that ends its flapping, and keeps the subject only if
-    /// it has an incident or a delivery record.
+    /// Applies the current state of a target or node; `None` means that it was removed.
     fn apply_subject(
         &mut self,
         now: Time,
@@ -180,17 +178,9 @@ impl Alerts {
         subject: Option<Arc<Subject>>,
     ) {
         let before = self.subjects.get(&id).cloned();
-        let subject = match (subject, &before) {
-            // A recovered target keeps the time and the address of its failure (`onset`). Until its
-            // recovery is sent, later outages are compared with those to find a common cause.
-            (Some(mut subject), Some(before)) if subject.state == State::Up => {
-                Arc::make_mut(&mut subject).onset = before.onset;
-                Some(subject)
-            }
-            (Some(subject), _) => Some(subject),
-            // A removed target is kept without incidents, so that its recovery can be described.
-            (None, Some(before)) => Some(Arc::new(Subject::clone(before).gone(wall))),
-            (None, None) => None,
+        let subject = match before.as_deref() {
+            Some(before) => Some(with_facts_for_recovery(subject, before, wall)),
+            None => subject,
         };
 
         // The queued alerts describe the old state, so they wait for the next evaluation.
@@ -198,17 +188,22 @@ impl Alerts {
         self.stop_awaiting_if_arrived(&id, subject.as_deref());
         self.track_stability(now, &id, before.as_deref(), subject.as_deref());
         if before != subject {
-            // The cached answers to which silences match the subject may be wrong now.
+            // Other silences may match the subject now.
             self.silences.forget(&id);
         }
 
-        // A subject without incidents is still needed to describe the recovery of a delivery record.
-        let has_record = self
+        self.store_subject_if_needed(id, subject);
+    }
+
+    /// Keeps a subject while it has an incident or a sink may need its recovery. Otherwise forgets
+    /// it.
+    fn store_subject_if_needed(&mut self, id: Arc<str>, subject: Option<Arc<Subject>>) {
+        let may_need_recovery = self
             .deliveries
             .values()
             .any(|delivery| delivery.records.contains_key(&id));
         if let Some(subject) = subject
-            && (has_record || !subject.incidents.is_empty())
+            && (may_need_recovery || !subject.incidents.is_empty())
         {
             self.subjects.insert(id, subject);
         } else {
@@ -314,8 +309,10 @@ impl Alerts {
     }
 
     /// Replaces a sink's delivery records about the target or node `id` with the stored ones, and
-    /// holds back the queued alerts about `id`. If a new record has no incident on this node yet,
-    /// starts a wait for that incident.
+    /// holds back the queued alerts about `id`.
+    ///
+    /// A peer's record of "the shop is down" may arrive before the outage itself, which looks as if
+    /// the outage had ended. The recovery then waits, so that the outage can arrive.
     fn apply_records(
         &mut self,
         now: Time,
@@ -333,30 +330,18 @@ impl Alerts {
             return;
         }
 
-        // A peer's record may arrive before the incident that it describes, which looks as if the incident
-        // had ended. Delay the recovery, so that the incident can arrive.
         let subject = self.subjects.get(&id);
-        let lacks_incident = |record: &DeliveryRecord| {
-            subject.is_none_or(|subject| subject.incident(record.kind).is_none())
+        let is_ahead_of_incident = |record: &&DeliveryRecord| {
+            let has_incident =
+                subject.is_some_and(|subject| subject.incident(record.kind).is_some());
+            let is_same =
+                |old: &DeliveryRecord| old.kind == record.kind && old.began == record.began;
+            let was_known = delivery.records(&id).iter().any(is_same);
+            !has_incident && !was_known
         };
-        let is_new = |record: &DeliveryRecord| {
-            delivery
-                .records(&id)
-                .iter()
-                .all(|old| old.kind != record.kind || old.began != record.began)
-        };
-        let early_record = records
-            .iter()
-            .find(|record| lacks_incident(record) && is_new(record));
-        if let Some(record) = early_record {
-            // Allow the incident `LOSSY_DELAY` to arrive, counted from when the peer sent the
-            // alert. However old the record is, wait at least `SPREAD`, the time that a write needs
-            // on a good link.
-            let age = Duration::from_millis(wall.0.abs_diff(record.sent_at.0));
-            let wait = LOSSY_DELAY.saturating_sub(age).max(SPREAD);
-            delivery
-                .awaited_incidents
-                .insert(Arc::clone(&id), now + wait);
+        if let Some(record) = records.iter().find(is_ahead_of_incident) {
+            let deadline = now + wait_for_incident(record, wall);
+            delivery.awaited_incidents.insert(Arc::clone(&id), deadline);
         }
 
         delivery.records.insert(id, records);
@@ -405,4 +390,29 @@ impl Alerts {
             }
         }
     }
+}
+
+/// Completes a subject's new state with the facts from `before` that its recovery still needs.
+/// `subject` is `None` if it was removed.
+fn with_facts_for_recovery(
+    subject: Option<Arc<Subject>>,
+    before: &Subject,
+    wall: Wall,
+) -> Arc<Subject> {
+    let Some(mut subject) = subject else {
+        // A removed target is kept without incidents, so that its recovery can be described.
+        return Arc::new(before.clone().gone(wall));
+    };
+    if subject.state == State::Up {
+        // Keep when and where it failed, to find later outages with the same cause.
+        Arc::make_mut(&mut subject).onset = before.onset;
+    }
+    subject
+}
+
+/// How long to wait for the incident that a peer's `record` describes: until [`LOSSY_DELAY`] after
+/// the peer sent the alert, but at least [`SPREAD`], the time that a write needs on a good link.
+fn wait_for_incident(record: &DeliveryRecord, wall: Wall) -> Duration {
+    let age = Duration::from_millis(wall.0.abs_diff(record.sent_at.0));
+    LOSSY_DELAY.saturating_sub(age).max(SPREAD)
 }

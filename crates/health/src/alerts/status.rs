@@ -87,22 +87,24 @@ impl Alerts {
         }
     }
 
-    /// If this sink is a dead man's switch, whether this node must not call it now: its link is
-    /// bad, or alerts may still be waiting to be sent.
+    /// Whether this node must not call the sink as a dead man's switch now. Such a call claims that
+    /// alerting works, which is untrue while the link is bad or alerts may be waiting.
     fn must_avoid_switch(&self, delivery: &Delivery) -> bool {
-        // After a start or a long failure, the calls are suspended so that the backlog is sent
-        // first. The backlog counts as sent only once an evaluation has begun after the suspension.
+        let Some(sink) = &delivery.sink else {
+            // Only other nodes can send to this sink.
+            return false;
+        };
+
+        let is_unreachable_now = self.bad_links.error(sink).is_some();
+        let was_link_bad_at_last_evaluation = delivery.bad_link_since.is_some();
+
+        // The calls are suspended after a start or a long failure. Alerts may be waiting until an
+        // evaluation has begun after the end of that suspension.
         let suspended_until = delivery
             .switch_suspended_until
             .max(self.all_switches_suspended_until);
         let may_have_backlog = self.evaluated_at < suspended_until;
 
-        // `sink` is `None` if only other nodes can send to it.
-        delivery.sink.as_ref().is_some_and(|sink| {
-            let is_unreachable_now = self.bad_links.error(sink).is_some();
-            // This is set for a link that is down or lossy, until an evaluation sees it recover.
-            let was_link_bad = delivery.bad_link_since.is_some();
-            is_unreachable_now || was_link_bad || may_have_backlog
-        })
+        is_unreachable_now || was_link_bad_at_last_evaluation || may_have_backlog
     }
 }

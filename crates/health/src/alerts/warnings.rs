@@ -77,9 +77,10 @@ impl Alerts {
         still_waiting
     }
 
-    /// How long each collection waits for more alerts: the shortest `warning_wait` among its
-    /// alerts. Only alerts after which more are expected count, so a collection without one is left
-    /// out, and does not wait.
+    /// How long each collection, such as all new certificate warnings, waits for more alerts.
+    ///
+    /// That is the shortest `warning_wait` of its alerts. A collection that expects no more alerts
+    /// has no entry.
     fn shortest_waits(
         &self,
         delivery: &Delivery,
@@ -87,45 +88,50 @@ impl Alerts {
     ) -> BTreeMap<Collection, Duration> {
         let mut waits = BTreeMap::new();
         for alert in alerts {
-            let Some(collection @ (act, _)) = self.collection(delivery, alert) else {
+            let Some(collection) = self.collection(delivery, alert) else {
                 continue;
             };
             // More warnings may always come. More recoveries come only while another warning of the
             // group still lasts.
+            let (act, _kind) = collection;
             let expects_more = act == Act::Begins || delivery.is_open(alert.record.group);
-            if expects_more {
-                let wait = self.warning_wait(alert);
-                let shortest = waits.entry(collection).or_insert(wait);
-                *shortest = wait.min(*shortest);
+            if !expects_more {
+                continue;
             }
+
+            let wait = self.warning_wait(alert);
+            let shortest = waits.entry(collection).or_insert(wait);
+            *shortest = wait.min(*shortest);
         }
         waits
     }
 
-    /// The collection in which an alert waits. Returns `None` for outages, reminders and retries,
-    /// which do not wait here.
+    /// Returns the alert's *collection*: the warnings or recoveries of one kind that wait to be
+    /// sent together, such as all new certificate warnings. Returns `None` for outages, reminders
+    /// and retries.
     pub(super) fn collection(&self, delivery: &Delivery, alert: &Alert) -> Option<Collection> {
         let kind = alert.record.kind;
-        if kind == Kind::Outage || !delivery.is_unattempted(alert) {
+        if kind == Kind::Outage || delivery.is_attempted(alert) {
             return None;
         }
 
+        let with_new_warnings = (Act::Begins, kind);
+        let with_recoveries = (Act::Ends, kind);
         match alert.act {
             Act::Begins => {
-                // A warning is news if it is the first, or more severe than the one that was sent.
-                let is_news = delivery
+                let is_new_or_more_severe = delivery
                     .record_of(alert)
                     .is_none_or(|sent| sent.level < alert.record.level);
-                is_news.then_some((Act::Begins, kind))
+                is_new_or_more_severe.then_some(with_new_warnings)
             }
             Act::Ends => {
-                // If the subject already has a new warning of this kind, the recovery of the old
-                // one waits in the same collection as that warning, so that both are sent at the
-                // same time.
+                // If a new warning replaces the one that ends, both are sent at the same time.
                 let subject = self.subjects.get(&alert.id);
-                let is_replaced = subject.is_some_and(|subject| subject.incident(kind).is_some());
-                let act = if is_replaced { Act::Begins } else { Act::Ends };
-                Some((act, kind))
+                if subject.is_some_and(|subject| subject.incident(kind).is_some()) {
+                    Some(with_new_warnings)
+                } else {
+                    Some(with_recoveries)
+                }
             }
             Act::Repeats | Act::Acknowledges => None,
         }

@@ -114,23 +114,29 @@ impl Sharing {
         self.has_joiner_without_recheck
     }
 
-    /// When the sharing ends, or has ended, according to what is known at `wall`. It lasts while a
-    /// target of the first message is down, but at most [`SHARING_MAX`].
+    /// Until when the group's first message covers the outages that join it, as far as is known at
+    /// the current time `wall`. Those that still fail afterwards get a recheck, and may ring by
+    /// themselves.
+    ///
+    /// If a gateway's outage rang at 10:00 and the gateway recovers at 10:05, that is 10:05. While
+    /// the gateway stays down, it is [`SHARING_MAX`] after 10:00.
     pub(super) fn ends_at(&self, wall: Wall) -> Wall {
-        // The sharing ends now if no first message is known. It also ends now if that message seems
-        // to be in the future, because a wrong clock could otherwise prolong it without limit.
-        let latest_plausible = after(wall, CLOCK_TOLERANCE);
-        let Some(rang_at) = self.rang_at.filter(|at| *at <= latest_plausible) else {
+        let Some(rang_at) = self.rang_at else {
             return wall;
         };
-
-        let limit = after(rang_at, SHARING_MAX);
-        if self.is_first_target_down {
-            return limit;
+        // A wrong clock must not prolong the sharing without limit.
+        let is_in_future = rang_at > after(wall, CLOCK_TOLERANCE);
+        if is_in_future {
+            return wall;
         }
-        // No target of the first message is down, so the sharing has ended by now.
-        let recovered_at = self.recovered_at.map_or(wall, |at| at.min(wall));
-        recovered_at.min(limit)
+
+        let latest_end = after(rang_at, SHARING_MAX);
+        if self.is_first_target_down {
+            latest_end
+        } else {
+            let recovered_at = self.recovered_at.unwrap_or(wall).min(wall);
+            recovered_at.min(latest_end)
+        }
     }
 
     /// When the targets that have joined are checked again; `None` while the sharing lasts.
@@ -206,8 +212,9 @@ impl OutagesByCause {
     }
 
     /// The keys of the groups that `subject` may join, at most one for each of its possible causes.
-    /// Such a group has an outage with the same possible cause, and an [`OnsetRange`] that overlaps
-    /// that of `subject`.
+    ///
+    /// Such a group has an outage with the same possible cause, which may have begun at the same
+    /// moment as that of `subject`.
     pub(super) fn groups_with_same_cause<'a>(
         &'a self,
         subject: &Subject,
@@ -225,11 +232,23 @@ impl OutagesByCause {
                 if !cause.may_be_cause(all_subjects) {
                     return None;
                 }
-                let (other, group) = last_begun_by_end_of(outages, onset)?;
-                let overlaps = onset.begins_by_end_of(*other);
-                (overlaps || Defect::JoinsWithoutTest.is_in(defect)).then_some(*group)
+                group_with_overlapping_onset(outages, onset, defect)
             })
     }
+}
+
+/// The group of one of the sorted `outages` whose range overlaps `onset`, if there is one.
+fn group_with_overlapping_onset(
+    outages: &[(OnsetRange, u64)],
+    onset: OnsetRange,
+    defect: Option<Defect>,
+) -> Option<u64> {
+    // Two ranges overlap if each begins before the other ends.
+    let &(other, group) = last_begun_by_end_of(outages, onset)?;
+    if Defect::JoinsWithoutTest.is_in(defect) {
+        return Some(group);
+    }
+    onset.begins_by_end_of(other).then_some(group)
 }
 
 /// The last of the sorted `outages` whose range begins no later than `onset` ends. Later ones
