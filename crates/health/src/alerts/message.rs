@@ -64,8 +64,8 @@ impl Alerts {
         message
     }
 
-    /// Adds the open alerts of the batch's groups that are not in the batch, so that the message
-    /// shows the whole incident. Describes up to [`OTHERS_MAX`] of them, and counts the rest.
+    /// Adds the other open alerts of the batch's groups, so that the message shows the whole
+    /// incident. Describes up to [`OTHERS_MAX`] of them, and counts the rest.
     fn add_other_group_members(
         &self,
         message: &mut Message,
@@ -73,34 +73,8 @@ impl Alerts {
         batch: &Batch,
         wall: Wall,
     ) {
-        let groups: BTreeSet<u64> = batch
-            .alerts
-            .iter()
-            .map(|alert| alert.record.group)
-            .collect();
-        let members = groups.into_iter().flat_map(|group| {
-            let ids = delivery.members_by_group.get(&group).into_iter().flatten();
-            ids.map(move |id| (id, group))
-        });
-
-        // A subject that is alerted on for the first time is not a member yet, so it can be left
-        // out of this set. That saves thousands of insertions in a mass outage.
-        let members_in_batch = batch.alerts.iter().filter(|alert| !alert.is_first);
-        let mut already_in_message: BTreeSet<&Arc<str>> =
-            members_in_batch.map(|alert| &alert.id).collect();
-        let mut places_left = OTHERS_MAX;
-        let mut only_counted = 0;
-
-        for (id, group) in members {
-            if already_in_message.contains(id) {
-                continue;
-            }
-            if places_left == 0 {
-                only_counted += 1;
-                continue;
-            }
-            already_in_message.insert(id);
-            places_left -= 1;
+        let (listed, unlisted_count) = other_group_members(delivery, batch);
+        for (id, group) in listed {
             if let Some(item) = self.describe_member(delivery, group, id, wall) {
                 message.others.push(item);
             }
@@ -109,7 +83,7 @@ impl Alerts {
         message
             .others
             .sort_by(|one, other| listing_order(one).cmp(&listing_order(other)));
-        message.other_count = message.others.len() + only_counted;
+        message.other_count = message.others.len() + unlisted_count;
     }
 
     /// Describes a member of `group` as an incident that is still open. Returns `None` if its
@@ -139,15 +113,14 @@ impl Alerts {
         let tracked = self.subjects.get(id).cloned();
         let subject = tracked.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
 
-        // Gaps and real outages are both recorded as `Kind::Outage`. Only a real outage has a time
-        // at which the target went down.
+        // `Kind::Outage` also covers gaps, in which the target is not known to have gone down.
         let is_outage_or_gap = record.kind == Kind::Outage;
-        let went_down = if is_outage_or_gap {
+        let went_down_at = if is_outage_or_gap {
             subject.outage_start(record.began, record.level)
         } else {
             None
         };
-        let is_gap = is_outage_or_gap && went_down.is_none();
+        let is_gap = is_outage_or_gap && went_down_at.is_none();
 
         let is_recovery = alert.act == Act::Ends;
         let ended = is_recovery.then(|| {
@@ -155,16 +128,17 @@ impl Alerts {
             (at.unwrap_or(wall), how_it_ended(&subject))
         });
 
+        // For example, a shop's outage was added to the gateway's alert without ringing the pager.
+        // The shop still fails when it is checked again later, so the pager now rings for it.
         let rings_again = alert.is_first
             && is_outage_or_gap
             && has_outlasted_shared_ring(delivery, alert, &subject);
 
         Item {
             kind: record.kind,
-            // `began` identifies the incident, and `since` is the start to show. They differ for an
-            // outage that follows a gap, or that rings again.
+            // `began` identifies the incident, and `since` is the start to show.
             began: record.began,
-            since: went_down.unwrap_or(record.began),
+            since: went_down_at.unwrap_or(record.began),
             is_gap,
             times: record.delivery_count,
             group: record.group,
@@ -178,6 +152,37 @@ impl Alerts {
             subject,
         }
     }
+}
+
+/// The members of the batch's groups that are not in the batch. Returns the id and the group of
+/// the first [`OTHERS_MAX`], and the number of the rest.
+fn other_group_members<'a>(
+    delivery: &'a Delivery,
+    batch: &'a Batch,
+) -> (Vec<(&'a Arc<str>, u64)>, usize) {
+    let alerts = &batch.alerts;
+    let groups: BTreeSet<u64> = alerts.iter().map(|alert| alert.record.group).collect();
+    // The subject of a first alert is not a member yet. Leaving it out of the set saves thousands
+    // of insertions in a mass outage.
+    let members_in_batch = alerts.iter().filter(|alert| !alert.is_first);
+    let mut in_message: BTreeSet<&Arc<str>> = members_in_batch.map(|alert| &alert.id).collect();
+
+    let mut listed = Vec::new();
+    let mut unlisted_count = 0;
+    for group in groups {
+        for id in delivery.members_by_group.get(&group).into_iter().flatten() {
+            if in_message.contains(id) {
+                continue;
+            }
+            if listed.len() < OTHERS_MAX {
+                in_message.insert(id);
+                listed.push((id, group));
+            } else {
+                unlisted_count += 1;
+            }
+        }
+    }
+    (listed, unlisted_count)
 }
 
 /// Whether an earlier alert about this target has shared the ring of another outage, and the target

@@ -66,30 +66,57 @@ impl Alerts {
         // The next queued message may have been waiting for this response.
         self.dispatch_at(now);
 
-        let is_answered = |attempt: &Attempt| attempt.id == id;
+        let has_id = |attempt: &Attempt| attempt.id == id;
         self.for_each_sink(|this, sink, delivery| {
-            if let Some(index) = delivery.attempts.iter().position(is_answered) {
+            if let Some(index) = delivery.attempts.iter().position(has_id) {
                 let batch = delivery.attempts.remove(index).batch;
-                let is_cancelled = this.is_stopping && matches!(answer, Answer::Refused(_));
-                if is_cancelled {
-                    // The agent cancels requests at shutdown, which is not a failure of the sink.
-                    this.update_records(sink, delivery, wall, &batch, answer);
-                } else {
-                    this.apply_answer(sink, delivery, now, wall, &batch, answer);
-                }
-            } else if let Some(index) = delivery.timed_out.iter().position(is_answered)
+                this.answered_in_time(sink, delivery, now, wall, &batch, answer);
+            } else if let Some(index) = delivery.timed_out.iter().position(has_id)
                 && let Some(late) = delivery.timed_out.remove(index)
-                && !Defect::LateResponsesIgnored.is_in(this.defect)
             {
-                // The timeout was counted as a failure already. A late success corrects that, but a
-                // late error must not count again, and only updates the records.
-                if *answer == Answer::Delivered {
-                    this.apply_answer(sink, delivery, now, wall, &late.batch, answer);
-                } else {
-                    this.update_records(sink, delivery, wall, &late.batch, answer);
-                }
+                this.answered_late(sink, delivery, now, wall, &late.batch, answer);
             }
         });
+    }
+
+    /// Applies the result of a message that was still in flight.
+    fn answered_in_time(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        wall: Wall,
+        batch: &Batch,
+        answer: &Answer,
+    ) {
+        let is_cancelled_by_shutdown = self.is_stopping && matches!(answer, Answer::Refused(_));
+        if is_cancelled_by_shutdown {
+            // A request that this node has cancelled is not a failure of the sink.
+            self.update_records(sink, delivery, wall, batch, answer);
+        } else {
+            self.apply_answer(sink, delivery, now, wall, batch, answer);
+        }
+    }
+
+    /// Applies the result of a message whose timeout has already been counted as a failure. A
+    /// success corrects that, and an error does not count a second time.
+    fn answered_late(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        wall: Wall,
+        batch: &Batch,
+        answer: &Answer,
+    ) {
+        if Defect::LateResponsesIgnored.is_in(self.defect) {
+            return;
+        }
+        if *answer == Answer::Delivered {
+            self.apply_answer(sink, delivery, now, wall, batch, answer);
+        } else {
+            self.update_records(sink, delivery, wall, batch, answer);
+        }
     }
 
     /// Cancels the messages that were not handed to the agent yet, and reverts their delivery records.
@@ -145,10 +172,8 @@ impl Alerts {
         }
     }
 
-    /// Forgets a pause that the sink has requested, if it is over. Then clears the
-    /// [`THROTTLED_MARK`], unless a pause still applies or other alerts wait for a retry. The mark
-    /// keeps all nodes from telling external monitors that alerting works, which is not true until
-    /// the delayed alerts are sent.
+    /// Stops marking a sink as throttled once its pause is over and the delayed alerts are sent.
+    /// While the [`THROTTLED_MARK`] is stored, no node tells external monitors that alerting works.
     fn end_throttling_if_over(
         &mut self,
         sink: &Sink,
@@ -158,14 +183,15 @@ impl Alerts {
         answer: &Answer,
     ) {
         delivery.requested_pause.take_if(|pause| pause.until <= now);
+        let asks_for_new_pause = matches!(answer, Answer::Later(..));
+        if delivery.requested_pause.is_some() || asks_for_new_pause {
+            return;
+        }
 
-        // A pause that `answer` asks for is not in `requested_pause` yet.
-        let is_paused = delivery.requested_pause.is_some() || matches!(answer, Answer::Later(..));
-        // Do not count this batch's own alerts, which are still among the retries if it was a
-        // retry. After a first attempt this subtracts too many, so the mark may be cleared while a
-        // few retries remain.
+        // This assumes that the batch's own alerts are among the retries. After a first attempt
+        // they are not, so the mark may be cleared while a few retries remain.
         let has_other_retries = delivery.retries.count() > batch.alerts.len();
-        if !is_paused && !has_other_retries {
+        if !has_other_retries {
             self.clear_failure(sink, delivery, now, THROTTLED_MARK.into());
         }
     }
@@ -232,9 +258,8 @@ impl Alerts {
         self.mark_failing_if_all_failed(sink, delivery, now);
     }
 
-    /// Replaces the back-off with the pause that the sink has asked for. Stores it as a mark, so
-    /// that peers also stop reporting to external monitors that alerting works. This node remains
-    /// the sender, because the sink would throttle the others too.
+    /// Replaces the back-off with the pause that the sink has asked for, for example with
+    /// `Retry-After`.
     fn start_requested_pause(
         &mut self,
         sink: &Sink,
@@ -248,7 +273,11 @@ impl Alerts {
             until,
             failure: failure.clone(),
         });
-        self.set_failure(sink, delivery, now, THROTTLED_MARK.into(), failure);
+
+        // Tell the peers that alerts are not getting through. Under this node's own name, the
+        // failure would make a peer take over, and the sink would throttle that peer too.
+        let placeholder_node = THROTTLED_MARK.into();
+        self.set_failure(sink, delivery, now, placeholder_node, failure);
     }
 
     /// Schedules the retries of a failed message, and returns the likely cause of the failure.
@@ -258,23 +287,18 @@ impl Alerts {
         now: Time,
         failed: &Failed<'_>,
     ) -> Diagnosis {
-        // Reaching a further recipient proves that the sink works, although no alert is fully
-        // delivered.
+        let retries = &mut delivery.retries;
         if failed.has_reached_new_recipient() {
-            delivery.retries.note_sink_works();
+            retries.note_sink_works();
         }
 
-        // The other recipients of a resend have the message already. So treat any error as a
-        // partial delivery, which does not mark the whole sink as failing.
-        let partial = Answer::Partial(Vec::new(), Arc::clone(failed.why));
-        let answer = if failed.is_resend() {
-            &partial
-        } else {
-            failed.answer
-        };
-        delivery
-            .retries
-            .record_failure(failed.batch, answer, self.defect, now)
+        if failed.is_resend() {
+            // For example, an email has reached Ann, and now fails again for Bob alone. That is
+            // still a partial delivery, which does not mark the whole sink as failing.
+            let partial = Answer::Partial(Vec::new(), Arc::clone(failed.why));
+            return retries.record_failure(failed.batch, &partial, self.defect, now);
+        }
+        retries.record_failure(failed.batch, failed.answer, self.defect, now)
     }
 
     /// Stores the [`FAILING_MARK`] once every node has failed to reach the sink.
@@ -308,24 +332,24 @@ impl Alerts {
         }
     }
 
-    /// If the delivered `batch` holds recoveries, notes whether it has closed its group at the
-    /// sink, which only the group's last recovery does. Until then, a copy of a recovery is kept.
-    /// After a partition, no node may see itself as sending the last one, and the copy then closes
-    /// the group.
+    /// Keeps a copy of a delivered recovery until its group is closed at the sink.
+    ///
+    /// Only a group's last recovery closes it. During a partition, two nodes may each send one of
+    /// the last two, and each believe that another will follow. The copy is then sent again to
+    /// close the group.
     fn track_group_closure(&mut self, sink: &Sink, delivery: &mut Delivery, batch: &Batch) {
         // Each message to a keyed sink is about one group, so any of its alerts names that group.
-        if let Some(recovery) = batch.alerts.last()
-            && recovery.act == Act::Ends
-        {
-            let group = recovery.record.group;
-            // Another incident of the group may have been delivered while this message was in
-            // flight, so check again that no recovery is outstanding.
-            let is_group_closed = batch.closes_group && !delivery.awaits_recovery(group);
-            if is_group_closed {
-                self.forget_closing_recovery(sink, delivery, group);
-            } else {
-                self.keep_closing_recovery(sink, delivery, recovery);
-            }
+        let Some(recovery) = batch.alerts.last().filter(|alert| alert.act == Act::Ends) else {
+            return;
+        };
+        let group = recovery.record.group;
+
+        // Another alert of the group may have been delivered while this message was in flight.
+        let is_group_closed = batch.closes_group && !delivery.awaits_recovery(group);
+        if is_group_closed {
+            self.forget_closing_recovery(sink, delivery, group);
+        } else {
+            self.keep_closing_recovery(sink, delivery, recovery);
         }
     }
 
@@ -341,9 +365,6 @@ impl Alerts {
 
     /// Updates the delivery record of one alert, given the sink's `answer`, and stores it if it has
     /// changed.
-    ///
-    /// A delivered problem also opens its group, and [`Self::after_delivery`] has the further
-    /// effects of a delivery.
     fn update_record(
         &mut self,
         sink: &Sink,
@@ -353,18 +374,7 @@ impl Alerts {
         answer: &Answer,
     ) {
         let stored = delivery.record_of(alert);
-        // If the message has certainly not arrived, a record that was created for it is deleted
-        // below, so that the sink gets no recovery for an alert that it never saw. Any other record
-        // stays as it is.
-        let has_not_arrived = matches!(
-            answer,
-            Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..)
-        );
-        // The record was written just for this attempt, and nothing has changed it since.
-        let was_created_for_attempt = alert.is_first && stored == Some(&alert.record);
-        let must_keep_record =
-            !was_created_for_attempt || Defect::UnsentAlertsRecover.is_in(self.defect);
-        if has_not_arrived && must_keep_record {
+        if self.leaves_record_unchanged(alert, stored, answer) {
             return;
         }
 
@@ -387,6 +397,28 @@ impl Alerts {
         if has_changed {
             self.write_records(sink, delivery, &alert.id);
         }
+    }
+
+    /// Whether the message has certainly not arrived, so that the `stored` record stays as it is.
+    ///
+    /// The exception is a record that was created just for this attempt. It must be deleted, or
+    /// the sink would get a recovery for an alert that it never saw.
+    fn leaves_record_unchanged(
+        &self,
+        alert: &Alert,
+        stored: Option<&DeliveryRecord>,
+        answer: &Answer,
+    ) -> bool {
+        let has_not_arrived = matches!(
+            answer,
+            Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..)
+        );
+        if Defect::UnsentAlertsRecover.is_in(self.defect) {
+            return has_not_arrived;
+        }
+
+        let was_created_for_attempt = alert.is_first && stored == Some(&alert.record);
+        has_not_arrived && !was_created_for_attempt
     }
 
     /// Applies the side effects of a delivered `alert`, and returns whether a record has changed.
@@ -554,34 +586,32 @@ fn describe_rejection(failed: &Failed<'_>, failure: &Failure, wall: Wall) -> Fai
     }
 }
 
-/// The record that replaces the `stored` one, given the sink's `answer` to `alert`; `None` if the
-/// record is to be deleted.
+/// Returns what to store about `alert` now that the sink has answered; `None` to delete the
+/// `stored` record.
 ///
-/// The result is always `None` if the message did not arrive. The caller must then skip this
-/// function for a record from an earlier attempt, which the sink may have received.
+/// If the message did not arrive, call this only for a record that was created for this attempt. An
+/// older record must stay, because the sink may have received an earlier message.
 fn record_after_answer(
     alert: &Alert,
     stored: Option<&DeliveryRecord>,
     answer: &Answer,
     wall: Wall,
 ) -> Option<DeliveryRecord> {
-    let record = match answer {
-        Answer::Delivered => record_after_delivery(alert, stored, Reach::All, wall),
+    let mut record = match answer {
+        // The sink never saw the alert, so it must get no recovery for it either.
+        Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => return None,
+        Answer::Delivered => record_after_delivery(alert, stored, Reach::All, wall)?,
         // Some recipients are known to have the message.
         Answer::Partial(reached, _) | Answer::Doubtful(reached, _) if !reached.is_empty() => {
-            record_after_delivery(alert, stored, Reach::Only(reached), wall)
+            record_after_delivery(alert, stored, Reach::Only(reached), wall)?
         }
         // Nobody is known to have the message, but some recipients may.
         Answer::Lost(_) | Answer::Partial(..) | Answer::Doubtful(..) => {
-            record_after_unknown_result(alert, stored)
+            record_after_unknown_result(alert, stored)?
         }
-        // The message did not arrive. Delete the record, so that the sink gets no recovery for an
-        // alert that it never saw.
-        Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => None,
     };
-    let mut record = record?;
 
-    // Count a doubtful attempt, so that its repeats slow down; see `doubt.rs`.
+    // Count a doubtful attempt, so that its repeats slow down.
     if matches!(answer, Answer::Doubtful(..)) {
         record.doubt = Some(alert.next_doubt(wall));
     }

@@ -353,39 +353,40 @@ impl DeliveryRecord {
         }))
     }
 
-    /// Decodes the records of one value. Skips those that are damaged, unknown or
-    /// [spare](Self::spare).
-    ///
-    /// A value is a list of tagged fields. A [`RECORD_TAG`] field is followed by a [`RING_TAG`]
-    /// field, or by a [`SPARE_TAG`] field if it is a spare. An older release writes neither.
+    /// Decodes the records of one value, which is a list of tagged fields. Skips those that are
+    /// damaged, unknown or [spare](Self::spare).
     fn decode_value(value: &[u8]) -> impl Iterator<Item = Self> {
         let mut fields = tagged_fields(value).peekable();
         std::iter::from_fn(move || Self::decode_next(&mut fields))
     }
 
-    /// Takes the next usable record from `fields`, with its ring.
+    /// Takes the next record from `fields`, and skips those that are damaged, unknown or spare.
+    ///
+    /// The field after a record either marks it as a spare, which is a copy for older releases, or
+    /// tells whether the pager has rung for it. Older releases write neither.
     fn decode_next<'a>(
         fields: &mut Peekable<impl Iterator<Item = (u64, Reader<'a>)>>,
     ) -> Option<Self> {
-        while let Some((_, record_field)) = fields.find(|(tag, _)| *tag == RECORD_TAG) {
+        loop {
+            let (_, record_field) = fields.find(|(tag, _)| *tag == RECORD_TAG)?;
             let Ok(Some(mut record)) = Self::decode(record_field) else {
                 continue;
             };
-            // A spare is a copy that only older releases need.
-            let is_spare = fields.next_if(|(tag, _)| *tag == SPARE_TAG).is_some();
-            if is_spare {
-                continue;
-            }
-            // If the ring is damaged, assume that it is shared. The target then gets a recheck and
-            // may ring twice, which is better than not at all.
-            if let Some((_, ring_field)) = fields.next_if(|(tag, _)| *tag == RING_TAG)
-                && record.decode_ring_and_flags(ring_field).is_err()
-            {
-                record.ring = Ring::Shared;
+            match fields.next_if(|(tag, _)| *tag == SPARE_TAG || *tag == RING_TAG) {
+                Some((SPARE_TAG, _)) => continue,
+                Some((_, ring_field)) => record.set_ring_and_flags(ring_field),
+                None => {}
             }
             return Some(record);
         }
-        None
+    }
+
+    /// Applies a [`RING_TAG`] field. If it is damaged, assumes that the pager has not rung for this
+    /// outage yet, because ringing twice is better than not at all.
+    fn set_ring_and_flags(&mut self, field: Reader<'_>) {
+        if self.decode_ring_and_flags(field).is_err() {
+            self.ring = Ring::Shared;
+        }
     }
 
     /// Merges a record of the same incident and group, which another node has written concurrently,

@@ -207,29 +207,34 @@ impl Retries {
         self.note_sink_works();
     }
 
-    /// Ends the back-off, because a message has got through. If messages have just been failing,
-    /// their alerts become suspect. Those that were not suspect before are retried at once.
+    /// Ends the back-off, because a message has got through.
     pub(super) fn note_sink_works(&mut self) {
         self.not_before = Time::ZERO;
-        if self.failures_in_a_row == 0 {
-            return;
+        let was_failing = self.failures_in_a_row > 0;
+        if was_failing {
+            self.failures_in_a_row = 0;
+            self.retry_failed_alerts_now();
         }
-        self.failures_in_a_row = 0;
+    }
 
+    /// Retries the failed alerts at once and in one message, since the sink may have been down.
+    ///
+    /// Each alert gets this chance only once. After that it is *suspect*: if it fails although the
+    /// sink works, the alert itself may be at fault.
+    fn retry_failed_alerts_now(&mut self) {
         self.last_batch_number += 1;
+        let merged_batch = self.last_batch_number;
+
         for retry in self.alerts.values_mut() {
             // The sink works, so no earlier failure may show it as failing.
             retry.counts_against_sink = false;
-
-            // The sink may have been down until now, so each alert gets one immediate retry, in one
-            // merged message. Being suspect means that it has had that chance: a further failure
-            // points to the message.
-            if !retry.is_suspect {
-                retry.is_suspect = true;
-                retry.batch_number = self.last_batch_number;
-                retry.mark_untried();
-                retry.not_before = Time::ZERO;
+            if retry.is_suspect {
+                continue;
             }
+            retry.is_suspect = true;
+            retry.batch_number = merged_batch;
+            retry.mark_untried();
+            retry.not_before = Time::ZERO;
         }
     }
 
@@ -274,6 +279,9 @@ impl Retries {
     }
 
     /// Schedules the alerts of `batch` for a retry, in one message or in two halves.
+    ///
+    /// `message_fault` is `Some` if the message seems to be to blame, and not the sink. Otherwise
+    /// `retry` keeps its count of failures, so that the sink's back-off keeps growing.
     fn schedule_retry(
         &mut self,
         batch: &Batch,
@@ -282,15 +290,14 @@ impl Retries {
         will_split: bool,
         now: Time,
     ) {
-        match message_fault {
-            // Nothing points to the message, so the back-off is the only delay. Even halves keep
-            // their count of failures, so that the back-off keeps growing.
-            None => {}
-            // Either half may be fine, so each starts with no failures and gets no delay of its
-            // own.
-            Some(_) if will_split => retry.mark_untried(),
-            // The message is at fault and stays whole, so delay only this message.
-            Some(message_fault) => retry.postpone(message_fault, now),
+        if let Some(fault) = message_fault {
+            if will_split {
+                // Either half may be fine, so each starts afresh.
+                retry.mark_untried();
+            } else {
+                // Delay only this message, so that others can go ahead.
+                retry.postpone(fault, now);
+            }
         }
 
         let count = batch.alerts.len();
