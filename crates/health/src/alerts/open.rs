@@ -79,28 +79,32 @@ impl OpenAlert {
         }
     }
 
-    /// The open alert about a subject's incident of this kind, if there is one. The outage alert of
-    /// a flapping target stays open while the target is up, until it has been stable for
-    /// [`FLAPS_FOR`].
+    /// The open alert about a subject's incident of this kind, if there is one.
     #[must_use]
     pub fn of(subject: &Arc<Subject>, kind: Kind, wall: Wall) -> Option<Self> {
-        if let Some(incident) = subject.incident(kind) {
-            return Some(Self::new(
-                subject,
-                AlertKind::of(subject, kind),
-                incident.began,
-            ));
+        match subject.incident(kind) {
+            Some(incident) => {
+                let alert_kind = AlertKind::of(subject, kind);
+                Some(Self::new(subject, alert_kind, incident.began))
+            }
+            None if kind == Kind::Outage => Self::kept_open_by_flapping(subject, wall),
+            None => None,
         }
+    }
 
+    /// The outage alert of a flapping target that is up at the moment. It stays open until the
+    /// target has been stable for [`FLAPS_FOR`].
+    fn kept_open_by_flapping(subject: &Arc<Subject>, wall: Wall) -> Option<Self> {
         let flapping = subject.flapping?;
         let is_stable = after(flapping.changed_at, FLAPS_FOR) <= wall;
-        if kind != Kind::Outage || is_stable {
+        if is_stable {
             return None;
         }
 
-        // Use the start of the latest outage. `floor` is the earliest start that counts as part of
-        // this flapping.
-        let began = subject.outages.starts().fold(flapping.floor, Wall::max);
+        // An outage before this time does not count as part of the flapping.
+        let earliest_start = flapping.floor;
+        let latest_outage_start = subject.outages.starts().max().unwrap_or(earliest_start);
+        let began = latest_outage_start.max(earliest_start);
         Some(Self::new(subject, AlertKind::Outage, began))
     }
 
@@ -109,22 +113,22 @@ impl OpenAlert {
         !self.keys.is_empty()
     }
 
-    /// Adds the key of a delivery record about this alert, and reconciles this node's start of the
-    /// incident with the record's. Both starts are chosen so that an acknowledgement applies.
+    /// Notes that a sink was notified of this alert, and when the sender says that it began.
+    ///
+    /// Nodes can disagree on the start: this node may date a gap at 10:00, and the sender at 10:02.
+    /// An acknowledgement must work on both nodes, so both times are kept.
     fn add_record(&mut self, record: &DeliveryRecord) {
         self.keys.push(record.group);
-        // An existing acknowledgement applies if, according to any node, the incident had begun
-        // when it was made.
+        // An existing acknowledgement from 10:01 must apply, so it is compared with 10:00.
         self.earliest_start = self.earliest_start.min(record.began);
 
-        // Each node dates a gap or a lost node or zone by itself, and the record has the sender's
-        // date. A new acknowledgement stores `began`. If that were too early, the sender would take
-        // it for the acknowledgement of a previous incident.
         let is_dated_by_each_node = matches!(
             self.id.kind,
             AlertKind::Gap | AlertKind::Node | AlertKind::Zone
         );
         if is_dated_by_each_node {
+            // A new acknowledgement must name 10:02, or the sender would take it for that of an
+            // earlier incident.
             self.began = self.began.max(record.began);
         }
     }
@@ -246,11 +250,11 @@ impl Alerts {
         dependents
     }
 
-    /// The alert about a gap or a lost node that another node has sent, although this one sees no
-    /// such incident. Each node detects these by itself, so they can disagree. The operator has
-    /// been notified all the same, and must be able to acknowledge the alert on any node.
+    /// The alert that another node has sent about a gap or a lost node that this one does not see.
     ///
-    /// Call this only if `subject` has no incident of this `kind`.
+    /// Each node detects these by itself, so they can disagree, but an operator must be able to
+    /// acknowledge the alert on any node. Call this only if `subject` has no incident of this
+    /// `kind`.
     fn alert_sent_by_peer(
         &self,
         id: &str,
@@ -262,27 +266,26 @@ impl Alerts {
             return None;
         }
 
-        let sinks_served_by_peers = self
+        let record = self
             .deliveries
             .values()
-            .filter(|delivery| self.is_served_by_peer(delivery));
-        let record = sinks_served_by_peers
+            .filter(|delivery| self.is_served_by_peer(delivery))
             .flat_map(|delivery| delivery.records(id))
             .find(|record| record.kind == kind)?;
 
         if subject.is_node {
-            return Some(OpenAlert::new(
-                subject,
-                AlertKind::of(subject, kind),
-                record.began,
-            ));
+            let alert_kind = AlertKind::of(subject, kind);
+            return Some(OpenAlert::new(subject, alert_kind, record.began));
         }
 
-        // Tell a gap from an outage that has ended.
-        let is_unconfirmed = record.level < CERTAIN;
-        let state_changed_at = subject.since;
-        let is_gap = is_unconfirmed && state_changed_at <= record.began;
-        is_gap.then(|| OpenAlert::new(subject, AlertKind::Gap, record.began))
+        // A gap is never confirmed, and leaves the target's state as it is. Any other record is
+        // left over from an outage that has ended.
+        let was_confirmed = record.level >= CERTAIN;
+        let has_state_changed_since = subject.since > record.began;
+        if was_confirmed || has_state_changed_since {
+            return None;
+        }
+        Some(OpenAlert::new(subject, AlertKind::Gap, record.began))
     }
 
     /// Whether another node currently sends to the sink.
@@ -340,34 +343,25 @@ impl Search<'_> {
         }
     }
 
-    /// Adds the open alerts of the subject `id`. Omits the warnings that the acknowledgement of its
-    /// outage would suppress too, because they need none of their own.
+    /// Adds the open alerts of the subject `id` that need an acknowledgement of their own.
+    ///
+    /// For example, a shop that is down and has an expiring certificate gets only the outage alert,
+    /// because acknowledging that suppresses the warning too.
     fn add_subject(&mut self, id: &str) {
         let Some(subject) = self.alerts.subjects.get(id) else {
             return;
         };
 
-        // This is the alert about an outage, a gap or a lost node. A flapping target has one even
-        // while it is up.
-        let outage_alert = self.alerts.alert_of(id, Kind::Outage, self.wall);
-        // Only the acknowledgement of a target's outage suppresses warnings, and not that of a gap
-        // or a lost node.
-        let can_suppress_warnings = outage_alert
-            .as_ref()
-            .is_some_and(|alert| alert.id.kind == AlertKind::Outage);
-        if let Some(alert) = outage_alert {
+        // `Kind::Outage` also covers gaps and lost nodes, whose alerts suppress no warnings.
+        let mut has_outage_alert = false;
+        if let Some(alert) = self.alerts.alert_of(id, Kind::Outage, self.wall) {
+            has_outage_alert = alert.id.kind == AlertKind::Outage;
             self.add(alert);
         }
 
-        // While the target is down, the acknowledgement of its outage suppresses all its warnings.
-        // While a flapping target is up, it suppresses only the warning about the flapping.
-        let is_in_gap = subject.is_unchecked;
-        let is_down = subject.incident(Kind::Outage).is_some() && !is_in_gap;
         let warning_kinds = Kind::ALL.iter().filter(|kind| **kind != Kind::Outage);
         for &kind in warning_kinds {
-            let is_suppressed_with_outage =
-                can_suppress_warnings && (is_down || kind == Kind::Flapping);
-            if is_suppressed_with_outage {
+            if has_outage_alert && outage_alert_covers(subject, kind) {
                 continue;
             }
             if let Some(alert) = self.alerts.alert_of(id, kind, self.wall) {
@@ -405,21 +399,7 @@ impl Search<'_> {
     /// has received it. The sink then never receives it, and would be notified of every server
     /// behind the router instead.
     fn add_dependents(&mut self) {
-        let is_ongoing_outage = |alert: &OpenAlert| {
-            let is_about_outage = alert.id.kind.incident() == Kind::Outage;
-            // The outage alert of a flapping target stays open while the target is up.
-            let is_ongoing = alert.subject.incident(Kind::Outage).is_some();
-            is_about_outage && is_ongoing
-        };
-        // Each entry is a subject whose dependents remain to be visited, and the alert that
-        // suppresses them.
-        let mut to_visit: Vec<(Arc<str>, AlertId)> = self
-            .found
-            .items
-            .iter()
-            .filter(|alert| is_ongoing_outage(alert))
-            .map(|alert| (alert.id.subject(), alert.id.clone()))
-            .collect();
+        let mut to_visit = self.ongoing_outages();
         if to_visit.is_empty() || self.found.has_more {
             return;
         }
@@ -427,32 +407,55 @@ impl Search<'_> {
         let alerts = self.alerts;
         let mut dependents = alerts.dependents_by_parent();
         while let Some((parent, cause)) = to_visit.pop() {
-            let parent_has_gap = alerts.has_gap(&parent);
             // Removing the entry ensures that a dependency cycle is followed only once.
             for id in dependents.remove(&*parent).unwrap_or_default() {
-                // A parent's outage suppresses any outage of a dependent, but a parent's gap
-                // suppresses only a gap.
-                let is_suppressed = if parent_has_gap {
-                    alerts.has_outage(id) && alerts.has_gap(id)
-                } else {
-                    alerts.has_outage(id)
-                };
-                if !is_suppressed {
+                if !is_explained_by_parent(alerts, id, &parent) {
                     continue;
                 }
                 to_visit.push((Arc::clone(id), cause.clone()));
-
-                // A dependent that was notified has an alert of its own, perhaps for another team.
-                if let Some(mut alert) = alerts.alert_of(id, Kind::Outage, self.wall)
-                    && !alert.is_notified()
-                {
-                    alert.cause = Some(cause.clone());
-                    self.add(alert);
-                }
+                self.add_unsent_outage(id, &cause);
                 if self.found.has_more {
                     return;
                 }
             }
         }
     }
+
+    /// The subject and alert of each outage found so far, except for flapping targets that are up.
+    fn ongoing_outages(&self) -> Vec<(Arc<str>, AlertId)> {
+        self.found
+            .items
+            .iter()
+            .filter(|alert| alert.id.kind.incident() == Kind::Outage)
+            .filter(|alert| alert.subject.incident(Kind::Outage).is_some())
+            .map(|alert| (alert.id.subject(), alert.id.clone()))
+            .collect()
+    }
+
+    /// Adds the outage alert of `id` with this `cause`. Skips one that was sent already, because it
+    /// stands by itself, perhaps for another team.
+    fn add_unsent_outage(&mut self, id: &str, cause: &AlertId) {
+        if let Some(mut alert) = self.alerts.alert_of(id, Kind::Outage, self.wall)
+            && !alert.is_notified()
+        {
+            alert.cause = Some(cause.clone());
+            self.add(alert);
+        }
+    }
+}
+
+/// Whether acknowledging a target's outage alert also suppresses `warning`. While the target is
+/// down, it suppresses all warnings. A flapping target keeps its outage alert while it is up, and
+/// that covers only the warning about the flapping.
+fn outage_alert_covers(subject: &Subject, warning: Kind) -> bool {
+    let is_down = subject.incident(Kind::Outage).is_some() && !subject.is_unchecked;
+    is_down || warning == Kind::Flapping
+}
+
+/// Whether `dependent` has an outage or a gap that the problem of `parent` explains. A parent that
+/// cannot be checked may be healthy, so it explains only a gap.
+fn is_explained_by_parent(alerts: &Alerts, dependent: &str, parent: &str) -> bool {
+    let has_outage_or_gap = alerts.has_outage(dependent);
+    let is_parent_down = !alerts.has_gap(parent);
+    has_outage_or_gap && (is_parent_down || alerts.has_gap(dependent))
 }

@@ -31,29 +31,35 @@ const LATER_SILENCES: usize = 100;
 const DELETIONS_MAX: usize = 1_000;
 
 impl Alerts {
-    /// Cleans up after the sinks that are neither in this node's config nor usable by any node,
-    /// which `is_announced` tells. Once a sink has been unused for `kept`, returns its store keys
-    /// for the caller to delete, at most [`DELETIONS_MAX`] in all. Forgets the sink when it has no
-    /// keys left.
+    /// Returns the store keys to delete for the sinks that no node has used for `retention`, at
+    /// most [`DELETIONS_MAX`] in one call. Forgets such a sink once it has no keys left.
     ///
-    /// `kept` is `None` while nothing may be deleted, because this node's knowledge may be
-    /// incomplete. This then only tracks since when each sink has been unused.
+    /// `is_announced` returns whether any node can use a sink. `retention` is `None` while this
+    /// node's knowledge may be incomplete. Nothing expires then, but the time without use still
+    /// counts.
     pub(super) fn expire_sinks(
         &mut self,
         now: Time,
-        kept: Option<Duration>,
+        retention: Option<Duration>,
         is_announced: impl Fn(&str) -> bool,
     ) -> Vec<Key> {
-        let mut expired = Vec::new();
-        self.deliveries.retain(|name, delivery| {
+        for (name, delivery) in &mut self.deliveries {
             let is_in_use = delivery.is_configured() || is_announced(name);
             if is_in_use {
                 delivery.removed_since = None;
-                return true;
+            } else {
+                delivery.removed_since.get_or_insert(now);
             }
+        }
+        let Some(retention) = retention else {
+            return Vec::new();
+        };
 
-            let removed_since = *delivery.removed_since.get_or_insert(now);
-            let has_expired = kept.is_some_and(|kept| now.since(removed_since) >= kept);
+        let mut keys_to_delete = Vec::new();
+        self.deliveries.retain(|name, delivery| {
+            let has_expired = delivery
+                .removed_since
+                .is_some_and(|removed_at| now.since(removed_at) >= retention);
             if !has_expired {
                 return true;
             }
@@ -61,27 +67,28 @@ impl Alerts {
             // Keep the sink until the deletions of all its keys have been applied.
             let mut keys = store_keys(name, delivery).peekable();
             let has_keys = keys.peek().is_some();
-            expired.extend(keys.take(DELETIONS_MAX - expired.len()));
+            keys_to_delete.extend(keys.take(DELETIONS_MAX - keys_to_delete.len()));
             has_keys
         });
-        expired
+        keys_to_delete
     }
 
-    /// Updates which silences are active, and schedules an evaluation for when the next one
-    /// elapses. An elapsed silence is not active, even if the wall clock has not reached its end.
+    /// Updates which silences are active, and schedules an evaluation for when the next one ends.
+    ///
+    /// A wall clock that is behind must not prolong a silence. If one was written at 10:00 to last
+    /// until 11:00, it ends at the latest one hour after this node has received it.
     pub(super) fn refresh_silences(&mut self, now: Time, wall: Wall) {
-        // The time until a silence elapses. This is `None` for a maintenance window, which is not
-        // received from the store, and so ends only by the wall clock.
+        // This is `None` for a maintenance window, which ends only by the wall clock.
         let millis_left = |silence: &Silence| {
-            let known_for = now.since(*self.silences_received.get(&silence.id)?);
-            let proven_time = after(silence.updated, known_for);
-            Some(silence.until.0.saturating_sub(proven_time.0))
+            let received_at = *self.silences_received.get(&silence.id)?;
+            let true_time_at_least = after(silence.updated, now.since(received_at));
+            Some(silence.until.0.saturating_sub(true_time_at_least.0))
         };
-        let has_elapsed =
+        let has_run_out =
             |silence: &Silence| millis_left(silence).is_some_and(|millis| millis <= 0);
-        self.silences.refresh(&self.quiet, wall, has_elapsed);
+        self.silences.refresh(&self.quiet, wall, has_run_out);
 
-        let next_end = self
+        let millis_to_next_end = self
             .quiet
             .silences
             .values()
@@ -89,7 +96,7 @@ impl Alerts {
             .filter_map(|silence| millis_left(silence))
             .filter(|millis| *millis > 0)
             .min();
-        if let Some(millis) = next_end {
+        if let Some(millis) = millis_to_next_end {
             self.evaluate_at_wall(now, wall, Wall(wall.0.saturating_add(millis)));
         }
     }
@@ -101,33 +108,40 @@ impl Alerts {
         Some(Time(received.0.saturating_add(span)))
     }
 
-    /// Deletes the silences that have ended more than [`KEPT`] ago, both here and in the store, if
-    /// this node is the one that does so. The wall clock and one of the proven times must agree on
-    /// the age.
+    /// Deletes the silences that ended more than [`KEPT`] ago. Only one node of the cluster does
+    /// so.
     pub(super) fn forget_old_silences(&mut self, now: Time, wall: Wall) {
-        let kept_until = |silence: &Silence| after(silence.until, KEPT);
-        // Begin with the silences that are old according to the wall clock.
         let mut old: Vec<Arc<Silence>> = self
             .quiet
             .silences
             .values()
-            .filter(|silence| kept_until(silence) < wall)
+            .filter(|silence| after(silence.until, KEPT) < wall)
             .cloned()
             .collect();
         if old.is_empty() || !self.deletes_silences() {
             return;
         }
 
-        // The wall clock may be ahead, so a proven time must confirm it.
-        let proven_by_silences = self.time_proven_by_silences();
-        old.retain(|silence| {
-            kept_until(silence) < self.time_proven_by_age(silence, now)
-                || proven_by_silences.is_some_and(|at| kept_until(silence) < at)
-                || Defect::WallClockDeletesSilences.is_in(self.defect)
-        });
+        self.retain_certainly_old(&mut old, now);
         for silence in old {
             self.delete_silence(now, wall, &silence.id);
         }
+    }
+
+    /// Keeps in `silences` only those whose age is confirmed without this node's wall clock. A
+    /// clock that is a year ahead would otherwise delete silences that are still active.
+    fn retain_certainly_old(&self, silences: &mut Vec<Arc<Silence>>, now: Time) {
+        if Defect::WallClockDeletesSilences.is_in(self.defect) {
+            return;
+        }
+
+        let time_of_later_silences = self.time_proven_by_silences();
+        silences.retain(|silence| {
+            let kept_until = after(silence.until, KEPT);
+            let is_old_by_monotonic_clock = kept_until < self.time_proven_by_age(silence, now);
+            let has_many_later_silences = time_of_later_silences.is_some_and(|at| kept_until < at);
+            is_old_by_monotonic_clock || has_many_later_silences
+        });
     }
 
     /// A time that has certainly been reached: when `silence` was written, plus how long this

@@ -323,13 +323,12 @@ impl Silences {
         results.push((query, result));
     }
 
-    /// The title of an acknowledgement that suppresses the `kind` incident of the subject `id` at a
-    /// sink, if there is one. `receives` tells whether that sink gets the alert about a given
-    /// subject. This covers the acknowledgements that [`Self::suppression`] cannot match.
+    /// Returns the title of an acknowledgement that suppresses the `kind` incident of the subject
+    /// `id` at a sink. It looks only at those that [`Self::suppression`] cannot match.
     ///
-    /// The operator may have acknowledged the alert itself, or that of a dependency or zone. The
-    /// latter counts only if the sink `receives` the alert of that dependency or zone. Any other
-    /// sink may belong to another team, which knows of neither the outage nor its acknowledgement.
+    /// Acknowledging a database also suppresses the alert about the shop that depends on it, but
+    /// only at a sink that `receives` the database's alert. Any other sink may belong to a team
+    /// that has not heard of the outage.
     pub(super) fn acknowledgement_title(
         &self,
         id: &Arc<str>,
@@ -338,88 +337,86 @@ impl Silences {
         receives: impl Fn(&str) -> bool,
     ) -> Option<&Arc<str>> {
         let acknowledgements_of = |id: &Arc<str>| self.acknowledged.get(&(Arc::clone(id), kind));
-        // These are for the subject's own alert, or are inherited from a `cause` that was
-        // acknowledged while this alert was open.
-        let listed_for_subject = acknowledgements_of(id)
-            .into_iter()
-            .flatten()
-            .filter(|acknowledged| acknowledged.cause.as_deref().is_none_or(&receives));
+        let applies_at_sink =
+            |acknowledged: &&Acknowledged| acknowledged.cause.as_deref().is_none_or(&receives);
+        let of_subject = acknowledgements_of(id).and_then(|all| all.iter().find(applies_at_sink));
+        if let Some(acknowledged) = of_subject {
+            return Some(&acknowledged.title);
+        }
 
-        // A target that only a lost zone can check has that zone as a dependency. Its own alert
-        // arises later than the zone's, so it may not have existed when the operator acknowledged
-        // the zone. The zone's acknowledgement therefore covers it too. A zone is tracked under an
-        // id of the same form as a node's.
-        let listed_for_its_zones = subject
-            .depends_on
-            .iter()
-            .filter(|dependency| is_node(dependency) && receives(dependency))
-            .filter_map(acknowledgements_of)
-            .flatten();
-        listed_for_subject
-            .chain(listed_for_its_zones)
-            .next()
-            .map(|acknowledged| &acknowledged.title)
+        // The acknowledgement of a lost zone also covers alerts that arise later about the zone's
+        // targets. Zones have the same form of id as nodes.
+        let mut lost_zones = subject.depends_on.iter().filter(|id| is_node(id));
+        lost_zones.find_map(|zone| {
+            if !receives(zone) {
+                return None;
+            }
+            Some(&acknowledgements_of(zone)?.first()?.title)
+        })
     }
 
-    /// Returns the number of a rule that suppresses the incident, among those with a number above
-    /// `checked_up_to`. Adds the work to `spent`.
+    /// Returns the number of a silence's rule that suppresses the incident. Skips the rules up to
+    /// `checked_up_to`, which were tried before. Adds the work to `spent`.
     fn find_suppressing_rule(
         &mut self,
         subject: &Subject,
         query: Query,
         checked_up_to: u64,
     ) -> Option<u64> {
-        let labels = Labels::of(subject, query.kind());
+        let try_rule = |number: &u64, spent: &mut usize| {
+            let rule = &self.rules[number];
+            *spent += rule.silence.of.len().max(1);
+            rule.suppresses(subject, query, self.patterns)
+        };
 
-        // This is declared here so that it outlives the reference in `candidate_lists`.
-        let all_unchecked: Vec<u64>;
-        // The rules that could match, as lists of ascending numbers.
-        let mut candidate_lists = BTreeSet::new();
         // Trying a few rules one by one is cheaper than the index.
-        let are_few_unchecked = self.last_number - checked_up_to <= FEW;
-        if are_few_unchecked {
+        if self.last_number - checked_up_to <= FEW {
             let unchecked = self.rules.range(checked_up_to + 1..);
-            all_unchecked = unchecked.map(|(number, _)| *number).collect();
-            candidate_lists.insert(&all_unchecked);
-        } else {
-            candidate_lists.insert(&self.unindexed);
-            self.spent += add_lists_from_index(&mut candidate_lists, &self.indexed, &labels);
+            return unchecked
+                .map(|(number, _)| *number)
+                .find(|number| try_rule(number, &mut self.spent));
         }
 
-        // Try the rules in those lists that have not been checked before.
-        let candidates = candidate_lists.into_iter().flat_map(|list| {
-            let first_unchecked = list.partition_point(|number| *number <= checked_up_to);
-            &list[first_unchecked..]
-        });
-        candidates.copied().find(|number| {
-            let rule = &self.rules[number];
-            self.spent += rule.silence.of.len().max(1);
-            rule.suppresses(subject, query, self.patterns)
-        })
+        // Collect the rules that could match the labels, as lists of ascending numbers.
+        let labels = Labels::of(subject, query.kind());
+        let mut lists = BTreeSet::from([&self.unindexed]);
+        self.spent += add_lists_from_index(&mut lists, &self.indexed, &labels);
+
+        lists
+            .into_iter()
+            .flat_map(|list| numbers_above(list, checked_up_to))
+            .copied()
+            .find(|number| try_rule(number, &mut self.spent))
     }
 }
 
-/// Adds the lists of the rules whose required text occurs in `labels`, and returns the work done.
-/// `lists` is a set, because a text may occur more than once in a label.
+/// The part of the ascending `numbers` that is above `limit`.
+fn numbers_above(numbers: &[u64], limit: u64) -> &[u64] {
+    &numbers[numbers.partition_point(|number| *number <= limit)..]
+}
+
+/// Finds the silences that could match `labels`, and adds their rule numbers to `candidates`.
+/// Returns the number of steps taken, which count against [`BUDGET`].
+///
+/// For example, a silence for `env=prod` is indexed under `("env", 4)` and the text `prod`. It is
+/// found by looking up every 4 consecutive bytes of the subject's `env`.
 fn add_lists_from_index<'a>(
-    lists: &mut BTreeSet<&'a Vec<u64>>,
-    indexed: &'a BTreeMap<(Box<str>, usize), ByText>,
+    candidates: &mut BTreeSet<&'a Vec<u64>>,
+    index: &'a BTreeMap<(Box<str>, usize), ByText>,
     labels: &Labels<'_>,
 ) -> usize {
-    let mut work = 0;
-    // If some rules require a text of 4 bytes in the label `env`, for example, look up every 4
-    // consecutive bytes of the subject's `env`.
-    for ((label, length), by_text) in indexed {
-        work += 1;
+    let mut steps = 0;
+    for ((label, text_length), rules_by_text) in index {
+        steps += 1;
         let substrings = labels
             .values(label)
-            .flat_map(|value| value.as_bytes().windows(*length));
-        for text in substrings {
-            work += 1;
-            if let Some(list) = by_text.get(text) {
-                lists.insert(list);
+            .flat_map(|value| value.as_bytes().windows(*text_length));
+        for substring in substrings {
+            steps += 1;
+            if let Some(rule_numbers) = rules_by_text.get(substring) {
+                candidates.insert(rule_numbers);
             }
         }
     }
-    work
+    steps
 }
