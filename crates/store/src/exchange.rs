@@ -127,26 +127,35 @@ impl Store {
         // Restart the search of `has_peer_without_claims`.
         self.maybe_without_claims = self.gc_peers.first().copied();
 
-        // Forget the peers that are in neither list. A peer that is no longer live may make writes
-        // that do not arrive here, so it stops counting as synced.
-        self.peers
-            .retain(|id, _| self.live_set.contains(id) || self.gc_peers.contains(id));
-        for (id, peer) in &mut self.peers {
-            if !self.live_set.contains(id) {
-                peer.is_synced = false;
-            }
-        }
+        self.forget_absent_peers();
 
-        // Sync with one newly live peer now, instead of waiting for periodic anti-entropy. If no peer
-        // was live before, sync with several.
+        // Sync with one newly live peer now, instead of waiting for periodic anti-entropy. If no
+        // peer was live before, sync with several.
         let hash = self.hash_of_claims();
         let pulls = if was_alone { PULLS_WHEN_ALONE } else { 1 };
         for id in newly_live.into_iter().take(pulls) {
             self.send(id, Way::Datagram, &Message::Pull(hash));
         }
 
+        self.confirm_writes_if_alone();
+    }
+
+    /// Forgets the peers that are neither live nor awaited by garbage collection. A peer that is
+    /// only awaited stops counting as synced, because its new writes may not arrive here.
+    fn forget_absent_peers(&mut self) {
+        self.peers
+            .retain(|id, _| self.live_set.contains(id) || self.gc_peers.contains(id));
+
+        for (id, peer) in &mut self.peers {
+            if !self.live_set.contains(id) {
+                peer.is_synced = false;
+            }
+        }
+    }
+
+    /// Confirms the pending local writes if no peer is live, because the local disk is then enough.
+    fn confirm_writes_if_alone(&mut self) {
         if self.live.is_empty() {
-            // With no live peer to wait for, the local disk is enough to confirm the pending writes.
             for seq in std::mem::take(&mut self.unconfirmed) {
                 self.confirm(seq);
             }

@@ -172,27 +172,31 @@ impl Store {
     /// Keeps the disk records of this slice for the final transaction, and schedules the next slice.
     fn pause_reset(&mut self, mut reset: Box<Reset>) {
         reset.records.extend(self.batch.take_records());
-
-        // The batch grows with each slice, so trim it to save memory. It needs only the dots that
-        // the sender has not seen, because the last slice adds the sender's whole version vector.
-        // Merging adds one dot at a time, so longer ranges need no test.
-        self.batch
-            .new_dots
-            .retain(|&DotRange { slot, first, last }| {
-                let is_single_dot = first == last;
-                let is_seen_by_sender = reset.sender.has_seen(Dot { slot, seq: first });
-                !(is_single_dot && is_seen_by_sender)
-            });
-
-        // The new entries of a large sync are never pushed. Keep one of them anyway, because a
-        // non-empty list makes this node prompt its peers to sync.
-        self.batch.new_entries.truncate(1);
+        self.trim_batch(&reset.sender);
 
         // The next transaction will hold all slices. `is_resetting` is true until it is on disk and
         // its changed keys have been reported.
         self.reset_flush = Some(self.next_flush());
         self.reset = Some(reset);
         self.next_slice_at = self.now + PAUSE;
+    }
+
+    /// Removes from the batch what the end of the reset does not need. Otherwise the batch would
+    /// grow with each slice.
+    fn trim_batch(&mut self, sender: &SenderDots) {
+        // The last slice adds all dots that the sender has seen. Merging adds one dot at a time, so
+        // it is enough to look at single dots.
+        let is_added_by_last_slice = |&DotRange { slot, first, last }: &DotRange| {
+            let is_single_dot = first == last;
+            is_single_dot && sender.has_seen(Dot { slot, seq: first })
+        };
+        self.batch
+            .new_dots
+            .retain(|range| !is_added_by_last_slice(range));
+
+        // The new entries of a large sync are never pushed. Keep one of them anyway, because a
+        // non-empty list makes this node prompt its peers to sync.
+        self.batch.new_entries.truncate(1);
     }
 
     /// Merges about [`SLICE`] of the received entries.
@@ -311,9 +315,9 @@ impl Store {
 
     /// Marks the dots of one origin that a peer has seen as seen here too, and saves them.
     fn adopt_dots(&mut self, slot: Slot, peer_dots: &Seen) {
-        // Fast path: for most origins, the prefix (the dots before the first gap) already covers
-        // the peer's dots. It must also be saved, which it is not if this sync has just raised it.
         let state = &mut self.origins[usize::from(slot)];
+
+        // For most origins, the dots before the first gap include the peer's, and are saved.
         let prefix = state.seen.prefix();
         let has_seen_all = peer_dots.last() <= prefix;
         let is_saved = state.saved_prefix >= prefix;
@@ -324,15 +328,24 @@ impl Store {
         state.seen.join(peer_dots);
         self.invalidate_gc_state_if_closed(slot);
 
-        // A new range in the batch makes it save the prefix. Beyond the prefix, a restart remembers
-        // only the dots that have an entry or are listed as *entryless*. Superseded writes are not
-        // sent, so list all these dots. It does no harm that some of them have an entry.
-        let prefix_range = [(1, peer_dots.prefix())];
-        for &(first, last) in prefix_range.iter().chain(peer_dots.beyond()) {
-            let range = DotRange { slot, first, last };
-            self.batch.new_dots.push(range);
-            self.add_entryless_dots(range);
+        self.save_adopted_dots(DotRange {
+            slot,
+            first: 1,
+            last: peer_dots.prefix(),
+        });
+        for &(first, last) in peer_dots.beyond() {
+            self.save_adopted_dots(DotRange { slot, first, last });
         }
+    }
+
+    /// Saves a range of a peer's dots, so that they still count as seen after a restart.
+    ///
+    /// After a gap, a restart remembers only the dots that have an entry or are listed as
+    /// *entryless*. For example, if the peer has seen 1, 2 and 5, and 5 is superseded, no entry
+    /// arrives for 5, so it must be listed. It does no harm to list a dot that has an entry.
+    fn save_adopted_dots(&mut self, range: DotRange) {
+        self.batch.new_dots.push(range);
+        self.add_entryless_dots(range);
     }
 
     fn lists_by_slot(&mut self, lists: Vec<(Origin, Vec<u64>)>) -> BTreeMap<Slot, Vec<u64>> {

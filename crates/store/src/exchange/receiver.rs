@@ -226,22 +226,15 @@ impl Requests {
         Some(running)
     }
 
-    /// Handles the first part of an exchange: marks its request as answered, adapts the timeout to
-    /// how long the response took, and returns the state of the new exchange.
-    ///
-    /// Returns `None` if the request is unknown or has already been answered.
+    /// Handles the first part of an exchange, which answers a request, and returns the state of the
+    /// new exchange. Returns `None` if the request is unknown or has already been answered.
     fn start_exchange(&mut self, now: Time, exchange: u32) -> Option<Running> {
-        let old_timeout = self.timeout();
         if self.is_latest(exchange) {
             self.is_pending = false;
         }
 
         let Some(index) = self.position(exchange) else {
-            // If the list is full, newer requests have probably displaced this one. The response is
-            // then very late, so the timeout is too short.
-            if self.recent.len() == REQUESTS_MAX {
-                self.timeout = old_timeout * 2;
-            }
+            self.adapt_timeout_to_unknown_response();
             return None;
         };
         let request = &mut self.recent[index];
@@ -250,10 +243,25 @@ impl Requests {
         }
         request.is_answered = true;
 
-        // One fast response shrinks the timeout to no less than a quarter.
         let latency = now.since(request.sent_at);
-        self.timeout = (latency * 2).max(old_timeout / 4);
+        self.adapt_timeout_to_latency(latency);
         Some(Running::new(now, exchange))
+    }
+
+    /// Sets the timeout to twice the time that a response took. One fast response does not shrink
+    /// it below a quarter: a timeout of 8 s becomes 2 s, even if the response took only 10 ms.
+    fn adapt_timeout_to_latency(&mut self, latency: Duration) {
+        let shortest_allowed = self.timeout() / 4;
+        self.timeout = (latency * 2).max(shortest_allowed);
+    }
+
+    /// Doubles the timeout if a response probably came so late that newer requests have pushed its
+    /// own request out of `recent`.
+    fn adapt_timeout_to_unknown_response(&mut self) {
+        let is_list_full = self.recent.len() == REQUESTS_MAX;
+        if is_list_full {
+            self.timeout = self.timeout() * 2;
+        }
     }
 
     /// Removes the request for a completed exchange, and all earlier requests, which are now redundant.
@@ -289,11 +297,7 @@ impl Store {
     /// Asks a peer for the entries that this node lacks, by sending it this node's version vector.
     /// Does nothing while an earlier exchange makes the request redundant.
     pub(crate) fn request_exchange(&mut self, to: NodeId, direction: Direction) {
-        // A request lists only the dots on disk. While many received entries are buffered or being
-        // written, the peer would therefore send them all again. An exchange that is running with
-        // `to` itself is left to `may_request` below.
-        let is_buffering_large_reset = self.reset_parts_from_peers_other_than(to) > LARGE_RESET;
-        if is_buffering_large_reset || self.is_writing_large_sync() {
+        if self.would_fetch_entries_twice(to) {
             return;
         }
 
@@ -313,6 +317,15 @@ impl Store {
         let bytes = message.encode();
         let way = self.way_for_size(bytes.len());
         self.outputs.push_back(Output::Send(to, way, bytes));
+    }
+
+    /// Whether a request to `peer` would fetch many entries that have already arrived. A request
+    /// lists only the dots on disk, so it omits the entries that are buffered or being written.
+    ///
+    /// An exchange that is running with `peer` itself is left to [`Requests::may_request`].
+    fn would_fetch_entries_twice(&self, peer: NodeId) -> bool {
+        let is_buffering_large_reset = self.reset_parts_from_peers_other_than(peer) > LARGE_RESET;
+        is_buffering_large_reset || self.is_writing_large_sync()
     }
 
     /// Whether the last entries of a large sync with any peer are waiting for the disk.
@@ -365,7 +378,8 @@ impl Store {
             return;
         }
 
-        // A reset may buffer the whole store, so abandon one that another reset has overtaken.
+        // A reset (full resync) may buffer the whole store. If a large one from another peer is
+        // further along, abandon this one to save memory.
         let is_overtaken = self.is_of_overtaken_reset(from, &part);
         let requests = &mut self.peers.entry(from).or_default().requests;
         if is_overtaken {
@@ -373,21 +387,30 @@ impl Store {
             return;
         }
 
-        if let Some(running) = requests.advance(self.now, part.exchange, part.number) {
-            self.receive_expected_part(from, running, part);
-        } else if !part.is_reset && requests.contains(part.exchange) {
-            // The part is out of order, so it cannot help to complete the exchange. Its entries can
-            // be merged anyway. Unlike those of a reset, they still name every replaced write that
-            // this node may hold.
+        match requests.advance(self.now, part.exchange, part.number) {
+            Some(running) => self.receive_expected_part(from, running, part),
+            None => self.receive_unexpected_part(from, &part),
+        }
+    }
+
+    /// Handles a part that is repeated, out of order or unrequested. It cannot help to complete an
+    /// exchange, but its entries are still merged if this node has asked for them.
+    fn receive_unexpected_part(&mut self, from: NodeId, part: &Part) {
+        // The entries of a reset cannot be merged alone, because they may no longer name the writes
+        // that they replaced.
+        if part.is_reset {
+            return;
+        }
+
+        let requests = &self.peers.entry(from).or_default().requests;
+        let was_requested = requests.contains(part.exchange);
+        if was_requested {
             self.merge_part(from, &part.entries, Parts::Several);
         }
     }
 
-    /// Handles the part that the exchange `running` was waiting for: merges or buffers its entries,
-    /// and confirms every few parts to the sender.
-    ///
-    /// The caller has already counted the part in `running.next_part`, and has taken `running` out
-    /// of the peer's state. It is put back unless this is the last part.
+    /// Handles the part that the exchange `running` was waiting for. The caller has already counted
+    /// it in `running.next_part`.
     fn receive_expected_part(&mut self, from: NodeId, mut running: Running, part: Part) {
         let entries_to_merge = if part.is_reset {
             // The entries of a reset may no longer name the writes that they replaced. Buffer them
@@ -399,21 +422,26 @@ impl Store {
         };
 
         match part.marker {
-            // The marker of a reset lists the dots of all the sender's entries (`live`). If that
-            // list is too long, it comes in pieces, in the `marker` field of earlier parts.
-            Some(piece) if piece.is_piece() => running.live.append(piece.live.unwrap_or_default()),
-            Some(marker) => {
-                self.receive_last_part(from, running, entries_to_merge, marker);
-                return;
+            None => self.continue_exchange(from, running, &entries_to_merge),
+            // A reset ends with a list of all the sender's entries. A long list comes in pieces.
+            Some(piece) if piece.is_piece() => {
+                running.live.append(piece.live.unwrap_or_default());
+                self.continue_exchange(from, running, &entries_to_merge);
             }
-            None => {}
+            Some(marker) => self.receive_last_part(from, running, entries_to_merge, marker),
         }
+    }
 
+    /// Merges the `entries` of a part that is not the last, and keeps `running` for the next part.
+    /// Confirms every few parts, so that the sender can send more.
+    fn continue_exchange(&mut self, from: NodeId, running: Running, entries: &Entries) {
+        let exchange = running.exchange;
         let part_count = running.next_part;
         self.peers.entry(from).or_default().requests.running = Some(running);
-        self.merge_part(from, &entries_to_merge, Parts::Several);
+
+        self.merge_part(from, entries, Parts::Several);
         if part_count.is_multiple_of(CONFIRM_EVERY) {
-            self.confirm_parts(from, part.exchange, part_count);
+            self.confirm_parts(from, exchange, part_count);
         }
     }
 

@@ -75,6 +75,19 @@ struct Scan {
     resume_at: Option<EntryId>,
 }
 
+impl Scan {
+    /// Marks the dots in `seen` as done, up to the entry at which the next scan resumes. If there
+    /// is no such entry, all of them are done.
+    fn advance(&mut self, seen: &Seen, resume_at: Option<EntryRef>) {
+        self.resume_at = resume_at.map(|entry| entry.entry_id);
+
+        let done_up_to = resume_at.map_or(u64::MAX, |entry| entry.dot.seq - 1);
+        for (first, last) in seen.ranges() {
+            self.done.add(first, last.min(done_up_to));
+        }
+    }
+}
+
 /// An encoded part that has not been sent yet.
 struct BuiltPart {
     bytes: Vec<u8>,
@@ -114,7 +127,7 @@ struct InFlight {
     sent_at: Time,
     /// The value of [`Transfer::probes`] when this part was last sent. If the receiver echoes a later probe
     /// without having confirmed this part, the part was lost.
-    probes: u32,
+    probes_before: u32,
 }
 
 impl Transfer {
@@ -175,23 +188,30 @@ impl Transfer {
         }
     }
 
-    /// Builds the part with the last entries and the marker.
-    ///
-    /// If that exceeds [`PART_MAX`] in a full resync, returns a part with only the entries, and
-    /// queues the marker in `tail`, in pieces. That is a last resort, because older releases cannot
-    /// decode pieces, and so never complete such an exchange.
-    ///
-    /// Any other marker cannot be split, so its part is returned even if it is too large to be
-    /// delivered. That takes a huge version vector.
+    /// Builds the part with the last entries and the marker. If that is too large in a full resync,
+    /// the marker follows in further parts instead.
     fn final_part(&mut self, number: u32, entries: Entries, marker: Marker) -> BuiltPart {
+        // Only the marker of a full resync can be split. Any other is sent whole, even if a huge
+        // version vector makes it too large to be delivered.
+        let can_split = marker.live.is_some();
+
         let message = self.part(number, entries, Some(marker));
         let bytes = message.encode();
-        if bytes.len() <= PART_MAX {
-            return BuiltPart::last(bytes);
+        if bytes.len() > PART_MAX && can_split {
+            self.split_final_part(message)
+        } else {
+            BuiltPart::last(bytes)
         }
+    }
 
-        // Take the entries and the marker back out of the message.
+    /// Splits the final part of a full resync. Returns a part with only its entries, and queues its
+    /// marker in `tail`, in pieces.
+    ///
+    /// This is a last resort, because older releases cannot decode pieces, and so never complete
+    /// such an exchange.
+    fn split_final_part(&mut self, message: Message) -> BuiltPart {
         let Message::Part {
+            number,
             entries,
             marker: Some(mut marker),
             ..
@@ -200,12 +220,8 @@ impl Transfer {
             unreachable!("the part was just built with a marker");
         };
 
-        // Only `live`, the list of all entries in a full resync, can be split.
-        let Some(live) = &mut marker.live else {
-            return BuiltPart::last(bytes);
-        };
         // The marker keeps an empty list, which identifies the exchange as a full resync.
-        let live = std::mem::take(live);
+        let live = std::mem::take(marker.live.get_or_insert_default());
         self.queue_tail(number + 1, &live, *marker);
         BuiltPart::intermediate(self.encode_part(number, entries, None))
     }
@@ -336,17 +352,19 @@ impl Store {
         self.send(to, Way::Stream, &part);
     }
 
-    /// Handles the receiver's echo of the probe with the number `probe`, and resends the
-    /// unconfirmed parts if one was lost. Streams keep their order, so a part is lost if it was
-    /// sent before the probe and is still unconfirmed.
-    fn resend_lost(&mut self, to: NodeId, transfer: &mut Transfer, probe: u32) {
+    /// Resends the unconfirmed parts if the receiver's echo of a probe shows that one was lost.
+    ///
+    /// Streams keep their order, so a part is lost if it was sent before the probe and is still
+    /// unconfirmed.
+    fn resend_lost(&mut self, to: NodeId, transfer: &mut Transfer, echoed_probe: u32) {
+        let was_sent_before_probe = |part: &InFlight| part.probes_before < echoed_probe;
         let oldest = transfer.unconfirmed.front();
-        let is_oldest_lost = oldest.is_some_and(|part| part.probes < probe);
+        let is_oldest_lost = oldest.is_some_and(was_sent_before_probe);
         if !is_oldest_lost {
             return;
         }
 
-        // The final part may not have been sent yet, because it waits for the disk. If so, skip it.
+        // Skip the final part if it has not been sent yet, because it waits for the disk.
         let is_final_part_deferred =
             transfer.has_final_part && self.deferred_markers.iter().any(|marker| marker.to == to);
         let mut sent_count = transfer.unconfirmed.len();
@@ -356,7 +374,7 @@ impl Store {
 
         for part in transfer.unconfirmed.iter_mut().take(sent_count) {
             part.sent_at = self.now;
-            part.probes = transfer.probes;
+            part.probes_before = transfer.probes;
             let send = Output::Send(to, Way::Stream, part.bytes.clone());
             self.outputs.push_back(send);
         }
@@ -430,22 +448,19 @@ impl Store {
     /// Returns up to `limit` of an origin's entries that remain to be sent, starting at the dot
     /// `first`, and advances `scan` past them.
     fn scan_origin(&self, first: Dot, limit: usize, scan: &mut Scan) -> Vec<EntryRef> {
-        let mut missing = self
+        // Look for one entry more than the limit. If it exists, the next scan resumes there.
+        let mut found: Vec<EntryRef> = self
             .table
             .since(first.slot, first.seq, scan.resume_at)
             .map(|entry_id| EntryRef::new(entry_id, self.table.dot(entry_id)))
-            .filter(|entry| !scan.done.has(entry.dot.seq));
-        let found = missing.by_ref().take(limit).collect();
-        let first_left_over = missing.next();
-        drop(missing);
-        scan.resume_at = first_left_over.map(|entry| entry.entry_id);
+            .filter(|entry| !scan.done.has(entry.dot.seq))
+            .take(limit + 1)
+            .collect();
+        let resume_at = found.get(limit).copied();
+        found.truncate(limit);
 
-        // Mark every seen dot before the first entry that is left over as done, including the dots
-        // without an entry. If no entry is left over, all seen dots are done.
-        let done_up_to = first_left_over.map_or(u64::MAX, |entry| entry.dot.seq - 1);
-        for (start, end) in self.origins[usize::from(first.slot)].seen.ranges() {
-            scan.done.add(start, end.min(done_up_to));
-        }
+        let seen = &self.origins[usize::from(first.slot)].seen;
+        scan.advance(seen, resume_at);
         found
     }
 
@@ -460,7 +475,7 @@ impl Store {
                 bytes: bytes.clone(),
                 size_limit: transfer.pace.size(),
                 sent_at: self.now,
-                probes: transfer.probes,
+                probes_before: transfer.probes,
             });
 
             // Parts must arrive in order, so only a one-part exchange may use a datagram.
@@ -504,12 +519,13 @@ impl Store {
         let has_sent_all = transfer.queue.is_empty();
         if has_sent_all {
             let marker = self.marker(transfer, self.vector());
-            transfer.final_part(number, entries, marker)
-        } else if Defect::TruncateAndAdvance.is_in(self.config.defect) {
-            self.end_transfer_early(transfer, number, entries)
-        } else {
-            BuiltPart::intermediate(transfer.encode_part(number, entries, None))
+            return transfer.final_part(number, entries, marker);
         }
+
+        if Defect::TruncateAndAdvance.is_in(self.config.defect) {
+            return self.end_transfer_early(transfer, number, entries);
+        }
+        BuiltPart::intermediate(transfer.encode_part(number, entries, None))
     }
 
     /// Sends the final part of an exchange, or defers it until all pending changes are on disk. Its
