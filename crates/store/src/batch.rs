@@ -236,12 +236,8 @@ impl Store {
             .pending_flushes
             .pop_front_if(|(flush, _)| *flush <= last_persisted)
         {
-            // A reset (full resync) can change millions of keys, so report them a slice at a time.
-            // The rest of the batch, and all later batches, wait until the last slice.
-            let is_during_reset = self
-                .reset_flush
-                .is_some_and(|last_flush_of_reset| flush <= last_flush_of_reset);
-            if is_during_reset && batch.changed_keys.len() > SLICE {
+            if self.has_too_many_changes_to_report(flush, &batch) {
+                // The rest of this batch, and all later batches, wait for a later call.
                 self.report_slice_of_changes(&mut batch);
                 self.pending_flushes.push_front((flush, batch));
                 let previous_flush = FlushId(flush.0 - 1);
@@ -261,6 +257,15 @@ impl Store {
             self.pending_flushes.shrink_to(16);
         }
         last_persisted
+    }
+
+    /// Whether the changed keys of the batch with the number `flush` must be reported in slices.
+    /// This happens only during a reset (full resync), which can change millions of keys.
+    fn has_too_many_changes_to_report(&self, flush: FlushId, batch: &Batch) -> bool {
+        let is_during_reset = self
+            .reset_flush
+            .is_some_and(|last_flush_of_reset| flush <= last_flush_of_reset);
+        is_during_reset && batch.changed_keys.len() > SLICE
     }
 
     /// Reports [`SLICE`] of a batch's changed keys, and schedules the next slice.

@@ -168,8 +168,6 @@ impl Store {
             context: &context,
         };
 
-        // Compare the write with each entry under its key. If neither supersedes the other, they
-        // are concurrent, and both stay as siblings.
         let mut is_superseded = false;
         for entry_id in self.table.under(key).collect::<Vec<_>>() {
             let existing_context = self.contexts.get(&entry_id).cloned().unwrap_or_default();
@@ -177,6 +175,8 @@ impl Store {
                 dot: self.table.dot(entry_id),
                 context: &existing_context,
             };
+
+            // If neither write supersedes the other, they are concurrent, and both stay.
             if self.supersedes(new, existing) {
                 self.drop_entry(entry_id);
             } else if self.supersedes(existing, new) {
@@ -187,22 +187,44 @@ impl Store {
             return Insertion::Superseded;
         }
 
-        let entry_id = self.table.insert(dot.slot, dot.seq, key, value);
+        let entry_id = self.add_to_table(dot, key, value, context);
+        Insertion::Inserted(entry_id)
+    }
+
+    /// Adds an entry and its causal context, without regard to the other entries under its key.
+    fn add_to_table(
+        &mut self,
+        dot: Dot,
+        key: &[u8],
+        value: Option<&[u8]>,
+        context: Context,
+    ) -> EntryId {
+        let is_tombstone = value.is_none();
         let replaces_writes = !context.replaced.is_empty();
-        let has_context = replaces_writes || context.copy_of.is_some();
-        if has_context && !Defect::ContextClearedEarly.is_in(self.config.defect) {
-            self.contexts.insert(entry_id, context);
-        }
+
+        let entry_id = self.table.insert(dot.slot, dot.seq, key, value);
+        self.keep_context(entry_id, context);
 
         // Tombstones and lists of replaced writes are needed only until all peers have them, so
-        // queue them for garbage collection (see `stability.rs`).
-        let is_tombstone = value.is_none();
+        // queue them for garbage collection.
         if is_tombstone || replaces_writes {
             let since = self.now;
             self.uncollected
                 .insert(dot, Uncollected { entry_id, since });
         }
-        Insertion::Inserted(entry_id)
+        entry_id
+    }
+
+    /// Keeps an entry's causal context in memory, unless it is empty.
+    fn keep_context(&mut self, entry_id: EntryId, context: Context) {
+        if Defect::ContextClearedEarly.is_in(self.config.defect) {
+            return;
+        }
+
+        let has_content = !context.replaced.is_empty() || context.copy_of.is_some();
+        if has_content {
+            self.contexts.insert(entry_id, context);
+        }
     }
 
     /// Ensures that a restart remembers the seen dots in `range`, even if they have no entries.

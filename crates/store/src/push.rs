@@ -32,6 +32,8 @@ const BACKLOG_AGE: Duration = Duration::from_secs(2);
 const HEAD_BYTES: usize = 26;
 /// The maximum size of the header of one origin's group of entries.
 const GROUP_BYTES: usize = 11;
+/// The sum of [`HEAD_BYTES`] and [`GROUP_BYTES`], rounded up.
+const ALL_HEADERS_BYTES: usize = 40;
 /// The maximum encoded size of an origin and its [`Store::floor`], for sequence numbers below 2³⁵.
 const FLOOR_BYTES: usize = 13;
 /// The maximum datagrams per peer and round.
@@ -80,6 +82,14 @@ impl QueuedEntry {
     /// Whether the entry, whose dot is `dot`, has transmissions left and is still in the table.
     fn is_pushable(&self, dot: Dot, table: &Table) -> bool {
         self.transmissions_left > 0 && table.holds(self.entry_id, dot)
+    }
+
+    /// Whether the entry has been sent to all `peer_count` live peers, of which there must be at
+    /// most [`FEW_PEERS`].
+    const fn has_reached_all(&self, peer_count: usize) -> bool {
+        // Each peer has one bit, so three peers give `0b111`.
+        let bits_of_all_peers = (1 << peer_count) - 1;
+        self.holders & bits_of_all_peers == bits_of_all_peers
     }
 }
 
@@ -311,12 +321,10 @@ impl Store {
             self.push_to(peer, Acks::Request, gc_state);
         }
 
-        // Dequeue the entries that have been sent to every peer.
-        let bits_of_all_peers = (1 << self.live.len()) - 1;
-        self.push_queue.entries.retain(|_, queued| {
-            let has_reached_all = queued.holders & bits_of_all_peers == bits_of_all_peers;
-            !has_reached_all
-        });
+        let peer_count = self.live.len();
+        self.push_queue
+            .entries
+            .retain(|_, queued| !queued.has_reached_all(peer_count));
     }
 
     /// Up to `count` live peers, in random order.
@@ -346,27 +354,27 @@ impl Store {
         }
     }
 
-    /// Chooses the entries to push to a peer, the least transmitted first, and packs them into up
-    /// to [`DATAGRAMS_MAX`] packets of `capacity` bytes.
-    fn fill_packets(&self, peer: NodeId, acks: Acks, capacity: usize) -> Vec<Packet> {
+    /// Returns the queued entries that may be pushed to a peer, the least transmitted first.
+    fn entries_for(&self, peer: NodeId) -> Vec<(Dot, QueuedEntry)> {
         let peer_bit = self.holder_bit(peer);
         let is_direct = self.should_push_directly();
 
-        let mut packets: Vec<Packet> = Vec::new();
-        for (dot, queued) in self.push_queue.by_priority() {
-            // Skip an entry that has been superseded, or sent often enough.
-            if !queued.is_pushable(dot, &self.table) {
-                continue;
-            }
-
+        let mut entries = self.push_queue.by_priority();
+        entries.retain(|(dot, queued)| {
             // No entry goes back to its sender. Gossip may repeat an entry to a peer, in case the
             // packet was lost, but a direct push sends it only once.
             let came_from_peer = queued.from == Some(peer);
             let is_repeat = queued.holders & peer_bit != 0;
-            if came_from_peer || (is_direct && is_repeat) {
-                continue;
-            }
+            let is_redundant = came_from_peer || (is_direct && is_repeat);
+            queued.is_pushable(*dot, &self.table) && !is_redundant
+        });
+        entries
+    }
 
+    /// Packs the entries for a peer into up to [`DATAGRAMS_MAX`] packets of `capacity` bytes.
+    fn fill_packets(&self, peer: NodeId, acks: Acks, capacity: usize) -> Vec<Packet> {
+        let mut packets: Vec<Packet> = Vec::new();
+        for (dot, queued) in self.entries_for(peer) {
             // `prune_queue` leaves an entry that fits in no packet to anti-entropy.
             let is_too_large = queued.size + GROUP_BYTES > capacity;
             if is_too_large {
@@ -451,10 +459,12 @@ impl Store {
             .retain(|&dot, queued| queued.is_pushable(dot, &self.table));
         queue.bytes = queue.entries.values().map(|queued| queued.size).sum();
 
-        // Floors may take half of a packet, and headers take a little more.
-        let size_max = self.config.packet_size / 2 - 40;
+        // An entry can count on only half of a packet, because the floors may take the other half.
+        let size_max = self.config.packet_size / 2 - ALL_HEADERS_BYTES;
         let is_stuck = |queued: &QueuedEntry| {
-            queued.size > size_max || self.now.since(queued.queued_at) > BACKLOG_AGE
+            let is_too_large = queued.size > size_max;
+            let has_waited_too_long = self.now.since(queued.queued_at) > BACKLOG_AGE;
+            is_too_large || has_waited_too_long
         };
         if queue.entries.values().any(is_stuck) {
             self.leave_to_anti_entropy();
@@ -467,13 +477,7 @@ impl Store {
     /// push and requests a sync. The sender no longer knows what those writes replaced, so merging
     /// could leave a replaced entry beside the pushed one.
     pub(crate) fn on_push(&mut self, from: NodeId, push: Push) {
-        // The floors leave out closed (finished) origins. Nothing of those was missed if both nodes
-        // have closed the same origins with the same dots.
-        let has_other_closings = push.closings != self.gc_state().closings;
-        let may_have_missed_collected_writes =
-            has_other_closings || self.is_below_any_floor(&push.floors);
-        if may_have_missed_collected_writes {
-            // `late` counts the pushes that are ignored because a sync must come first.
+        if self.may_have_missed_collected_writes(&push) {
             self.counters.late += 1;
             self.request_exchange(from, Direction::Both);
             return;
@@ -484,21 +488,41 @@ impl Store {
         }
 
         for (index, (origin, group)) in push.entries.iter().enumerate() {
-            let mut has_new_entry = false;
-            for sent in group {
-                has_new_entry |= self.merge(*origin, sent, from) == Merged::New;
-            }
+            let merged = self.merge_group(from, *origin, group);
 
             // A sender that wants an ack puts its own origin first.
             if push.wants_ack && index == 0 {
-                let slot = self.slot(*origin);
-                if has_new_entry {
-                    // An ack promises that the entries are on disk, so it waits for this batch.
-                    self.batch.acks.insert((from, slot));
-                } else {
-                    self.acknowledge(from, slot);
-                }
+                self.acknowledge_push(from, *origin, merged);
             }
+        }
+    }
+
+    /// Whether this node may lack writes that the sender of `push` has garbage-collected.
+    fn may_have_missed_collected_writes(&mut self, push: &Push) -> bool {
+        // The floors leave out closed (finished) origins, so compare those by their hash.
+        let closed_origins_differ = push.closings != self.gc_state().closings;
+        closed_origins_differ || self.is_below_any_floor(&push.floors)
+    }
+
+    /// Merges the pushed entries of one origin. Returns [`Merged::New`] if any of them was new.
+    fn merge_group(&mut self, from: NodeId, origin: Origin, group: &[Sent]) -> Merged {
+        let mut result = Merged::AlreadySeen;
+        for sent in group {
+            if self.merge(origin, sent, from) == Merged::New {
+                result = Merged::New;
+            }
+        }
+        result
+    }
+
+    /// Acknowledges the pushed entries of `origin`. An ack promises that entries are on disk, so an
+    /// ack for new ones waits for the current batch.
+    fn acknowledge_push(&mut self, to: NodeId, origin: Origin, merged: Merged) {
+        let slot = self.slot(origin);
+        if merged == Merged::New {
+            self.batch.acks.insert((to, slot));
+        } else {
+            self.acknowledge(to, slot);
         }
     }
 

@@ -292,6 +292,13 @@ impl Table {
         first: u64,
         hint: Option<EntryId>,
     ) -> impl Iterator<Item = EntryId> {
+        let start = self.oldest_since(origin, first, hint);
+        self.walk(start, |entry| entry.newer)
+    }
+
+    /// The oldest entry of an origin with sequence number `first` or higher, or [`NONE`]. The
+    /// search is short if `hint` names that entry or one shortly after it.
+    fn oldest_since(&self, origin: Slot, first: u64, hint: Option<EntryId>) -> u32 {
         let list = self.list(origin);
         let is_wanted = |id: u32| id != NONE && self.entry(id).seq >= first;
 
@@ -300,18 +307,16 @@ impl Table {
             |&id: &u32| self.entry(id).is_in_use() && self.entry(id).origin == origin;
         let hint = hint.map(EntryId::position).filter(is_of_origin);
 
-        // Start at a wanted entry, and walk back to the oldest wanted one. The candidates are in
-        // order of age, so the first that is wanted gives the shortest walk.
-        let candidates = [list.oldest, hint.unwrap_or(NONE), list.newest];
-        let mut start = candidates
-            .into_iter()
-            .find(|&id| is_wanted(id))
-            .unwrap_or(NONE);
-        while start != NONE && is_wanted(self.entry(start).older) {
-            start = self.entry(start).older;
-        }
+        // Start at the oldest of these entries that is wanted.
+        let shortcuts = [list.oldest, hint.unwrap_or(NONE), list.newest];
+        let Some(mut id) = shortcuts.into_iter().find(|&id| is_wanted(id)) else {
+            return NONE;
+        };
 
-        self.walk(start, |entry| entry.newer)
+        while is_wanted(self.entry(id).older) {
+            id = self.entry(id).older;
+        }
+        id
     }
 
     /// How many live entries an origin has.

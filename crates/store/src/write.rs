@@ -74,10 +74,14 @@ impl Store {
         let mut context = self.contexts.get(&entry_id).cloned().unwrap_or_default();
         context.add_replaced(dot);
 
+        // `copy_of` lets a concurrent overwrite of the original supersede the copy too. A store
+        // that never had a peer has no concurrent writes, and so does not need it.
+        if self.config.is_sole {
+            context.copy_of = None;
+            return context;
+        }
+
         context.copy_of = match context.copy_of {
-            // `copy_of` lets a concurrent overwrite of the original supersede the copy too. A store
-            // that never had a peer has no concurrent writes, and so does not need it.
-            _ if self.config.is_sole => None,
             // A copy of a copy still refers to the first write.
             Some(earlier) => Some(Copied {
                 original: earlier.original,

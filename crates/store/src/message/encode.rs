@@ -12,6 +12,12 @@ use super::{
 };
 use crate::seen::Seen;
 
+/// The bytes that are allowed for the two counts in a causal context: of replaced writes, and of
+/// moves.
+const CONTEXT_COUNTS_BYTES: usize = 2;
+/// The maximum encoded size of a dot: 8 bytes for the origin, and 10 for the sequence number.
+const DOT_BYTES_MAX: usize = 18;
+
 impl Message {
     /// Encodes the message: the wire version, a checksum of the rest, the kind and the fields.
     #[must_use]
@@ -115,9 +121,8 @@ pub(crate) fn size_of(
 ) -> usize {
     let head = number_size(seq) + number_size((key_len as u64) << ENTRY_FLAG_BITS);
     let value_size = value.map_or(0, |bytes| number_size(bytes.len() as u64) + bytes.len());
-    // A context has two counts, and each dot has an origin of 8 bytes and a varint of up to 10.
     let context_size = if context_dots > 0 {
-        2 + context_dots * 18
+        CONTEXT_COUNTS_BYTES + context_dots * DOT_BYTES_MAX
     } else {
         0
     };
