@@ -153,20 +153,30 @@ impl Store {
 
     /// Records that `final_dots` are all the writes of an origin. This closes the origin, unless
     /// the dots came from a peer and this node has seen further ones.
-    ///
-    /// The dots are also saved on disk, except in a store that has never had a peer.
     fn record_final_dots(&mut self, slot: Slot, final_dots: Seen) {
-        let state = &mut self.origins[usize::from(slot)];
-        let origin = state.origin;
-        self.batch.closed.push((slot, final_dots.clone()));
-        self.batch.put(record::closed(origin, &final_dots));
-        state.final_dots = Some(final_dots);
+        self.save_final_dots(slot, &final_dots);
+        self.origins[usize::from(slot)].final_dots = Some(final_dots);
 
         // The cached state of garbage collection has a hash of the closed origins.
         self.gc_state = None;
 
-        // The new record lists all dots of a closed origin. It replaces the two records of seen
-        // dots: the prefix (those before the first gap), and the later ones that have no entry.
+        self.delete_needless_records(slot);
+    }
+
+    /// Adds an origin's final dots to the pending disk transaction.
+    fn save_final_dots(&mut self, slot: Slot, final_dots: &Seen) {
+        let origin = self.origin_of(slot);
+        self.batch.closed.push((slot, final_dots.clone()));
+        self.batch.put(record::closed(origin, final_dots));
+    }
+
+    /// Deletes the disk records that an origin no longer needs once its final dots are known.
+    fn delete_needless_records(&mut self, slot: Slot) {
+        let state = &mut self.origins[usize::from(slot)];
+        let origin = state.origin;
+
+        // The final dots of a closed origin include all its seen dots, so the two records that list
+        // the seen dots are redundant.
         if state.is_closed() {
             state.entryless = Seen::default();
             state.is_entryless_saved = true;
@@ -175,7 +185,7 @@ impl Store {
         }
 
         // A store that never had a peer cannot be sent the origin's writes again, so it needs no
-        // record of the origin at all, not even the one that was added above.
+        // record of the origin at all, not even that of the final dots.
         if self.config.is_sole {
             for record_key in record::keys_of(origin) {
                 self.batch.delete(record_key);
@@ -208,15 +218,19 @@ impl Store {
         }
 
         self.origins[usize::from(slot)].seen.join(&final_dots);
+        self.drop_entries_among(slot, &final_dots);
+        self.record_final_dots(slot, final_dots);
+    }
 
-        // The peer had no entry left for any of the final dots, so those writes were all moved or
-        // superseded. Drop the entries that this node still has for them.
-        for entry_id in self.table.of_origin(slot).collect::<Vec<_>>() {
+    /// Drops an origin's entries whose dots are among its `final_dots`. A node closes an origin
+    /// only when it has no entry of it left, so those writes were all moved or superseded.
+    fn drop_entries_among(&mut self, slot: Slot, final_dots: &Seen) {
+        let entry_ids: Vec<EntryId> = self.table.of_origin(slot).collect();
+        for entry_id in entry_ids {
             if final_dots.has(self.table.seq(entry_id)) {
                 self.drop_entry(entry_id);
             }
         }
-        self.record_final_dots(slot, final_dots);
     }
 
     /// Stops writing under the origin at `slot`, which a peer has closed. The next local write

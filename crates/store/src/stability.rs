@@ -111,26 +111,29 @@ impl Store {
         }
     }
 
-    /// Whether this node and every peer that garbage collection waits for have a write on disk,
-    /// along with all earlier writes of its origin. Every write of a closed origin counts as stable.
+    /// Whether a write is *stable*: this node and all `gc_peers` have it on disk, along with all
+    /// earlier writes of its origin. Every write of a closed origin counts as stable.
     fn is_stable(&mut self, dot: Dot) -> bool {
-        let state = &self.origins[usize::from(dot.slot)];
-        if state.is_closed() {
+        if self.origins[usize::from(dot.slot)].is_closed() {
             return true;
         }
 
-        // Try to avoid a scan of all peers. The node that was furthest behind in the last scan
-        // usually still lacks the write.
-        let needs_scan = !self.has_stable_prefixes;
-        if needs_scan {
-            let is_missing_here = state.durable.prefix() < dot.seq;
-            if is_missing_here || self.lags_behind(state.laggard, dot) {
+        if !self.has_stable_prefixes {
+            if self.is_clearly_unstable(dot) {
                 return false;
             }
             self.compute_stable_prefixes();
         }
 
         dot.seq <= self.origins[usize::from(dot.slot)].stable_prefix
+    }
+
+    /// Whether a write can be seen to be unstable without a scan of all peers. This looks only at
+    /// this node and at the one that was furthest behind in the last scan, which usually still is.
+    fn is_clearly_unstable(&self, dot: Dot) -> bool {
+        let state = &self.origins[usize::from(dot.slot)];
+        let is_missing_here = state.durable.prefix() < dot.seq;
+        is_missing_here || self.lags_behind(state.laggard, dot)
     }
 
     /// Whether garbage collection waits for peer `id`, and that peer lacks the write `dot` or an
@@ -348,10 +351,7 @@ impl Store {
         let context = self.contexts.get(&entry_id);
         let replaced = context.map_or_else(Vec::new, |context| context.replaced.clone());
         if !replaced.is_empty() {
-            // Keep the context until all peers have both this write and the writes that it replaces.
-            // Otherwise a replaced write could still arrive and look new.
-            let are_all_stable =
-                self.is_stable(dot) && replaced.iter().all(|&other| self.is_stable(other));
+            let are_all_stable = self.is_stable_with_replaced(dot, &replaced);
             let is_overdue_tombstone = is_tombstone && trigger == Trigger::Overdue;
             let may_collect = are_all_stable || is_overdue_tombstone;
             if !may_collect {
@@ -365,6 +365,12 @@ impl Store {
         } else {
             self.uncollected.remove(&dot);
         }
+    }
+
+    /// Whether all peers have both the write `dot` and the writes that it has `replaced`. Until
+    /// then, its causal context is needed, or a replaced write could still arrive and look new.
+    fn is_stable_with_replaced(&mut self, dot: Dot, replaced: &[Dot]) -> bool {
+        self.is_stable(dot) && replaced.iter().all(|&other| self.is_stable(other))
     }
 
     /// Removes an entry's list of `replaced` writes from memory and from the disk.

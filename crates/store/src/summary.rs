@@ -38,12 +38,9 @@ impl Store {
     /// Returns a hash of all dots on this node's disk, which peers compare to detect differences.
     /// Only the origins that have changed since the last call are hashed again.
     pub(crate) fn hash_of_claims(&mut self) -> u64 {
-        // With this bug, which tests inject, an origin's claims can change while its hash still
-        // counts as current. Hash all origins again to make up for that.
         if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
-            for index in 0..self.origins.len() {
-                self.invalidate_hash(Slot::try_from(index).expect("a slot is an index"));
-            }
+            // With this injected bug, an origin's claims can change while its hash stays current.
+            self.invalidate_all_hashes();
         }
 
         // The result is the sum of one hash per origin, so an outdated term can be replaced alone.
@@ -67,24 +64,32 @@ impl Store {
         }
     }
 
+    /// Marks the hashes of all origins as outdated.
+    fn invalidate_all_hashes(&mut self) {
+        for index in 0..self.origins.len() {
+            self.invalidate_hash(Slot::try_from(index).expect("a slot is an index"));
+        }
+    }
+
     /// Hashes one origin as it is on disk: its final dots if it is closed, and otherwise its seen
     /// dots. An open origin without dots hashes to 0, so that it makes no difference whether a node
     /// has heard of it.
     pub(crate) fn hash_of_origin(&self, state: &OriginState) -> u64 {
         let dots = self.claimed_dots(state);
-        let mut writer = Writer::new();
-        writer.raw(&state.origin.0.to_le_bytes());
 
         // A late write outside the final dots reopens an origin, so they must cover all its dots.
-        if let Some(final_dots) = &state.durable_final_dots
-            && final_dots.covers(dots)
-        {
-            // The origin is closed. An extra byte distinguishes it from an open one with the same
-            // dots.
+        let final_dots = state.durable_final_dots.as_ref();
+        let closed_with = final_dots.filter(|final_dots| final_dots.covers(dots));
+        if closed_with.is_none() && dots.is_empty() {
+            return 0;
+        }
+
+        let mut writer = Writer::new();
+        writer.raw(&state.origin.0.to_le_bytes());
+        if let Some(final_dots) = closed_with {
+            // An extra byte distinguishes a closed origin from an open one with the same dots.
             writer.raw(&[u8::MAX]);
             put_seen(&mut writer, final_dots);
-        } else if dots.is_empty() {
-            return 0;
         } else {
             put_seen(&mut writer, dots);
         }
