@@ -63,8 +63,10 @@ impl Membership {
         }
         self.gossip.has_new_update = false;
 
+        // Wait 20 ms (by default) after the last round, so that a burst of updates shares a round.
+        let min_gap = self.gossip_interval() / 5;
         let is_first_round = self.gossip.last_round_at == Time::ZERO;
-        let soonest = self.gossip.last_round_at + self.gossip_interval() / 5;
+        let soonest = self.gossip.last_round_at + min_gap;
         if now >= soonest || is_first_round {
             self.run_gossip_round(now);
             return;

@@ -147,26 +147,32 @@ impl Membership {
             .retain(|address| !known.contains(address));
     }
 
-    /// Picks the seeds for one attempt, continuing where the last attempt stopped. There must be a seed.
+    /// Picks the seeds for one attempt, continuing where the last attempt stopped and wrapping
+    /// around at the end of the list. There must be at least one seed.
     fn next_seeds(&mut self) -> Vec<SocketAddr> {
         // The first attempt starts at a random seed, so that joining nodes spread over the seeds.
         let total = self.seeds.unanswered.len();
         let random_start = usize::try_from(self.rng.below(total as u64)).expect("below a length");
         let first = self.seeds.next_index.unwrap_or(random_start);
 
-        // If an attempt has failed, most seeds may be dead. Try a 16th of them per attempt to cover them all.
-        let wanted = if self.seeds.attempts > 0 {
-            SEEDS_PER_ATTEMPT.max(total / 16)
-        } else {
-            SEEDS_PER_ATTEMPT
-        };
-        let end = first + wanted.min(total);
-
-        // The list wraps around.
+        let count = self.seeds_per_attempt().min(total);
+        let end = first + count;
         self.seeds.next_index = Some(end % total);
+
         (first..end)
             .map(|index| self.seeds.unanswered[index % total])
             .collect()
+    }
+
+    /// How many seeds to try at once. After a failed attempt, most seeds may be dead, so a long
+    /// list is covered faster: of 160 seeds, the first attempt tries 3 and each retry 10.
+    fn seeds_per_attempt(&self) -> usize {
+        let is_retry = self.seeds.attempts > 0;
+        if is_retry {
+            SEEDS_PER_ATTEMPT.max(self.seeds.unanswered.len() / 16)
+        } else {
+            SEEDS_PER_ATTEMPT
+        }
     }
 
     /// The delay until the next join attempt. Until a seed responds, it doubles from 1/4 to 8 probe intervals.
@@ -229,8 +235,8 @@ impl Membership {
         }
     }
 
-    /// Merges `claims`, which are a peer's members in the buckets of `mask`, and sends back the
-    /// updates that the peer lacks.
+    /// Exchanges a part of the member table with a peer: merges the peer's `claims`, and sends back
+    /// the updates that it lacks. `mask` selects the part, which for a join is the whole table.
     pub(crate) fn on_sync_request(
         &mut self,
         now: Time,
@@ -250,12 +256,7 @@ impl Membership {
 
         // The peer waits for the response to a join request, so that one is sent even if it is empty.
         if is_join || !missing.is_empty() {
-            // A response asks for no further one.
-            let wants_reply = false;
-            let response = Message::Sync {
-                mask,
-                reply: wants_reply,
-            };
+            let response = Message::Sync { mask, reply: false };
             self.send_sync(sender.address, &response, &missing);
         }
     }

@@ -264,10 +264,13 @@ impl Membership {
         self.counters
     }
 
-    /// Starts the periodic timers, each at a random offset, and reports this node as the first member.
+    /// Starts the periodic timers, and reports this node as the first member. Each timer gets a
+    /// random offset, so that nodes which start together do not send at the same moments.
     fn start(&mut self, now: Time) {
         let probe_every = self.config.probe_every;
         self.phase = Phase::Running;
+
+        // A node that finds nobody to join cannot verify its name, so it waits only this long.
         self.assume_name_unique_at = now + probe_every * 3;
 
         self.next_probe_at = now + self.jitter(probe_every);

@@ -56,10 +56,9 @@ impl Membership {
             Reverse(state)
         });
 
-        // Most members already have the updates of a large sync. While this flag is set, the gossip
-        // queue therefore gives each change fewer rounds.
-        self.gossip.is_merging_large_sync =
-            source == Source::Sync && claims.len() > LARGE_SYNC_CLAIMS;
+        // Most members already have the updates of a large sync, so these are gossiped fewer times.
+        let is_large_sync = source == Source::Sync && claims.len() > LARGE_SYNC_CLAIMS;
+        self.gossip.is_merging_large_sync = is_large_sync;
         for claim in claims {
             if claim.id() == self.config.me.id {
                 self.refute(&claim);
@@ -100,8 +99,8 @@ impl Membership {
         }
     }
 
-    /// Replaces the stored record of a member with `record`, if `record` has a higher rank, and
-    /// neither the member's name nor the size of the table prevents it.
+    /// Merges a peer's `record` of a member into the table. The record with the higher rank wins:
+    /// the one with the higher incarnation or, if these are equal, the one with the graver state.
     ///
     /// For a suspect, `accusers` are the members whose probes failed. For a member that died or
     /// left, `age_s` is the number of seconds since then.
@@ -126,11 +125,8 @@ impl Membership {
 
         let is_new = stored.is_none();
         let was_live = stored.is_some_and(Record::is_living);
-        if Defect::IgnoresLateLeave.is_in(self.config.defect) {
-            let was_gone = !is_new && !was_live;
-            if was_gone && record.member.state == State::Left {
-                return;
-            }
+        if self.defect_ignores_leave(&record) {
+            return;
         }
 
         // After a partition, each side's member table lists the other side as dead. If a peer's
@@ -146,14 +142,14 @@ impl Membership {
             return;
         }
 
-        if record.is_living() && self.admit_name(now, &record, sender, source) == Admission::Refused
-        {
-            return;
+        if record.is_living() {
+            let admission = self.admit_name(now, &record, sender, source);
+            if admission == Admission::Refused {
+                return;
+            }
         }
-        // The limit does not count this node.
-        let live_peers = self.table.living_count() - 1;
-        let is_table_full = live_peers >= self.config.max_members;
-        if is_new && is_table_full {
+
+        if is_new && self.is_table_full() {
             self.counters.over_bounds += 1;
             return;
         }
@@ -163,6 +159,23 @@ impl Membership {
             State::Suspect => self.store_suspect(now, record, accusers),
             State::Dead | State::Left => self.mark_gone(now, record, age_s),
         }
+    }
+
+    /// Whether the table holds the maximum number of live members, not counting this node.
+    fn is_table_full(&self) -> bool {
+        let live_peers = self.table.living_count() - 1;
+        live_peers >= self.config.max_members
+    }
+
+    /// Whether the deliberate bug [`Defect::IgnoresLateLeave`] is enabled and discards `record`.
+    fn defect_ignores_leave(&self, record: &Record) -> bool {
+        if !Defect::IgnoresLateLeave.is_in(self.config.defect) {
+            return false;
+        }
+
+        let stored = self.table.get(record.member.id);
+        let was_gone = stored.is_some_and(|stored| !stored.is_living());
+        was_gone && record.member.state == State::Left
     }
 
     /// Merges an update that has the same incarnation and state as the stored record. It may still
@@ -471,21 +484,28 @@ impl Membership {
         }
     }
 
-    /// Counts the death of a member that is still stored as live. Emits [`Output::MassLoss`], once
-    /// per episode, if over a third of the members die within a suspicion timeout.
+    /// Records a death, in order to notice when many members die together. Must be called while the
+    /// member is still stored as live.
     fn count_death(&mut self, now: Time) {
         self.recent_deaths.push_back(now);
         self.forget_old_deaths(now);
 
-        // A death with no other recent one starts a new episode.
-        let lost = self.recent_deaths.len();
-        if lost == 1 {
+        let starts_new_episode = self.recent_deaths.len() == 1;
+        if starts_new_episode {
             self.has_reported_mass_loss = false;
-            return;
+        } else {
+            self.report_if_mass_loss();
         }
+    }
 
-        // The member that just died is counted both in `lost` and as live, so subtract one.
-        let size_before = self.table.living_count() + lost - 1;
+    /// Emits [`Output::MassLoss`], once per episode, if over a third of the members have died
+    /// recently: for example, 4 of 9.
+    fn report_if_mass_loss(&mut self) {
+        let lost = self.recent_deaths.len();
+        // The member that has just died is still stored as live.
+        let survivors = self.table.living_count() - 1;
+        let size_before = survivors + lost;
+
         let is_over_a_third = lost * 3 > size_before;
         if is_over_a_third && !self.has_reported_mass_loss {
             self.has_reported_mass_loss = true;

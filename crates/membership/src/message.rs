@@ -443,7 +443,9 @@ fn read_message(kind: u64, mut reader: Reader<'_>) -> Result<Message, DecodeErro
 
 /// Decodes a claim. Returns `None` if the claim has an unknown member state, which a newer node may send.
 fn read_claim(mut reader: Reader<'_>) -> Result<Option<Claim>, DecodeError> {
-    let claim = match reader.number()? {
+    // The first number is the position of a variant in `State`, or `FORGOTTEN` (4).
+    let state_number = reader.number()?;
+    let claim = match state_number {
         0 => read_member_claim(&mut reader, State::Alive)?,
         1 => read_member_claim(&mut reader, State::Suspect)?,
         2 => read_member_claim(&mut reader, State::Dead)?,

@@ -6,6 +6,8 @@
 //! the *senior* node wins: the one with the lower incarnation at startup (`born`), and then the
 //! lower id. A node exits only after the winner has answered it.
 
+use std::net::SocketAddr;
+
 use base::{NodeId, Time, Way};
 
 use crate::leave::Phase;
@@ -43,13 +45,14 @@ impl Membership {
         }
 
         if let Some(holder) = self.other_living_named(&member.name, member.id) {
-            // This node never removes itself on hearsay. It settles the conflict with the newcomer.
+            // This node gives up its own name only after it has reached the newcomer itself.
             if holder.member.id == self.config.me.id {
                 self.on_name_conflict(now, newcomer);
                 return Admission::Refused;
             }
 
-            // A joining node never takes a live member's name, even if it seems to have started earlier.
+            // The member that started first gets the name, but a node cannot take a live member's
+            // name through its own join request.
             let is_own_join_request = source == Source::Join && sender == member.id;
             let takes_name = is_senior_to(newcomer, holder) && !is_own_join_request;
             if !takes_name {
@@ -77,41 +80,49 @@ impl Membership {
             return;
         }
 
-        let is_other_senior = (other.born, member.id) < (self.born(), self.config.me.id);
-        let may_lose_name = is_other_senior || !self.is_name_verified;
+        let other_started_first = (other.born, member.id) < (self.born(), self.config.me.id);
+        let may_lose_name = other_started_first || !self.is_name_verified;
         if may_lose_name {
             self.probe_name_holder(now, other);
-            return;
+        } else {
+            self.defend_name(now, member.address);
         }
+    }
 
-        // Send this node's record to the other one, so that it notices the conflict and probes this node.
+    /// Sends this node's record to the node at `rival`, so that it notices that its name is taken.
+    fn defend_name(&mut self, now: Time, rival: SocketAddr) {
         self.counters.names_refused += 1;
         let own_claim = self.claim_about(now, self.config.me.id);
         self.send(
             now,
-            member.address,
+            rival,
             Way::Datagram,
             &Message::Gossip,
             own_claim.as_slice(),
         );
     }
 
-    /// Makes this node exit if it loses its name to the node that has just answered `probe`.
-    ///
-    /// A node that has verified that its name is unique wins against one that has not. In a tie,
-    /// the node that started first wins. The loser stops answering, so at most one of the two
-    /// exits.
+    /// Makes this node exit if it loses its name to the node that has just answered `probe`. The
+    /// loser stops answering, so at most one of the two exits.
     pub(crate) fn resolve_name_conflict(&mut self, now: Time, probe: &Probe, ack: Ack) {
+        if self.phase.is_running() && !self.wins_name(probe, ack) {
+            self.give_up_name(now, probe);
+        }
+    }
+
+    /// Whether this node keeps its name against the node that has answered `probe`. A node that has
+    /// verified that its name is unique wins. If both or neither have, the first to start wins.
+    fn wins_name(&self, probe: &Probe, ack: Ack) -> bool {
         let is_tie = self.is_name_verified == ack.is_name_verified;
-        let keeps_name = if is_tie {
+        if is_tie {
             (self.born(), self.config.me.id) < (probe.born, probe.target)
         } else {
             self.is_name_verified
-        };
-        if keeps_name || !self.phase.is_running() {
-            return;
         }
+    }
 
+    /// Leaves the cluster, and reports that the target of `probe` holds this node's name.
+    fn give_up_name(&mut self, now: Time, probe: &Probe) {
         // Gossip the leave before the phase changes, because a refused node no longer flushes its gossip.
         self.config.me.state = State::Left;
         self.announce_change();

@@ -203,8 +203,10 @@ impl Membership {
         }
     }
 
-    /// Pings one dead member, with probability (dead members / live members). Across the cluster, each dead
-    /// member then gets about one ping a second, so a healed partition is noticed at once.
+    /// Sometimes pings a dead member, so that the cluster notices when a partition has healed.
+    ///
+    /// The live nodes share this work. With 2 dead members and 10 live ones, each node pings with a
+    /// chance of 2 in 10, so each dead member gets about one ping per probe interval.
     pub(crate) fn recontact(&mut self, now: Time) {
         self.timers
             .set(now + self.config.probe_every, Timer::Recontact);
@@ -213,8 +215,10 @@ impl Membership {
         if dead_count == 0 || !self.phase.is_running() {
             return;
         }
-        let is_chosen = self.rng.below(self.table.living_count() as u64) < dead_count as u64;
-        if !is_chosen {
+
+        let draw = self.rng.below(self.table.living_count() as u64);
+        let should_ping = draw < dead_count as u64;
+        if !should_ping {
             return;
         }
 
@@ -353,24 +357,26 @@ impl Membership {
         self.send(now, sender.address, sender.way, &ack, &required);
     }
 
-    /// Handles an ack: ends its probe successfully, or forwards it if the ping was sent for another
-    /// node. If the ack shows that the target's member table differs, starts to compare the tables.
+    /// Handles an ack, which answers either a ping sent for another node or a probe of this node.
     pub(crate) fn on_ack(&mut self, now: Time, sender: Sender, ack: Ack) {
         if let Some(indirect) = self.indirect_probes.remove(&ack.seq) {
             if sender.id == indirect.target {
                 self.forward_ack(now, indirect, ack);
             }
-            return;
+        } else if let Some(probe) = self.probes.remove(&ack.seq) {
+            self.on_probe_succeeded(now, sender, &probe, ack);
         }
-        let Some(probe) = self.probes.remove(&ack.seq) else {
-            return;
-        };
+    }
 
-        // An ack that does not come from the target was forwarded by a helper.
+    /// Handles a probe that got its ack, from the target itself or through a helper. If the
+    /// target's own ack shows that its member table differs, starts to compare the tables.
+    fn on_probe_succeeded(&mut self, now: Time, sender: Sender, probe: &Probe, ack: Ack) {
         let is_from_target = sender.id == probe.target;
         if is_from_target && sender.way == Way::Datagram {
-            self.measure_round_trip(now, &probe);
+            self.measure_round_trip(now, probe);
         }
+
+        // A probe counts as rescued if it succeeds only after its direct ping has timed out.
         let was_answered_at_once = is_from_target && probe.stage == Stage::Direct;
         if !was_answered_at_once {
             self.counters.probes_rescued += 1;
@@ -379,7 +385,7 @@ impl Membership {
         match probe.purpose {
             Purpose::Periodic | Purpose::Confirm => self.awareness.improve(),
             Purpose::Pull if is_from_target => self.on_pull_acked(now),
-            Purpose::Name => self.resolve_name_conflict(now, &probe, ack),
+            Purpose::Name => self.resolve_name_conflict(now, probe, ack),
             Purpose::Leave => self.on_leave_acked(),
             Purpose::Pull | Purpose::Recontact => {}
         }
@@ -416,28 +422,34 @@ impl Membership {
     /// Handles a probe whose ack is overdue. After the first timeout, tries helpers and a stream.
     /// After the second, the probe has failed.
     pub(crate) fn on_ack_timeout(&mut self, now: Time, seq: u32) {
-        let Some(mut probe) = self.probes.remove(&seq) else {
+        let Some(probe) = self.probes.remove(&seq) else {
             return;
         };
-        let has_tried_indirectly = probe.stage != Stage::Direct;
-        if has_tried_indirectly {
-            self.on_probe_failed(now, probe);
-            return;
-        }
 
-        match probe.purpose {
-            // These pings do not detect failures, and their own timers repeat them.
-            Purpose::Recontact | Purpose::Leave => return,
-            // This node was recently slow or cut off and may have caused the timeout, so suspect no one.
-            Purpose::Pull if self.awareness.score() > 0 => {
-                self.timely_pull_acks = 0;
-                return;
-            }
-            // This node is healthy, so the missing ack counts like that of a regular probe.
-            Purpose::Pull => probe.purpose = Purpose::Periodic,
-            Purpose::Periodic | Purpose::Confirm | Purpose::Name => {}
+        match probe.stage {
+            Stage::Direct => self.on_direct_ping_timeout(now, seq, probe),
+            Stage::Indirect { .. } => self.on_probe_failed(now, probe),
         }
-        self.probe_indirectly(now, seq, probe);
+    }
+
+    /// Continues a probe by other routes after its direct ping has timed out, or drops the probe if
+    /// the missing ack does not matter.
+    fn on_direct_ping_timeout(&mut self, now: Time, seq: u32, mut probe: Probe) {
+        let is_this_node_healthy = self.awareness.score() == 0;
+        match probe.purpose {
+            Purpose::Periodic | Purpose::Confirm | Purpose::Name => {
+                self.probe_indirectly(now, seq, probe);
+            }
+            // The ping was only meant to compare tables, but a healthy node trusts its timeout.
+            Purpose::Pull if is_this_node_healthy => {
+                probe.purpose = Purpose::Periodic;
+                self.probe_indirectly(now, seq, probe);
+            }
+            // This node was recently slow or cut off, and may have caused the timeout itself.
+            Purpose::Pull => self.timely_pull_acks = 0,
+            // These pings do not detect failures, and their own timers repeat them.
+            Purpose::Recontact | Purpose::Leave => {}
+        }
     }
 
     /// Handles a probe that got no ack by any route, and accuses its target.

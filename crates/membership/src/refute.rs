@@ -22,44 +22,48 @@ use crate::table::Record;
 use crate::{Defect, Incarnation, Membership, Meta};
 
 impl Membership {
-    /// Handles a claim about this node. Refutes a wrong claim by announcing a higher incarnation than the
-    /// claim's.
+    /// Corrects a wrong claim about this node. For example, it answers "suspect at incarnation 4"
+    /// by announcing "alive at incarnation 5".
     pub(crate) fn refute(&mut self, claim: &Claim) {
-        if Defect::NoRefutation.is_in(self.config.defect) || !self.phase.is_running() {
+        if Defect::NoRefutation.is_in(self.config.defect) {
             return;
         }
 
         let me = &self.config.me;
         let is_correct = matches!(claim, Claim::About { member, .. } if member == me);
-        if is_correct {
+        if is_correct || !self.phase.is_running() {
             return;
         }
 
-        // An accusation is a claim that this node is suspect, dead, gone or removed.
-        let (claimed_incarnation, _) = claim.rank();
+        let (claimed_incarnation, _state) = claim.rank();
+        let is_current = claimed_incarnation >= me.incarnation;
         let is_accusation = !claim.says_alive();
-        let is_outdated = claimed_incarnation < me.incarnation;
-        if is_outdated {
-            // The current incarnation already outranks the claim. An outdated accusation shows that the
-            // sender has missed this node's refutation, so gossip this node's state again.
-            if is_accusation {
-                self.gossip.add(me.id, self.table.living_count());
-            }
-            return;
+        if is_current {
+            self.outrank(claim);
+        } else if is_accusation {
+            // The sender has missed this node's newer incarnation, so gossip it again.
+            self.gossip.add(me.id, self.table.living_count());
         }
+    }
 
-        // Refuting this claim would need an incarnation above the maximum, which peers reject. Ignore it.
+    /// Overrides a claim about this node by announcing a higher incarnation. The claim is either an
+    /// accusation, or says that this node is alive but has a wrong detail, such as the address.
+    fn outrank(&mut self, claim: &Claim) {
+        let (claimed_incarnation, _state) = claim.rank();
+
+        // Peers would reject an incarnation above the maximum.
         if claimed_incarnation.0 >= MAX_INCARNATION {
             self.counters.malformed += 1;
             return;
         }
 
+        let is_accusation = !claim.says_alive();
         if is_accusation {
             self.counters.refutations += 1;
-            // Being suspected suggests that this node is slow, so worsen its health score, as in Lifeguard.
+            // Being suspected suggests that this node is slow, as in Lifeguard.
             self.awareness.worsen(1);
         }
-        // A claim that this node is alive, but with other details such as its address, is overridden too.
+
         self.announce(Incarnation(claimed_incarnation.0 + 1));
     }
 

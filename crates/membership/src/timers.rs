@@ -96,18 +96,23 @@ impl StallFreeClock {
         }
     }
 
-    /// Converts the caller's time to this clock's, and detects a stall. `due` is the time of the
-    /// earliest timer. If that timer is at least [`STALL`] late, the process has stalled.
+    /// Converts the caller's time to this clock's, and detects a stall. The process has stalled if
+    /// the earliest timer, whose time is `due`, is at least [`STALL`] late.
+    ///
+    /// For example, a timer is due at 10 s, but the process only runs again at 15 s. The clock then
+    /// reads 9 s, which leaves a second to read the queued packets before the timer fires.
     pub(crate) fn read(&mut self, external: Time, due: Option<Time>) -> Reading {
         let now = external - self.offset;
-        let lateness = due.map_or(Duration::ZERO, |due| now.since(due));
-        if lateness < STALL || self.ignores_stalls {
+        if self.ignores_stalls {
             return Reading { now, stall: None };
         }
 
-        // Set the clock back to when the late timer was due, and further by a grace period, in
-        // which the node reads the queued packets before any timeout fires. A short stall queues
-        // few packets, so the grace period is no longer than the stall.
+        let lateness = due.map_or(Duration::ZERO, |due| now.since(due));
+        if lateness < STALL {
+            return Reading { now, stall: None };
+        }
+
+        // A short stall queues few packets, so the grace period is no longer than the stall.
         let grace = lateness.min(GRACE);
         self.offset += lateness + grace;
         Reading {

@@ -159,8 +159,13 @@ impl Membership {
         let min_gap = self.config.probe_every * SILENT_HELPER_INTERVALS;
         self.silent_helpers
             .retain(|_, probed_at| now.since(*probed_at) < min_gap);
+
+        if Defect::NoNacks.is_in(self.config.defect) {
+            return;
+        }
+
         let was_probed_recently = self.silent_helpers.contains_key(&id);
-        if was_probed_recently || Defect::NoNacks.is_in(self.config.defect) {
+        if was_probed_recently {
             return;
         }
 
