@@ -160,7 +160,7 @@ pub struct Ownership {
     pass: Pass,
     /// Set while targets are re-ranked after a change of members, so that their changes go to
     /// `unpolled_moves`.
-    is_in_pass: bool,
+    is_applying_member_change: bool,
     /// The number of members in each zone.
     zone_sizes: BTreeMap<Arc<str>, usize>,
     /// A scoring buffer, kept to reuse its allocation.
@@ -453,22 +453,18 @@ impl Ownership {
         self.queue_change(slot_at(index), before, after);
     }
 
-    /// Queues a change of owners, merged with any move of the same target that has not been polled yet.
+    /// Queues a change of owners for [`Self::poll`].
+    ///
+    /// If an earlier change from a join or leave is still waiting, the two are merged: A to B and
+    /// then B to C is reported as A to C, and A to B and back to A is not reported at all.
     fn queue_change(&mut self, slot: Slot, before: Assignment, after: Assignment) {
-        // If a move is waiting, the caller still knows the owners from before that move.
         let reported = self.unpolled_moves.remove(&slot).unwrap_or(before);
-
-        // If the new owners equal the last reported owners, there is no change to report. Compare names
-        // instead of indexes, because a member that left and rejoined has a different index.
-        let names_of = |owners: Owners| owners.map(|member_index| self.name(member_index));
-        let is_undone = reported.is_fallback == after.is_fallback
-            && names_of(reported.owners) == names_of(after.owners);
-        if is_undone {
+        if self.is_same_by_name(reported, after) {
             return;
         }
 
-        // A move is built only when it is polled, from the owners that the target has by then.
-        if self.is_in_pass {
+        if self.is_applying_member_change {
+            // The new owners are looked up when the change is polled, as they may change again.
             self.unpolled_moves.insert(slot, reported);
         } else {
             self.unpolled_changes.push_back(PendingChange {
@@ -477,5 +473,12 @@ impl Ownership {
                 after,
             });
         }
+    }
+
+    /// Whether two assignments look the same to the caller. Compares names instead of indexes,
+    /// because a member that left and rejoined may have a different index.
+    fn is_same_by_name(&self, first: Assignment, second: Assignment) -> bool {
+        let names_of = |owners: Owners| owners.map(|member_index| self.name(member_index));
+        first.is_fallback == second.is_fallback && names_of(first.owners) == names_of(second.owners)
     }
 }

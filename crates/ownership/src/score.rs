@@ -94,15 +94,26 @@ const STEPS: usize = 1 << 10;
 /// log2(1 + i/1024) for i = 0 to 1024.
 const LOG2: [u64; STEPS + 1] = table();
 
-/// Returns −log2(u) for u = (bits | 1)/2⁶⁴: a value from 0 to 64, with [`FRACTION`] fractional bits.
+/// Returns −log2(u), where u is `bits` read as a fraction of 2⁶⁴. For example, u = 1/4 gives 2. The
+/// result is from 0 to 64, with [`FRACTION`] fractional bits.
 fn minus_log2(bits: u64) -> u64 {
-    // The position of the highest set bit is the whole part of log2(n).
+    // Zero has no logarithm, so the lowest bit is always set.
     let n = bits | 1;
-    let whole = n.ilog2();
 
-    // Drop the highest set bit of `n`, and move the bits below it to the top of the word. The first 10 of them
-    // select a step of the table, and the next 32 give the position within that step.
+    // −log2(n / 2⁶⁴) = 64 − log2(n).
+    (64 << FRACTION) - log2(n)
+}
+
+/// Returns log2(`n`) with [`FRACTION`] fractional bits. `n` must not be zero.
+///
+/// It writes `n` as 2^whole × (1 + rest), and looks up log2(1 + rest) in [`LOG2`]. For example,
+/// 12 = 2³ × 1.5, so log2(12) = 3 + log2(1.5).
+fn log2(n: u64) -> u64 {
+    // Shift out the highest set bit. The remaining bits are `rest`, as a fraction of 2⁶⁴.
+    let whole = n.ilog2();
     let rest = (n << (63 - whole)) << 1;
+
+    // The top 10 bits select a step of the table, and the next 32 the position within that step.
     let step = usize::try_from(rest >> 54).expect("ten bits");
     let within = (rest >> 22) & 0xffff_ffff;
 
@@ -111,9 +122,7 @@ fn minus_log2(bits: u64) -> u64 {
     let high = LOG2[step + 1];
     let fraction = low + (((high - low) * within) >> 32);
 
-    // −log2(n / 2⁶⁴) = 64 − log2(n).
-    let log = (u64::from(whole) << FRACTION) + fraction;
-    (64 << FRACTION) - log
+    (u64::from(whole) << FRACTION) + fraction
 }
 
 /// Computes [`LOG2`].

@@ -10,6 +10,9 @@
 //! a member that has joined or changed. A target is a *fallback* if none of its owners can probe
 //! it.
 
+use std::cmp::Ordering;
+use std::sync::Arc;
+
 use super::{Assignment, Contender, NO_MEMBER, Owners, Ownership, TOP, Target, slot_at};
 use crate::Standing;
 use crate::score::KeyHash;
@@ -52,6 +55,14 @@ impl Pass {
     pub(super) const fn restart(&mut self, len: usize) {
         self.len = len;
         self.remaining = len;
+    }
+
+    /// Returns the slot to visit now, and moves on to the next one. The pass must be running.
+    const fn advance(&mut self) -> usize {
+        let index = self.next;
+        self.next = (index + 1) % self.len;
+        self.remaining -= 1;
+        index
     }
 
     /// Records a member that has joined or changed.
@@ -138,23 +149,28 @@ impl<'a> Best<'a> {
     }
 }
 
+/// Whether two of a target's three owners are in the same zone.
+fn has_repeated_zone(zones: [Option<&Arc<str>>; TOP]) -> bool {
+    let [first, second, third] = zones;
+    first == second || second == third || first == third
+}
+
 impl Ownership {
-    /// Re-ranks the next [`SLICE`] targets, if a change of members is still being applied.
+    /// Continues to apply a change of members, by re-ranking up to [`SLICE`] more targets. The pass
+    /// over all targets is split into slices, so that no call takes long.
     pub(super) fn rank_slice(&mut self) {
         // Take the pass out of `self`, so that the loop can borrow both.
         let mut pass = std::mem::take(&mut self.pass);
         let count = pass.remaining.min(SLICE);
 
-        // While this flag is set, changes of owners are queued as moves.
-        self.is_in_pass = true;
+        self.is_applying_member_change = true;
         for _ in 0..count {
-            self.rerank(pass.next, &pass);
-            pass.next = (pass.next + 1) % pass.len;
+            let index = pass.advance();
+            self.rerank(index, &pass);
         }
-        self.is_in_pass = false;
+        self.is_applying_member_change = false;
 
         // A finished pass is dropped, which clears its lists of members.
-        pass.remaining -= count;
         if pass.is_running() {
             self.pass = pass;
         }
@@ -192,8 +208,9 @@ impl Ownership {
             return;
         }
 
-        // In the simplest cluster, it suffices to compare the newcomers with the owners. In any
-        // other, a cheap test can still show that no newcomer matters.
+        // With one zone and no member that is unable to probe, the best scores win, so it suffices
+        // to compare the newcomers with the owners. Otherwise, rank all members again if an owner
+        // has changed or a newcomer may become one.
         let is_ranked_by_score_alone = self.zone_sizes.len() <= 1 && self.unable.is_empty();
         if is_ranked_by_score_alone {
             self.merge_newcomers(index, newcomers);
@@ -228,8 +245,8 @@ impl Ownership {
         self.assign(index, Assignment::regular(best.indexes()));
     }
 
-    /// Whether any of `newcomers` may beat `owner` for a target, by standing and then by cost. A
-    /// tie counts, because the names then decide, and they are not compared here.
+    /// Whether any of `newcomers` may beat `owner` for a target. A usable member beats a draining
+    /// one, and otherwise the lower cost wins. A tie counts, because the names then decide.
     fn any_may_beat(&self, key: KeyHash, newcomers: &[u16], owner: u16) -> bool {
         let owner = &self.contenders[usize::from(owner)];
         let owner_standing = owner.standing.expect("a member that left owns no target");
@@ -238,10 +255,11 @@ impl Ownership {
         newcomers.iter().any(|&member_index| {
             let newcomer = &self.contenders[usize::from(member_index)];
             let standing = newcomer.standing.expect("it has just joined");
-            if standing == owner_standing {
-                newcomer.scorer.cost_at_most(key, owner_cost).is_some()
-            } else {
-                standing < owner_standing
+            match standing.cmp(&owner_standing) {
+                // The newcomer is usable, and the owner is draining.
+                Ordering::Less => true,
+                Ordering::Equal => newcomer.scorer.cost_at_most(key, owner_cost).is_some(),
+                Ordering::Greater => false,
             }
         })
     }
@@ -251,8 +269,8 @@ impl Ownership {
         let mut best = Best::default();
         let mut third: Option<Candidate<'_>> = None;
         for (member_index, contender) in (0_u16..).zip(&self.contenders) {
-            // Fast path: almost every member surely costs more than the third best so far, which
-            // can be shown without computing its exact cost.
+            // Fast path: a cheap estimate shows that most members cannot beat the third best so
+            // far, so their exact cost is never computed.
             if let Some(third) = &third
                 && contender.standing == Some(third.standing)
                 && contender.scorer.is_surely_above(key, third.cost)
@@ -297,8 +315,8 @@ impl Ownership {
         }
     }
 
-    /// Whether any of `newcomers` may enter a target's top three. A result of `false` is certain,
-    /// but `true` is not.
+    /// Whether any of `newcomers` may enter a target's top three. This cheap test saves ranking all
+    /// members: `false` is certain, while `true` only means that the ranking is needed.
     fn any_may_qualify(&self, index: usize, newcomers: &[u16]) -> bool {
         let Target { key, owners, .. } = self.targets[index];
 
@@ -310,32 +328,29 @@ impl Ownership {
             return true;
         }
 
-        // Owners are chosen from distinct zones if possible. If two of the top three share a zone,
-        // a newcomer from another zone therefore qualifies with any cost.
-        let zones = owners.map(|owner| self.present_member(owner).map(|state| &state.member.zone));
-        let [first, second, third] = zones;
-        let owners_share_a_zone = first == second || second == third || first == third;
-        let wants_another_zone = owners_share_a_zone && self.zone_sizes.len() > 1;
-        let is_from_another_zone = |newcomer: u16| {
-            let zone = &self.members[usize::from(newcomer)].member.zone;
-            !zones.contains(&Some(zone))
-        };
-
-        // Any other newcomer must beat the highest of the three costs. Because of the zones, that
-        // is not always the third owner's.
+        // Because of the zones, the highest cost is not always the third owner's.
         let cost_to_beat = self.highest_cost(key, owners).unwrap_or(ANY_COST);
+        let owner_zones = owners.map(|owner| self.zone_of_member(owner));
+        let wants_another_zone = self.zone_sizes.len() > 1 && has_repeated_zone(owner_zones);
 
         newcomers.iter().any(|&newcomer| {
-            // `contenders` has the same indexes as `members`, and holds what ranking needs of each.
             let Contender { standing, scorer } = self.contenders[usize::from(newcomer)];
             if standing != Some(Standing::Usable) {
                 return false;
             }
-            if wants_another_zone && is_from_another_zone(newcomer) {
+
+            // If the owners are in the zones A, B and A, a newcomer from C qualifies at any cost.
+            if wants_another_zone && !owner_zones.contains(&self.zone_of_member(newcomer)) {
                 return true;
             }
             scorer.cost_at_most(key, cost_to_beat).is_some()
         })
+    }
+
+    /// The zone of a member, unless it has left.
+    fn zone_of_member(&self, member_index: u16) -> Option<&Arc<str>> {
+        let state = self.present_member(member_index)?;
+        Some(&state.member.zone)
     }
 
     /// The highest cost that any of `owners` has for a target.
@@ -398,9 +413,22 @@ impl Ownership {
             return self.rank_in_one_zone(key, competes);
         }
 
-        // With several zones, a member with a high cost may still be a standby, so score every member.
-        // The buffer is borrowed from `self`, to reuse its allocation.
+        // The buffer is taken out of `self` and put back, to reuse its allocation.
         let mut scores = std::mem::take(&mut self.scratch);
+        let owners = self.rank_across_zones(key, competes, &mut scores);
+        self.scratch = scores;
+        owners
+    }
+
+    /// Returns the top three of the members for which `competes` is true, from different zones if
+    /// possible. Overwrites the buffer `scores`.
+    fn rank_across_zones(
+        &self,
+        key: KeyHash,
+        competes: impl Fn(u16) -> bool,
+        scores: &mut Vec<Score>,
+    ) -> Owners {
+        // Score every member, because one with a high cost may still be the best of its zone.
         scores.clear();
         for (member_index, contender) in (0_u16..).zip(&self.contenders) {
             if let Some(standing) = contender.standing
@@ -418,9 +446,8 @@ impl Ownership {
         // Each place depends on the zones of the places before it.
         let mut owners = [NO_MEMBER; TOP];
         for place in 0..TOP {
-            owners[place] = self.next_owner(&scores, &owners[..place]);
+            owners[place] = self.next_owner(scores, &owners[..place]);
         }
-        self.scratch = scores;
         owners
     }
 
