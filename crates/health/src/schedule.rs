@@ -182,7 +182,7 @@ impl Scheduler {
             return Some(now);
         }
 
-        // This function runs after every input, so it uses a closure instead of a slower iterator chain.
+        // Picks the earlier of two deadlines. An iterator chain would be slower on this hot path.
         let earlier = |a: Option<Time>, b: Option<Time>| match (a, b) {
             (Some(a), Some(b)) => Some(a.min(b)),
             _ => a.or(b),
@@ -206,13 +206,13 @@ impl Scheduler {
         let slot = row.slot;
         let role = cx.active[slot.index()].role;
 
-        // Take the target out of this node's watermark, and out of the checksum of its owner's targets.
+        // Stop tracking whether the target's status is fresh.
         if role == Role::Owner {
             self.leave_round(cx, row);
         }
         remove_from_checksum(cx, row);
 
-        // Stop checking it.
+        // Stop checking the target.
         self.delete_saved_streak(row.name());
         if role != Role::None {
             self.unschedule(slot, &row.scheduled());
@@ -220,8 +220,7 @@ impl Scheduler {
         self.dependencies.remove(slot);
         cx.active.deactivate(slot);
 
-        // Reset the slot's `Owned` record. It carries the time of this target's last check, which
-        // would make the next target in this slot look recently checked.
+        // Clear the slot's record, or the next target in this slot would look recently checked.
         self.effects
             .push_back(Effect::Owners(slot, Owned::default()));
     }
@@ -250,8 +249,7 @@ impl Scheduler {
 }
 
 /// Describes for a user how close a target is to a change of status: its state, its counters and
-/// its next due time. For a target that this node does not check, `active` is an empty placeholder
-/// whose `is_live` is false, and only the state is known.
+/// its next due time. If this node does not check the target, only the state is known.
 pub(crate) fn explain(
     now: Time,
     clock: &NodeClock,

@@ -72,6 +72,14 @@ impl Writer {
     }
 }
 
+/// Whether a target's earlier results say nothing about its new definition.
+///
+/// A change during the boot does not count, because it may be only apparent. For example, the
+/// config file's definition replaces the API's again, as it did before the restart.
+fn are_earlier_results_obsolete(cx: &Context<'_>, change: CheckChange) -> bool {
+    change == CheckChange::Changed && !cx.is_booting
+}
+
 /// Restarts the counters from `state`, and ensures that a running probe's result is dropped.
 fn discard_streak_and_running_probe(active: &mut ActiveCheck, state: State) {
     active.counters = Counters::new(state);
@@ -118,12 +126,9 @@ const fn request_early_check(active: &mut ActiveCheck) {
 }
 
 impl Scheduler {
-    /// Adapts a target's interval, rule and counters to its new `definition`, and schedules the
+    /// Applies a target's new `definition` to its interval, rule and counters, and schedules the
     /// target again if this node checks it. `row` is the new row, and `cx` must still have the old
     /// one.
-    ///
-    /// A changed check or a pause discards the streak and the result of any running probe. A
-    /// changed check, or the end of an operator's pause, requests an early check.
     pub(crate) fn redefine(
         &mut self,
         cx: &mut Context<'_>,
@@ -139,10 +144,7 @@ impl Scheduler {
         // Do not make up for a check that became due on the old schedule while a probe was running.
         active.is_check_owed = false;
 
-        // During the boot, a change may be only apparent: the config file's definition may replace
-        // the API's again, as it did before the restart. The saved streak then still applies.
-        let has_check_really_changed = change == CheckChange::Changed && !cx.is_booting;
-        if has_check_really_changed {
+        if are_earlier_results_obsolete(cx, change) {
             self.forget_results_of_old_check(cx, slot);
         }
 
@@ -170,11 +172,13 @@ impl Scheduler {
     /// counters if the status has a different state. A target's first status also cancels its early
     /// check.
     pub(crate) fn status_stored(&mut self, cx: &mut Context<'_>, slot: Slot, stored: StoredStatus) {
-        // While a newer local write is pending, the counters belong to that write and must stay.
         let active = &mut cx.active[slot.index()];
+
+        // If this node has already written a newer status, the counters belong to the newer one.
         let are_counters_outdated = stored.state != active.counters.state && !stored.is_superseded;
         if are_counters_outdated {
             active.counters = Counters::new(stored.state);
+            // The last check was about the old state, so it does not confirm the new status.
             active.confirms_status = false;
         }
 
@@ -185,12 +189,12 @@ impl Scheduler {
         }
     }
 
-    /// Keeps a target's new status from looking fresh if its owner may not know that status.
-    /// Returns whether the owner's existing watermarks have stopped covering the target.
+    /// Keeps a target's new status from looking fresh if the target's owner may not know that
+    /// status, and returns whether that is the case. Always updates the checksum of the owner's
+    /// targets. `origin` identifies the process that wrote the status.
     ///
-    /// For example, node B writes `down` for a shop that node A owns. A's earlier checks do not
-    /// confirm that status. The same applies if A wrote it before a restart, which `origin`, the
-    /// ID of the writing process, reveals. The owner's checksum is updated in every case.
+    /// For example, node B writes `down` for a shop that node A owns. A's watermarks, its reports
+    /// of earlier checks, do not confirm that status.
     pub(crate) fn exclude_from_watermarks(
         &mut self,
         cx: &mut Context<'_>,
@@ -210,13 +214,12 @@ impl Scheduler {
             return false;
         }
 
-        // A status from another node changes the checksum. The new epoch keeps watermarks with the
-        // old checksum from covering the target.
+        // Only watermarks that match the changed checksum may cover the target from now on.
         if let Some(epoch) = new_epoch {
             owned.epoch = epoch;
         }
 
-        // The owner's own status is not part of the checksum, so require a later watermark instead.
+        // The owner may have lost the status in its restart, so only later watermarks may count.
         if writer == Writer::OwnerBeforeRestart {
             owned.mark_rewritten(cx.now);
         }

@@ -51,6 +51,15 @@ fn is_just_checked(now: Time, active: &ActiveCheck, jumped_at: Time) -> bool {
     age < active.interval / 2 && (age < RECHECK || has_clock_jumped_since)
 }
 
+/// Drops each addition to the schedule that a later removal undoes, and sorts `removals`.
+///
+/// Removals are applied before additions, so a target that was added and then removed would
+/// otherwise stay scheduled.
+fn drop_undone_additions(additions: &mut Vec<ScheduleChange>, removals: &mut [ScheduleChange]) {
+    removals.sort_unstable();
+    additions.retain(|addition| !is_undone(addition, removals));
+}
+
 /// Whether one of the sorted `removals` undoes an addition to the schedule, which means that it has the same
 /// timing and a higher sequence number.
 fn is_undone(addition: &ScheduleChange, removals: &[ScheduleChange]) -> bool {
@@ -181,12 +190,7 @@ impl Scheduler {
     fn update_schedule(&mut self, now: NodeTime, checks: &mut ActiveChecks) {
         let mut removals = std::mem::take(&mut self.removals);
         let mut additions = std::mem::take(&mut self.additions);
-
-        // One input may add a target and then remove it again. Below, all removals are applied
-        // before the additions, which would leave that target scheduled. Drop such an addition.
-        // `is_undone` needs the removals sorted for its binary search.
-        removals.sort_unstable();
-        additions.retain(|addition| !is_undone(addition, &removals));
+        drop_undone_additions(&mut additions, &mut removals);
 
         for addition in &additions {
             let (slot, interval, _phase) = addition.timing;
@@ -218,8 +222,7 @@ impl Scheduler {
             return None;
         }
 
-        // Due checks go first, but only in an input that may start them. Otherwise they wait, so
-        // that a group can form.
+        // Scheduled checks start in groups to save CPU time, so they wait until their group is due.
         if self.is_group_due
             && let Some(start) = self.next_scheduled_check(now, clock, checks, verdicts)
         {
@@ -228,8 +231,8 @@ impl Scheduler {
         self.next_queued_check(now, checks, verdicts)
     }
 
-    /// Starts the first due check that may start now. [`Self::admit`] queues or skips those before
-    /// it, or marks them as owed.
+    /// Starts the first due check that may start now. Due checks that may not are postponed or
+    /// skipped.
     fn next_scheduled_check(
         &mut self,
         now: Time,
@@ -269,8 +272,7 @@ impl Scheduler {
                 return Some(self.start(now, active, verdicts, slot, due.unwrap_or(now)));
             }
 
-            // Drop the entry: its check is not wanted, or a running check makes it unnecessary.
-            // Limit the drops, so that a long queue of such entries does not delay the turn.
+            // The entry is obsolete. Drop only so many in one turn, so that other work is not delayed.
             let may_drop_more = self.drop_budget.take();
             if !may_drop_more {
                 break;
@@ -279,9 +281,8 @@ impl Scheduler {
         None
     }
 
-    /// Returns whether a check that was `due` on the schedule may start now, in which case it
-    /// replaces any queued check of the target. Otherwise the check is queued, marked as owed, or
-    /// skipped.
+    /// Returns whether a check that was `due` on the schedule may start now. Otherwise the check is
+    /// postponed or skipped.
     fn admit(&mut self, now: Time, active: &mut ActiveCheck, slot: Slot, due: Time) -> bool {
         if active.role == Role::None {
             // Drop the check, because the target is being removed from the schedule.
@@ -289,22 +290,13 @@ impl Scheduler {
         }
 
         if active.in_flight {
-            // Checks of a target never overlap. `start_owed_check` may start the due check once the
-            // probe ends.
-            active.is_check_owed = true;
-            self.totals.skipped += 1;
-            // A probe that is still running may just have a slow target. It suggests overload only
-            // if this node has also started it late.
-            if active.was_late {
-                self.overload.count_skipped();
-            }
+            self.postpone_until_probe_ends(active);
             return false;
         }
 
         if active.was_checked && is_just_checked(now, active, self.clock_jumped_at) {
-            // A second check so soon would show nothing new. This happens when the last check
-            // started late or early, or when the clock has jumped. Only after a late start has the
-            // target lost a check, so only that case counts as skipped.
+            // A second check so soon would show nothing new. The target loses a check by this only
+            // if the last one started late.
             if active.was_late {
                 self.totals.skipped += 1;
                 self.overload.count_skipped();
@@ -316,8 +308,7 @@ impl Scheduler {
             .dependencies
             .replaces_scheduled_check(now, slot, active)
         {
-            // A target that depends on this one is failing, so this one already gets extra checks
-            // (`dependencies.rs`). They take the place of the scheduled ones.
+            // The target already gets extra checks, because a target that depends on it is failing.
             return false;
         }
 
@@ -332,12 +323,23 @@ impl Scheduler {
         true
     }
 
+    /// Marks a due check as owed, because the target's previous probe is still running and checks
+    /// must not overlap. The check counts as skipped unless [`Self::start_owed_check`] makes it up.
+    fn postpone_until_probe_ends(&mut self, active: &mut ActiveCheck) {
+        active.is_check_owed = true;
+        self.totals.skipped += 1;
+
+        // The target may just be slow. Suspect overload only if the running probe started late.
+        if active.was_late {
+            self.overload.count_skipped();
+        }
+    }
+
     /// Queues a due check that cannot start yet. A target has at most one entry in the due queue.
     fn queue_due_check(&mut self, active: &mut ActiveCheck, slot: Slot, due: Time) {
-        // Mark the check as wanted. This also revives an entry whose check was cancelled.
+        // Mark the check as wanted, even if it was cancelled earlier.
         active.is_queued = true;
 
-        // An entry in the queue of early checks does not count here, because it may wait for long.
         if active.is_in_due_queue {
             // The existing entry now stands for two due times, so one of them counts as skipped.
             self.totals.skipped += 1;
@@ -346,8 +348,7 @@ impl Scheduler {
         }
         active.is_in_due_queue = true;
 
-        // The most overdue check leaves the queue first. A target that has missed checks has needed
-        // one since before `due`, and so moves ahead.
+        // The target that has needed a check for longest leaves the queue first.
         let needed_since = active.last_start + active.interval;
         self.pace.queue_due(slot, due, needed_since);
     }
@@ -363,8 +364,8 @@ impl Scheduler {
         slot: Slot,
         due: Time,
     ) -> Start {
-        // A target that is checked from each zone has no probe of its own. Its check only
-        // recomputes its *overall* state from the zones' results.
+        // A target that is checked from each zone has no probe of its own. Its check only combines
+        // the zones' results into an overall state.
         if verdicts.overalls().contains(slot) {
             return Start::Overall(slot);
         }

@@ -171,8 +171,10 @@ impl Schedule {
     }
 
     /// Takes the earliest check that is due at or before `now`, or skips checks that are too late.
-    /// Call it until it returns `None`. The caller delays checks by up to `grouping` on purpose, to
-    /// start several together, so that delay does not make a check late.
+    /// Call it until it returns `None`.
+    ///
+    /// `grouping` is how long the caller delays checks on purpose, to start several together. That
+    /// delay does not count as being late.
     pub(super) fn next(&mut self, now: NodeTime, grouping: Duration) -> Option<Next> {
         let &(due, interval) = self.order.first().filter(|(due, _)| *due <= now)?;
         let tolerance = self.tolerated_delay(interval, grouping);
@@ -182,7 +184,7 @@ impl Schedule {
             .expect("`order` holds only rings that are there");
         let next = ring.take_due(now, tolerance);
 
-        // Move the ring to the place of its next due time.
+        // Keep `order` sorted by each ring's next due time.
         let due_after = ring.due().expect("a ring in `order` has entries");
         if due_after != due {
             self.order.pop_first();
@@ -237,16 +239,15 @@ impl Ring {
 
     /// Inserts entries at their sorted places, and moves the cursor to the entry that is now due first.
     fn add(&mut self, now: NodeTime, mut entries: Vec<Entry>) {
-        // `reset_cursor` below resumes after `handled_until`, which stands still while no entry is
-        // due, and so may be almost an interval old. Bring it up to date first, or a new entry
-        // would seem to have missed a due time from before it was added.
+        // Mark the past as handled, so that a new entry is not due at a time before it was added.
         self.advance_handled_until(now);
 
         if self.blocks.is_empty() {
             self.blocks.push(Vec::new());
         }
         self.len += entries.len();
-        // In ascending order, no insertion has to shift the new entries that came before it.
+
+        // Insert in ascending order, so that no insertion shifts an entry that was just inserted.
         entries.sort_unstable();
         for entry in entries {
             self.insert(entry);
@@ -351,7 +352,7 @@ impl Ring {
             return None;
         }
 
-        // A jump of the clock is no stall, so the time that it has skipped does not make a check late.
+        // If the clock has jumped past the due time, measure the delay from the end of the jump.
         let overdue_since = due.0.max(self.jumped_to);
         if now.0.saturating_sub(overdue_since) > tolerance {
             return Some(Next::Missed(self.skip_to(now.0 - tolerance)));
@@ -360,16 +361,19 @@ impl Ring {
         let entries = &self.blocks[self.cursor.block];
         let slot = entries[self.cursor.index].slot;
         self.handled_until = due.0;
+        self.advance_cursor();
+        Some(Next::Due(slot, due))
+    }
 
-        // Advance the cursor by one entry. `reset_cursor` would move it past `handled_until`, and
-        // so skip other targets with the same due time.
+    /// Moves the cursor to the next entry, which may have the same due time. After the last entry,
+    /// the next lap starts.
+    fn advance_cursor(&mut self) {
         self.cursor.index += 1;
-        if self.cursor.index == entries.len() {
+        if self.cursor.index == self.blocks[self.cursor.block].len() {
             self.cursor.block += 1;
             self.cursor.index = 0;
         }
         self.wrap();
-        Some(Next::Due(slot, due))
     }
 
     /// Continues after `until`, and returns the number of skipped due times.

@@ -20,7 +20,7 @@ use base::{Duration, Slot, Wall};
 use super::due_times::{next_due, phase};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::targets::Row;
+use crate::targets::{ActiveCheck, Row};
 use crate::timing::{
     DELAY_MAX, NodeTime, PEER_TIMEOUT, REPORT_TAKES, SILENT_MAX, TICK, TRANSIT, micros,
 };
@@ -89,6 +89,26 @@ fn due_time_of_check(start: NodeTime, row: &Row, interval: Duration) -> NodeTime
     due_after(just_before_start, row, interval)
 }
 
+/// The earliest time at which a dead or suspected `owner` may have stopped checking: when it sent
+/// its last packet. Looks back no further than [`SILENT_MAX`].
+fn earliest_failure_of(cx: &Context<'_>, owner: &Arc<str>) -> NodeTime {
+    let limit = before(cx.clock.node(cx.now), SILENT_MAX);
+    let Some(received_at) = cx.members().last_packet_at(owner) else {
+        return limit;
+    };
+    let sent_at = before(cx.clock.node(received_at), TRANSIT);
+    sent_at.max(limit)
+}
+
+/// Whether this node has itself started the check that was `due`, for example as a standby.
+fn was_run_here(cx: &Context<'_>, active: &ActiveCheck, due: NodeTime) -> bool {
+    // The clock may have been adjusted slightly since the check started.
+    let tolerance = TRANSIT;
+    active
+        .last_started()
+        .is_some_and(|started| started + tolerance >= cx.clock.time(due))
+}
+
 impl Lapse {
     /// The period in which the targets that this node takes over from their `former` owner may have gone
     /// unchecked. `suspects` are the members that the failure detector suspects of being dead.
@@ -100,11 +120,11 @@ impl Lapse {
         let members = cx.members();
         let now = cx.clock.node(cx.now);
         let process_start = cx.clock.node(members.began());
-        // This node does not know when it went down, and assumes that it was `PEER_TIMEOUT` before its start.
+        // This node does not know when it went down before its start, so this is an estimate.
         let went_down = before(process_start, PEER_TIMEOUT);
 
         let Some(former) = former.filter(|name| **name != members.name) else {
-            // No other node owned the targets, so they have not been checked since this node went down.
+            // No other node owned the targets, so none checked them after this node went down.
             return Self {
                 from: went_down,
                 until: now,
@@ -113,22 +133,17 @@ impl Lapse {
 
         let is_former_running = members.living(former).is_some() && !suspects.contains(former);
         if is_former_running {
-            // A live former owner keeps checking during the handover. Checks can have been missed only around
-            // this node's own restart, while peers still regarded this node as the owner.
+            // A running owner keeps checking, so checks were missed only around this node's restart.
             return Self {
                 from: went_down,
                 until: after(process_start, START_MARGIN),
             };
         }
 
-        // A dead or suspected owner may have stopped right after it sent its last packet, which was
-        // up to `TRANSIT` before that packet arrived. The lapse is limited to `SILENT_MAX`.
-        let earliest = before(now, SILENT_MAX);
-        let from = match members.last_packet_at(former) {
-            Some(received) => before(cx.clock.node(received), TRANSIT).max(earliest),
-            None => earliest,
-        };
-        Self { from, until: now }
+        Self {
+            from: earliest_failure_of(cx, former),
+            until: now,
+        }
     }
 
     /// The due time of the check that this node must make up for after taking over a target, if
@@ -145,8 +160,8 @@ impl Lapse {
 
         let row = cx.row(slot);
         let active = &cx.active[slot.index()];
-        // A target whose status is missing or may be outdated has `was_checked` unset.
-        let will_be_checked_soon = active.is_queued || !active.was_checked;
+        let gets_early_first_check = !active.was_checked;
+        let will_be_checked_soon = active.is_queued || gets_early_first_check;
         if row.is_paused() || will_be_checked_soon {
             return None;
         }
@@ -157,11 +172,7 @@ impl Lapse {
         let last_due = NodeTime(next_due.0.checked_sub(micros(interval))?);
 
         let is_next_about_to_start = next_due.0 - now.0 <= micros(TICK);
-        // A standby may have run the check itself. `TRANSIT` allows for small clock adjustments.
-        let was_run_here = active
-            .last_started()
-            .is_some_and(|started| started + TRANSIT >= cx.clock.time(last_due));
-        if is_next_about_to_start || was_run_here {
+        if is_next_about_to_start || was_run_here(cx, active, last_due) {
             return None;
         }
 
@@ -186,7 +197,8 @@ impl Lapse {
             return true;
         }
 
-        // The previous owner started the check. A lost result matters only if the next is far off.
+        // The check was due before the lapse, so only its result can have been lost. That matters
+        // only if the next check is far off.
         let (interval, _timeout) = row.interval_and_timeout();
         interval > DELAY_MAX && self.may_result_be_lost(cx, row, last_due, streak_age)
     }

@@ -167,11 +167,7 @@ impl Pace {
             return None;
         }
 
-        // Due checks come first. On a crowded node their queue may never empty, so a new target
-        // would never get its early check. The other two queues therefore get a share of the
-        // starts.
-        let is_turn_of_others = self.is_crowded && self.due_in_a_row >= OFF_SCHEDULE_EVERY - 1;
-        let released = if self.due.is_empty() || is_turn_of_others {
+        let released = if self.due.is_empty() || self.is_turn_of_off_schedule_checks() {
             self.pop_off_schedule().or_else(|| self.pop_due())
         } else {
             self.pop_due()
@@ -182,6 +178,14 @@ impl Pace {
             self.is_crowded = false;
         }
         released
+    }
+
+    /// Whether a missed or early check may go ahead of the due checks.
+    ///
+    /// On a crowded node, the due queue may never empty. One in [`OFF_SCHEDULE_EVERY`] starts then
+    /// goes to the other queues, so that new targets still get their first checks.
+    const fn is_turn_of_off_schedule_checks(&self) -> bool {
+        self.is_crowded && self.due_in_a_row >= OFF_SCHEDULE_EVERY - 1
     }
 
     /// Takes the next check from `missed`, or else from `early`.
@@ -266,8 +270,8 @@ impl Pace {
             0
         };
 
-        // While early checks wait, such as the first ones of new targets, add whatever `minimum`
-        // lacks to reach `EARLY_RATE_MIN`.
+        // While early checks wait, such as the first checks of new targets, top up `minimum` to
+        // `EARLY_RATE_MIN`.
         let for_early_checks = if self.early.is_empty() {
             0
         } else {

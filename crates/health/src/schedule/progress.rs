@@ -30,7 +30,7 @@ use crate::timing::RESTART;
 /// The time between two progress watermarks. Peers raise an alert about an owner whose watermarks
 /// are late for [`RESTART`]. An owner that has caught up must therefore publish one sooner than
 /// that, however long the interval is.
-fn renewal(interval: Duration) -> Duration {
+fn time_between_scans(interval: Duration) -> Duration {
     (interval / 4).min(RESTART / 2)
 }
 
@@ -38,7 +38,7 @@ fn renewal(interval: Duration) -> Duration {
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// For each interval whose regular watermark is late, when to compute the next progress watermark.
-    renewals: BTreeMap<Duration, Time>,
+    next_scans: BTreeMap<Duration, Time>,
     /// Finds the owned targets with the oldest results, over several turns. A target may safely get a newer
     /// result during the scan, but the scan must visit every target that the watermark will cover.
     pub(super) scan: Scan<Oldest>,
@@ -53,23 +53,25 @@ type Oldest = BinaryHeap<(Dated, Slot)>;
 const OLDEST_CAPACITY: usize = EXCEPTIONS_MAX + 1;
 
 impl Progress {
-    /// Starts a scan of the check intervals whose regular watermark lags, so that a progress
-    /// watermark can be published for each. Call it once a second.
+    /// Starts a scan for the oldest results of each check interval whose regular watermark lags.
+    /// The scan lets this node show its peers that checks are still running. Call it once a second.
     pub(super) fn begin(&mut self, cx: &Context<'_>) {
         if self.scan.is_running() {
             return;
         }
 
         let now = cx.now;
-        self.renewals.retain(|_, next_scan_at| *next_scan_at > now);
+        self.next_scans
+            .retain(|_, next_scan_at| *next_scan_at > now);
 
         let mut to_scan = BTreeMap::new();
         for (interval, _target_count) in cx.freshness.rounds.lagging(now) {
-            let was_scanned_recently = self.renewals.contains_key(&interval);
+            let was_scanned_recently = self.next_scans.contains_key(&interval);
             if was_scanned_recently {
                 continue;
             }
-            self.renewals.insert(interval, now + renewal(interval));
+            self.next_scans
+                .insert(interval, now + time_between_scans(interval));
             to_scan.insert(interval, Oldest::new());
         }
         self.scan.begin(to_scan);
@@ -96,8 +98,8 @@ impl Progress {
     }
 }
 
-/// Builds the progress watermark for the `total` targets of one interval. The targets with late results become
-/// its exceptions, as far as there is room, and the oldest result of the others becomes its time.
+/// Builds the progress watermark that says since when the `total` targets of one interval have all
+/// had a result. A few targets with late results are left out, and listed as exceptions.
 fn build_watermark(
     cx: &Context<'_>,
     interval: Duration,
@@ -109,11 +111,11 @@ fn build_watermark(
     let is_late = |(at, _): &(Dated, Slot)| at.age(cx.now) > Rounds::age_max(interval);
     let exception_count = oldest.partition_point(is_late).min(EXCEPTIONS_MAX);
     let (exceptions, covered) = oldest.split_at(exception_count);
-    // If every target is an exception, there is no watermark.
+
+    // The oldest remaining result gives the watermark its time.
     let &(at, _slot) = covered.first()?;
 
-    // A watermark lists its exceptions by the hashes of their names. Skip any that was removed during the
-    // scan.
+    // List the exceptions by the hashes of their names, skipping targets deleted during the scan.
     let except = exceptions
         .iter()
         .filter_map(|(_, slot)| cx.targets.rows().get(*slot))
@@ -131,7 +133,7 @@ fn build_watermark(
 /// Adds a target to `oldest`, which keeps the [`OLDEST_CAPACITY`] targets that have gone longest
 /// without a result.
 fn keep_if_among_oldest(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &ActiveCheck) {
-    // This shortcut saves reading most rows.
+    // Rule out recently checked targets first, which avoids reading most rows.
     let checked_here = last_check_here(active);
     if checked_here.is_some_and(|at| is_too_recent_to_keep(oldest, at)) {
         return;
@@ -146,7 +148,7 @@ fn keep_if_among_oldest(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, activ
 
     oldest.push((last_result_at(cx, row, owned, checked_here), slot));
     if oldest.len() > OLDEST_CAPACITY {
-        // This drops the newest result.
+        // `oldest` is a max-heap, so this drops the target with the newest result.
         oldest.pop();
     }
 }

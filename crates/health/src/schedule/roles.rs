@@ -74,8 +74,23 @@ fn is_under_review(
     owner == suspect_index && first_standby == own_index
 }
 
-/// Whether this node must check a target at once, because the `former` owner has yielded it. That
-/// owner's last check had no result, so the target is in effect unchecked.
+/// Whether a member has *yielded* a target, which means given it up as impossible to check.
+///
+/// A member may be declared dead before the news of its yield arrives. A dead member is therefore
+/// assumed to have yielded the target if any node has.
+fn has_probably_yielded(
+    cx: &Context<'_>,
+    verdicts: &Verdicts,
+    member: &Arc<str>,
+    target: &str,
+) -> bool {
+    let yields = verdicts.yields();
+    let is_dead = || cx.members().living(member).is_none();
+    yields.has_yielded(member, target) || (is_dead() && yields.is_yielded(target))
+}
+
+/// Whether this node must check a target at once, because the `former` owner could not check the
+/// target and has yielded it to the next node.
 fn is_urgent_after_yield(
     cx: &Context<'_>,
     verdicts: &Verdicts,
@@ -87,13 +102,7 @@ fn is_urgent_after_yield(
     };
     let yields = verdicts.yields();
     let row = cx.row(slot);
-
-    // On a lossy link, the former owner may be declared dead before the news of its yield arrives.
-    // If any other node has yielded the target, assume that the dead owner has too.
-    let is_former_dead = || cx.members().living(former).is_none();
-    let has_former_given_up = yields.has_yielded(former, row.name())
-        || (is_former_dead() && yields.is_yielded(row.name()));
-    if !has_former_given_up {
+    if !has_probably_yielded(cx, verdicts, former, row.name()) {
         return false;
     }
 
@@ -102,9 +111,8 @@ fn is_urgent_after_yield(
         return false;
     }
 
-    // Waiting for the next due time takes too long if the interval is long. It also takes too long
-    // once many nodes have yielded the target: perhaps no node can check it, and each would add an
-    // interval to the time until the user learns that.
+    // Waiting for the next due time would delay the result too much if the interval is long, or if
+    // many nodes in a row have each spent an interval on the target.
     let (interval, _timeout) = row.interval_and_timeout();
     let is_interval_long = interval > SHORT_INTERVAL_MAX;
     let have_many_yielded = || yields.nodes(row.name()).count() >= MANY_YIELDS;
@@ -154,8 +162,8 @@ fn last_start_to_remember(active: &ActiveCheck) -> Time {
 }
 
 impl Scheduler {
-    /// Returns the period in which a target may have gone unchecked because its owners have
-    /// changed. Returns `None` if the change cannot affect this node's role.
+    /// Returns the *lapse*, the period in which a target may have gone unchecked, after a `change`
+    /// of its owners. Returns `None` if the change cannot affect this node's role.
     pub(crate) fn lapse_after(
         &self,
         cx: &mut Context<'_>,
@@ -192,15 +200,9 @@ impl Scheduler {
         lapse: Option<Lapse>,
     ) {
         let me = own_index(cx);
-        let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
+        let [owner, ..] = cx.owned(slot).owner_and_standbys;
         let should_own = owner == me;
-
-        // A node that does not own the target still checks it in two cases. Either it is the first
-        // standby of a suspected owner, or it has yielded the target but must retry it, because the
-        // present owner cannot check it either or is draining.
-        let is_owner = |name: &Arc<str>| name_index(cx, name) == owner;
-        let stands_in_for_suspect = first_standby == me && self.suspects.iter().any(is_owner);
-        let should_stand_by = stands_in_for_suspect || verdicts.must_check_despite_yield(cx, slot);
+        let should_stand_by = self.should_check_as_standby(cx, verdicts, slot, me);
 
         if !cx.members().is_eligible(cx.zones_of(slot)) {
             // This node is outside the target's zones, so its results do not count, even during a handover.
@@ -216,6 +218,25 @@ impl Scheduler {
             // A handover ends by its timer.
             Role::None | Role::ActiveStandby | Role::HandingOver => {}
         }
+    }
+
+    /// Whether this node, whose index is `me`, should check a target even without owning it.
+    fn should_check_as_standby(
+        &self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        me: u16,
+    ) -> bool {
+        // The first standby steps in as soon as the owner is suspected of being dead.
+        let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
+        let is_owner = |name: &Arc<str>| name_index(cx, name) == owner;
+        if first_standby == me && self.suspects.iter().any(is_owner) {
+            return true;
+        }
+
+        // A node that has given the target up tries again if the present owner cannot take it on.
+        verdicts.must_check_despite_yield(cx, slot)
     }
 
     fn become_owner(&mut self, cx: &mut Context<'_>, slot: Slot, lapse: Option<Lapse>) {
@@ -294,7 +315,8 @@ impl Scheduler {
             .push_back(Effect::Define(slot, definition, row.source));
     }
 
-    /// Creates the state for checking a target, which continues any inherited streak.
+    /// Creates the state that this node needs to check a target. The counters continue from the
+    /// results that another node has sent, or that were saved before a restart.
     fn create_active_check(
         &mut self,
         cx: &mut Context<'_>,
@@ -305,11 +327,13 @@ impl Scheduler {
         let row = cx.row(slot);
         let last_start = self.last_starts_of_stopped.remove(slot);
         let had_recent_role = last_start.is_some();
-
-        // The target was unattended if no other node can have checked it while this one was down.
         let was_unattended = was_unattended(cx, slot, had_recent_role);
-        let has_status = row.transition() != 0;
         let (counters, onset) = self.inherit_streak(cx, row, was_unattended);
+
+        // The first check runs early if the target has no status, or if no node has checked the
+        // target while this node was down.
+        let has_status = row.transition() != 0;
+        let needs_early_check = !has_status || was_unattended;
 
         let active = ActiveCheck {
             counters,
@@ -318,15 +342,15 @@ impl Scheduler {
             rule: definition.rule,
             is_live: true,
             role,
-            // If this is false, the first check does not wait for its due time.
-            was_checked: has_status && !was_unattended,
+            was_checked: !needs_early_check,
             ..ActiveCheck::default()
         };
         cx.active.activate(slot, active);
         if let Some(onset) = onset {
             cx.active.onsets.insert(slot, onset);
         }
-        // The result of a probe that is still running from an earlier role must not count.
+
+        // A probe from an earlier role may still be running. A new ticket makes its result invalid.
         renew_ticket(&mut cx.active[slot.index()]);
     }
 

@@ -60,6 +60,19 @@ impl KeptStreak {
         now.since(self.since) + self.age_on_arrival
     }
 
+    /// Whether another node has recently reported failures of a target that can still go down.
+    fn is_failing_on_other_node(&self, cx: &Context<'_>) -> bool {
+        let was_just_received = !self.is_restored && cx.now.since(self.since) < CURRENT_FOR;
+        if !was_just_received || self.streak.failures == 0 {
+            return false;
+        }
+
+        let row = cx
+            .slot_of(&self.streak.target)
+            .and_then(|slot| cx.targets.rows().get(slot));
+        row.is_some_and(|row| !row.is_outage() && row.state() != State::Paused)
+    }
+
     /// Whether the streak still describes the target in `row`, so that this node may continue it.
     /// `was_unattended` means that no other node checked the target during this node's restart.
     fn is_usable(&self, cx: &Context<'_>, row: &Row, was_unattended: bool) -> bool {
@@ -233,17 +246,7 @@ impl Scheduler {
             return true;
         }
 
-        // For the targets of other owners, rely on the streaks that those have sent recently.
-        let can_go_down = |name: &str| {
-            let row = cx
-                .slot_of(name)
-                .and_then(|slot| cx.targets.rows().get(slot));
-            row.is_some_and(|row| !row.is_outage() && row.state() != State::Paused)
-        };
-        self.streaks
-            .kept
-            .values()
-            .filter(|kept| !kept.is_restored && cx.now.since(kept.since) < CURRENT_FOR)
-            .any(|kept| kept.streak.failures > 0 && can_go_down(&kept.streak.target))
+        let mut kept_streaks = self.streaks.kept.values();
+        kept_streaks.any(|kept| kept.is_failing_on_other_node(cx))
     }
 }

@@ -22,7 +22,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::{Duration, Slot, hash64};
+use base::{Duration, NodeId, Slot, hash64};
 use model::State;
 use ownership::Change;
 
@@ -52,34 +52,30 @@ enum Wanted {
 }
 
 impl HangingSearch {
-    /// Creates a search for the targets that hold up a late round, one for each check interval.
-    ///
-    /// The watermark can list such targets as *exceptions* and advance without them. Otherwise, one
-    /// hanging target would make all others look stale.
+    /// Creates a search for the targets that hold up a late round of checks, one search for each
+    /// check interval.
     fn for_late_rounds(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
         let rounds = &cx.freshness.rounds;
-
-        // A watermark that is about to expire stops waiting for pending verdicts, and an overdue
-        // round for any target. If an interval is in both lists, the second, wider search replaces
-        // the first.
-        let late_rounds_and_wanted = [
-            (rounds.expiring(cx.now), Wanted::PendingVerdicts),
-            (rounds.overdue(cx.now), Wanted::AllUnfinished),
-        ];
-
         let mut searches = BTreeMap::new();
-        for (late_rounds, wanted) in late_rounds_and_wanted {
-            for (interval, round) in late_rounds {
-                let has_room_for_exception = rounds.exceptions(interval).len() < EXCEPTIONS_MAX;
-                if has_room_for_exception {
-                    let search = Self {
-                        round,
-                        wanted,
-                        slots: Vec::new(),
-                    };
-                    searches.insert(interval, search);
-                }
+        let mut set_search = |interval, round, wanted| {
+            // A search is useful only if the watermark can leave out the targets that are found.
+            let has_room_for_exception = rounds.exceptions(interval).len() < EXCEPTIONS_MAX;
+            if has_room_for_exception {
+                let search = Self {
+                    round,
+                    wanted,
+                    slots: Vec::new(),
+                };
+                searches.insert(interval, search);
             }
+        };
+
+        for (interval, round) in rounds.expiring(cx.now) {
+            set_search(interval, round, Wanted::PendingVerdicts);
+        }
+        // A round that is both expiring and overdue gets this wider search instead.
+        for (interval, round) in rounds.overdue(cx.now) {
+            set_search(interval, round, Wanted::AllUnfinished);
         }
         searches
     }
@@ -101,23 +97,23 @@ impl HangingSearch {
 /// Excludes hanging targets from their watermarks, so that one stuck check does not make all other
 /// targets look stale.
 ///
-/// The searches may have taken several turns, so each target that they found is tested again.
+/// The finished searches may be outdated, so each target is tested again by the current criteria.
 fn exclude_if_still_hanging(
     cx: &mut Context<'_>,
     finished_searches: BTreeMap<Duration, HangingSearch>,
 ) {
-    let late_rounds = HangingSearch::for_late_rounds(cx);
-    for (interval, search) in finished_searches {
-        let Some(late_round) = late_rounds.get(&interval) else {
+    let current_searches = HangingSearch::for_late_rounds(cx);
+    for (interval, finished) in finished_searches {
+        let Some(current) = current_searches.get(&interval) else {
             // The round is no longer late, or its watermark can exclude no more targets.
             continue;
         };
 
-        let mut still_hanging = search.slots;
+        let mut still_hanging = finished.slots;
         still_hanging.retain(|&slot| {
             let active = &cx.active[slot.index()];
             let is_still_in_round = cx.owns(slot) && active.interval == interval;
-            is_still_in_round && late_round.is_hanging(cx, slot, active)
+            is_still_in_round && current.is_hanging(cx, slot, active)
         });
         if !still_hanging.is_empty() {
             cx.freshness
@@ -165,8 +161,8 @@ fn estimate_last_check(cx: &Context<'_>, owned: Owned, row: &Row) -> Option<Date
     Some(later_estimate.min(Dated::of(cx.now)))
 }
 
-/// Returns the time of the owner's latest watermark of one kind (`basis`) that covers a target. It
-/// comes from the *view*, the snapshot that readers see, or has been received since.
+/// Returns the time of the latest watermark of one kind (`basis`) with which a target's owner has
+/// reported the target as checked.
 fn latest_watermark(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Dated> {
     let (interval, _timeout) = row.interval_and_timeout();
     let in_view = cx
@@ -174,20 +170,21 @@ fn latest_watermark(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> 
         .cluster()
         .and_then(|cluster_view| cluster_view.covered(owned, row.name(), interval, basis));
 
-    // A live owner may have sent a newer one since the view was built.
-    let [owner_index, ..] = owned.owner_and_standbys;
-    let owner_name = cx
-        .freshness
-        .assignments
-        .names()
-        .get(usize::from(owner_index));
-    let received = owner_name
-        .and_then(|name| cx.members().living(name))
+    // The view is a snapshot, so a newer watermark may have arrived since.
+    let received = live_owner(cx, owned)
         .and_then(|owner| cx.freshness.watermarks.get((owner, interval, basis)))
         .filter(|watermark| owned.is_covered(row.name(), watermark.epoch, &watermark.except))
         .map(|watermark| watermark.at);
 
     in_view.max(received)
+}
+
+/// The ID of a target's owner, if the owner is alive.
+fn live_owner(cx: &Context<'_>, owned: Owned) -> Option<NodeId> {
+    let [owner_index, ..] = owned.owner_and_standbys;
+    let names = cx.freshness.assignments.names();
+    let owner_name = names.get(usize::from(owner_index))?;
+    cx.members().living(owner_name)
 }
 
 /// Moves a target to the checksum of its current owner and interval. `owned` names the owner.
@@ -206,6 +203,14 @@ pub(crate) fn update_checksum(cx: &mut Context<'_>, slot: Slot, owned: Owned) ->
     assignments.move_to_checksum(cx.now, slot, row.name(), checksum_key, status_hash)
 }
 
+/// Counts a target in the checksum of the owner that `record` names. If a checksum changes, stores
+/// the new epoch in `record`, so that earlier watermarks no longer show the target as fresh.
+fn move_to_owners_checksum(cx: &mut Context<'_>, slot: Slot, record: &mut Owned) {
+    if let Some(epoch) = update_checksum(cx, slot, *record) {
+        record.epoch = epoch;
+    }
+}
+
 /// The hash of a target's status if that is *foreign*, and otherwise 0. A status is foreign if a
 /// node other than the owner wrote it, so that the owner may not know it. The hash is part of the
 /// checksum, so the checksums match only once the owner has the same status.
@@ -219,16 +224,14 @@ fn foreign_status_hash(cx: &Context<'_>, row: &Row, owner_index: u16) -> u64 {
     owner_name.map_or(0, |owner| row.foreign_to(owner))
 }
 
-/// The indexes of the names of a target's new owner and first two standbys, padded with [`NOBODY`].
+/// Returns a target's new owner and first two standbys, each as the index that stands for the
+/// node's name. [`NOBODY`] fills the places for which there is no node.
 fn owner_and_standby_indexes(cx: &mut Context<'_>, change: &Change) -> [u16; 3] {
-    let mut indexes = [NOBODY; 3];
-
-    // Tests can plant the bug that a target which no node can probe has no owner.
-    let no_node_can_probe = change.is_fallback;
-    if no_node_can_probe && Defect::EveryNodeYields.is_in(cx.defect) {
-        return indexes;
+    if change.is_fallback && Defect::EveryNodeYields.is_in(cx.defect) {
+        return [NOBODY; 3];
     }
 
+    let mut indexes = [NOBODY; 3];
     let new_names = &change.after;
     for (index, name) in indexes.iter_mut().zip(new_names) {
         *index = name_index(cx, name);
@@ -249,7 +252,8 @@ fn record_after(cx: &mut Context<'_>, change: &Change) -> Owned {
     let owner_and_standbys = owner_and_standby_indexes(cx, change);
     let mut record = cx.owned(change.slot);
 
-    // A former owner's watermarks stop covering the target, so keep the check time that they prove.
+    // Save the time of the former owner's last check, so that the target does not look stale until
+    // the new owner reports a check.
     let [former_owner, ..] = record.owner_and_standbys;
     let [new_owner, ..] = owner_and_standbys;
     if new_owner != former_owner {
@@ -257,38 +261,51 @@ fn record_after(cx: &mut Context<'_>, change: &Change) -> Owned {
     }
 
     record.owner_and_standbys = owner_and_standbys;
-    // The owner is a mere fallback if no node can probe the target.
+    // A target gets a fallback owner when all nodes have yielded it, because none can probe it.
     record.is_yielded_by_all = change.is_fallback;
     record
 }
 
+/// This node's regular watermarks. Each says since when the targets of one check interval, apart
+/// from the listed exceptions, have all had a check that left no change of state pending.
+fn settled_watermarks(cx: &Context<'_>) -> Vec<OwnWatermark> {
+    let hash_of_name = |slot: &Slot| hash64(cx.row(*slot).name().as_bytes());
+    let watermarks = cx.freshness.rounds.watermarks();
+    watermarks
+        .map(|(interval, at, total, exceptions)| OwnWatermark {
+            interval,
+            basis: Basis::Settled,
+            at: Dated::of(at),
+            total,
+            except: exceptions.iter().map(hash_of_name).collect(),
+        })
+        .collect()
+}
+
 impl Scheduler {
-    /// Records a target's new owner and standbys, so that the right node's watermarks show whether
-    /// its status is fresh.
+    /// Records a target's new owner and standbys, so that the target's status is judged as fresh or
+    /// stale by the new owner's checks.
     pub(crate) fn assign(&mut self, cx: &mut Context<'_>, change: &Change) {
         let slot = change.slot;
         let mut record = record_after(cx, change);
 
-        // This node's watermark waits for a target only while some node can probe it.
-        let could_be_probed = !cx.owned(slot).is_yielded_by_all;
-        let can_be_probed = !record.is_yielded_by_all;
-        if can_be_probed != could_be_probed && cx.owns(slot) {
-            self.update_place_in_round(cx, slot, record);
-        }
+        self.leave_or_rejoin_round(cx, slot, record);
+        move_to_owners_checksum(cx, slot, &mut record);
 
-        // A new epoch keeps earlier watermarks from covering the target.
-        if let Some(epoch) = update_checksum(cx, slot, record) {
-            record.epoch = epoch;
-        }
         self.effects.push_back(Effect::Owners(slot, record));
     }
 
-    /// Makes this node's round agree with the `new` record of an owned target: takes the target out
-    /// if it was in the round, and puts it in if it now belongs there. `cx` must still have the old
+    /// Stops this node's round of checks from waiting for an owned target once no node can probe
+    /// the target, and makes the round wait again once some node can. `cx` must still have the old
     /// record.
-    fn update_place_in_round(&mut self, cx: &mut Context<'_>, slot: Slot, new: Owned) {
-        self.leave_round(cx, cx.row(slot));
-        self.join_round_as(cx, slot, new);
+    fn leave_or_rejoin_round(&mut self, cx: &mut Context<'_>, slot: Slot, new_record: Owned) {
+        let old_record = cx.owned(slot);
+        if new_record.is_yielded_by_all != old_record.is_yielded_by_all && cx.owns(slot) {
+            // Leaving follows the old record and joining the new one, so the target ends up in the
+            // round only if the new record allows.
+            self.leave_round(cx, cx.row(slot));
+            self.join_round_as(cx, slot, new_record);
+        }
     }
 
     /// Saves a target's last check time, as known from watermarks. Call it before redefining the target.
@@ -364,16 +381,14 @@ impl Scheduler {
         }
     }
 
-    /// Visits up to `scan_max` more targets. The scan has one *search* for each interval whose
-    /// round is late, which collects that interval's hanging targets. Returns the searches if the
-    /// scan has ended with this call.
+    /// Continues the scan for hanging targets, those that hold up a late round of checks. Once the
+    /// scan is complete, returns what was found for each check interval.
     fn advance_hanging_scan(
         &mut self,
         cx: &Context<'_>,
     ) -> Option<BTreeMap<Duration, HangingSearch>> {
         let collect_if_hanging = |search: &mut HangingSearch, slot, active: &ActiveCheck| {
-            // Stop at one more than a watermark can list, so that `add_exceptions` sees the excess
-            // and adds none.
+            // One target over the limit is enough to show that too many hang to exclude them all.
             let has_too_many = search.slots.len() > EXCEPTIONS_MAX;
             if !has_too_many && search.is_hanging(cx, slot, active) {
                 search.slots.push(slot);
@@ -383,29 +398,19 @@ impl Scheduler {
             .advance(cx.active, self.scan_max, collect_if_hanging)
     }
 
-    /// Publishes this node's watermarks to its peers. Call it once a second.
+    /// Tells the peers how recently this node has checked its targets, by publishing its
+    /// watermarks. Call it once a second.
     pub(crate) fn publish_watermarks(&mut self, cx: &mut Context<'_>) {
         if !cx.members().is_ready() {
             return;
         }
 
-        // An interval whose settled watermark lags also gets a progress watermark (`progress.rs`). If its
-        // scan does not finish in this turn, a later tick publishes it.
+        // Progress watermarks stand in for the regular, settled ones that lag.
         self.progress.begin(cx);
         let progress = self.progress.advance(cx, self.scan_max);
 
-        // Each interval's rounds of checks yield its settled watermark, which lists its exceptions by hash.
-        let hash_of_name = |slot: &Slot| hash64(cx.row(*slot).name().as_bytes());
-        let watermarks = cx.freshness.rounds.watermarks();
-        let settled = watermarks.map(|(interval, at, total, exceptions)| OwnWatermark {
-            interval,
-            basis: Basis::Settled,
-            at: Dated::of(at),
-            total,
-            except: exceptions.iter().map(hash_of_name).collect(),
-        });
-
-        let all = settled.chain(progress).collect();
-        cx.freshness.publish(cx.cluster, cx.now, all);
+        let mut watermarks = settled_watermarks(cx);
+        watermarks.extend(progress);
+        cx.freshness.publish(cx.cluster, cx.now, watermarks);
     }
 }

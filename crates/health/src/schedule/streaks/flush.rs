@@ -75,17 +75,15 @@ impl Scheduler {
         }
     }
 
-    /// Resends streaks to one of the members for which [`Self::repeat_streaks`] was called. Handles
-    /// as many failing targets as one turn allows, and sends only the streaks that would take long
-    /// to count again.
+    /// Resends failure streaks to one member that may have lost them, such as in a restart. Skips
+    /// the streaks that are quick to count again, and handles only as many as one turn allows.
     pub(in crate::schedule) fn continue_repeats(&mut self, cx: &mut Context<'_>) {
-        let Some((member, from)) = self.streaks.repeats.pop_first() else {
+        let Some((member, resume_at)) = self.streaks.repeats.pop_first() else {
             return;
         };
 
-        // The set may contain targets that have stopped failing, so each is checked again.
-        let mut failing = self.streaks.failing.range(from..);
-        for slot in failing.by_ref().take(self.slice) {
+        let mut candidates = self.streaks.failing.range(resume_at..);
+        for slot in candidates.by_ref().take(self.slice) {
             let row = cx.row(*slot);
             let active = &cx.active[slot.index()];
             if is_failing(active)
@@ -97,7 +95,7 @@ impl Scheduler {
         }
 
         // The next tick continues where this one has stopped.
-        if let Some(next) = failing.next() {
+        if let Some(next) = candidates.next() {
             self.streaks.repeats.insert(member, *next);
         }
     }
@@ -116,7 +114,8 @@ impl Scheduler {
         };
         for _ in 0..limit {
             let Some(slot) = self.streaks.flushing.pop_front() else {
-                return self.streaks.flushing.shrink_to_fit();
+                self.streaks.flushing.shrink_to_fit();
+                return;
             };
             self.flush_streak(cx, verdicts, slot);
         }
@@ -136,7 +135,7 @@ impl Scheduler {
             return;
         }
 
-        // A former owner must send the streak once more if one of its checks is still running.
+        // With no check running, this is the last streak that a former owner owes to the new one.
         if !active.in_flight {
             active.owes_streak = false;
         }
@@ -191,11 +190,9 @@ impl Scheduler {
             return self.delete_saved_streak(row.name());
         }
 
-        // A streak that is not worth a disk commit now is saved at shutdown.
         if !self.is_worth_saving(cx, active) {
             self.streaks.save_at_shutdown.insert(row.slot);
-            // An older streak on disk may have been ended by a pass since. After a crash, its
-            // failures would count again and could cause a false verdict, so delete it.
+            // Delete any older streak, so that a crash cannot bring back failures that have ended.
             return self.delete_saved_streak(row.name());
         }
 
@@ -205,8 +202,7 @@ impl Scheduler {
     }
 
     /// Requests a disk write of a target's streak, together with the `status` that the streak
-    /// belongs to. The record's key is `Key::Status`, because older releases kept the status itself
-    /// there.
+    /// belongs to.
     pub(super) fn write_streak(
         &mut self,
         cx: &Context<'_>,
@@ -223,6 +219,8 @@ impl Scheduler {
         let value = saved.encode(status);
         let name = row.shared_name();
         self.streaks.saved.insert(Arc::clone(&name));
+
+        // The key is called `Status` because older releases stored the status under it.
         let write = Write::Set(Key::Status(name), value);
         self.effects.push_back(Effect::Write(write));
     }

@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time};
+use base::{Duration, Slot, Time, Wall};
 use model::{Onset, Rule, State};
 
 use super::{KEPT_MAX, KeptStreak, current_streak, interval_of, streak_of, takes_long_to_recount};
@@ -69,10 +69,35 @@ fn merge_onsets(cx: &mut Context<'_>, slot: Slot, received: &Streak) {
     }
 }
 
+/// How long ago a streak was saved, which tells whether other nodes may have newer results. A
+/// standalone node has no peers, so its streaks do not age.
+fn age_of_saved_streak(cx: &Context<'_>, saved_at: Option<Wall>) -> Duration {
+    match saved_at {
+        Some(saved_at) if !cx.is_alone => {
+            // If the clock was set back, `saved_at` is in the future. That difference counts too.
+            Duration::from_millis(cx.wall().0.abs_diff(saved_at.0))
+        }
+        _ => Duration::ZERO,
+    }
+}
+
+/// The age of the last result in a streak that has just arrived. `slot` is `None` if the target is
+/// not defined here.
+///
+/// If the sender is in the middle of a check, the last result is one interval old. Should the
+/// sender die now, that age shows the next owner that the running check must be repeated.
+fn age_of_received_streak(cx: &Context<'_>, slot: Option<Slot>, streak: &Streak) -> Duration {
+    match slot {
+        Some(slot) if streak.is_checking => interval_of(cx.row(slot)),
+        _ => Duration::ZERO,
+    }
+}
+
 impl Scheduler {
-    /// Keeps a streak that was read from the disk at boot, until this node starts to check the target.
-    /// `transition` identifies the status that the streak belongs to. Returns whether the record must stay on
-    /// disk, which an empty streak need not.
+    /// Keeps a streak that was read from the disk at boot, until this node starts to check the
+    /// target. `transition` identifies the status that the streak belongs to.
+    ///
+    /// Returns `false` if the streak is empty, so that its record on disk can be deleted.
     pub(crate) fn restore_streak(
         &mut self,
         cx: &Context<'_>,
@@ -88,18 +113,11 @@ impl Scheduler {
             return false;
         }
 
-        // On a standalone node the streak's age is irrelevant, because no other node has checked the target.
-        let age = match saved.at {
-            Some(saved_at) if !cx.is_alone => {
-                // A time in the future means that the clock was set back. That counts as age too.
-                Duration::from_millis(cx.wall().0.abs_diff(saved_at.0))
-            }
-            _ => Duration::ZERO,
-        };
+        let age_on_arrival = age_of_saved_streak(cx, saved.at);
         let kept = KeptStreak {
             streak,
             since: cx.now,
-            age_on_arrival: age,
+            age_on_arrival,
             is_restored: true,
         };
         self.streaks.kept.insert(Arc::clone(name), kept);
@@ -111,7 +129,6 @@ impl Scheduler {
     /// the target, the streak is merged into its counters. Otherwise it is kept in case this node
     /// takes the target over, and its copy on disk is updated.
     pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
-        // The target may not be defined here. A slot is *live* while it holds a target's row.
         let slot = cx.slot_of(&streak.target);
         if let Some(slot) = slot
             && cx.is_live(slot)
@@ -120,15 +137,8 @@ impl Scheduler {
             return self.merge_streak(cx, slot, &streak);
         }
 
-        // A streak is as old as its last result. If the sender has a check in flight, that result
-        // is one interval old. Record that, so that if the sender dies before its next result, this
-        // node sees at the takeover that the check was not reported, and can repeat it.
-        let has_check_in_flight = streak.is_checking;
-        let last_result_age = match slot {
-            Some(slot) if has_check_in_flight => interval_of(cx.row(slot)),
-            _ => Duration::ZERO,
-        };
-        self.keep_streak(streak.clone(), cx.now, last_result_age);
+        let age = age_of_received_streak(cx, slot, &streak);
+        self.keep_streak(streak.clone(), cx.now, age);
         self.save_or_delete_received_streak(cx, &streak);
     }
 
@@ -154,8 +164,8 @@ impl Scheduler {
         }
     }
 
-    /// Saves a received streak to disk if it is worth saving, and otherwise deletes the target's
-    /// saved streak. A streak that is worth saving but awaits a check's result changes nothing.
+    /// Updates the disk after another node has sent a streak: saves the streak if it is worth
+    /// saving, and otherwise deletes the target's saved streak.
     fn save_or_delete_received_streak(&mut self, cx: &Context<'_>, streak: &Streak) {
         let row = cx.slot_of(&streak.target).map(|slot| cx.row(slot));
         let Some(row) = row.filter(|row| self.is_received_streak_worth_saving(row, streak)) else {
@@ -163,8 +173,7 @@ impl Scheduler {
             return;
         };
 
-        // While the sender's check is running, the streak lacks the result of that check, and the record on
-        // disk has no way to say so. Wait for the streak that follows the check.
+        // The sender is in the middle of a check, so wait for the streak that includes the result.
         if streak.is_checking {
             return;
         }
@@ -175,20 +184,15 @@ impl Scheduler {
     /// Whether a received streak belongs on disk, because losing it in a restart would noticeably
     /// delay an alert.
     fn is_received_streak_worth_saving(&self, row: &Row, streak: &Streak) -> bool {
-        // A streak is missing from `kept` if it is empty or there was no room. Such a streak must
-        // not be saved, because `expire_streaks` looks only at `kept` and would never delete it.
-        if !self.streaks.kept.contains_key(row.name()) {
+        // Only streaks in `kept` expire, so any other streak would stay on disk for ever.
+        let will_expire = self.streaks.kept.contains_key(row.name());
+        if !will_expire {
             return false;
         }
-        // The streak belongs to another status.
-        if streak.transition != row.transition() {
-            return false;
-        }
-        // The outage has begun already, so its alert does not depend on the streak.
-        if row.is_outage() {
-            return false;
-        }
-        takes_long_to_recount(interval_of(row), streak.failures)
+
+        let is_about_current_status = streak.transition == row.transition();
+        let can_lead_to_alert = is_about_current_status && !row.is_outage();
+        can_lead_to_alert && takes_long_to_recount(interval_of(row), streak.failures)
     }
 
     #[cfg(test)]
@@ -229,7 +233,8 @@ impl Scheduler {
             return;
         }
 
-        // Inherited counters stop at `fall - 1`, so another node may have reported more failures.
+        // `fall` failures call for a verdict. Inherited counters are capped just below that, so
+        // also consider the number that the previous owner reported.
         let failures = reported_failures.max(active.counters.failures);
         let is_verdict_pending = failures >= active.rule.fall && !row.is_outage();
         let is_schedule_too_slow = active.interval > DELAY_MAX;
@@ -276,9 +281,10 @@ impl Scheduler {
         }
     }
 
-    /// Keeps a streak for a later takeover, in place of the target's previous one. The streak was
-    /// `age_on_arrival` old at `since`. An empty streak only removes the previous one. Once
-    /// [`KEPT_MAX`] streaks are kept, those of further targets are dropped.
+    /// Keeps a target's latest streak in memory for a later takeover, for up to [`KEPT_MAX`]
+    /// targets. An empty streak only removes the target's previous streak.
+    ///
+    /// `since` is when this node got the streak, and `age_on_arrival` is how old it was then.
     fn keep_streak(&mut self, streak: Streak, since: Time, age_on_arrival: Duration) {
         let kept = &mut self.streaks.kept;
         if streak.is_at_rest() {
