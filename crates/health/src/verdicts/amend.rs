@@ -119,16 +119,14 @@ impl Verdicts {
     }
 
     /// Shows a job as `unknown` until its first run after the maintenance window that closed at
-    /// `end`, so that a failure during the window causes no alert after it. Forgets the failures so
-    /// far, and writes a status with an explanation and with `end` as `resumed`.
+    /// `end`. Forgets the job's failures, so that those during the window cause no alert later.
     pub(crate) fn excuse_job(&mut self, cx: &mut Context<'_>, slot: Slot, end: Wall) {
         // Failures that were counted, or are being voted on, must not make the job `down` later.
         self.drop_vote_round(slot);
         cx.active[slot.index()].counters = Counters::new(State::Unknown);
         self.effects.push_back(Effect::CountersReset(slot));
 
-        // A job that is `unknown` already needs only the new detail. The exception is an
-        // unconfirmed outage: its state is `unknown` too, but only a transition ends it.
+        // An unconfirmed outage has the state `unknown` too, but still needs a transition to end.
         let mut status = self.newest_status(cx, slot);
         let needs_transition = status.state != State::Unknown || status.is_outage();
         if needs_transition {
@@ -189,14 +187,12 @@ impl Verdicts {
             return;
         };
 
-        // The vote is about the status that its round has decided, and says nothing about a newer
-        // one.
+        // The vote says nothing about a status that is newer than the one its round decided.
         if recency_of(&entry.status) != decided_status {
             return;
         }
 
-        // In a two-node cluster, the owner declares `down` alone if its peer has fallen silent.
-        // The peer's opinion could overturn that, so it is asked for in a new round instead.
+        // A `down` that one node declared alone is reviewed in a new vote round instead.
         let was_declared_alone = entry.sole_voter().is_some();
         if was_declared_alone {
             return;

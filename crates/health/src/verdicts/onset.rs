@@ -27,9 +27,9 @@ use crate::context::Context;
 use crate::timing::RECHECK;
 
 impl Verdicts {
-    /// Updates a target's onset from the result of a regular check: a failure begins or continues it, and a
-    /// pass discards it. Call this before the result is counted. `previous_due` returns when the scheduled
-    /// check before this one was due.
+    /// Updates a target's *onset*, the record of when and where it began to fail, from the result
+    /// of a regular check. Call this before the result is counted. `previous_due` returns when the
+    /// scheduled check before this one was due.
     pub(crate) fn update_onset(
         &mut self,
         cx: &mut Context<'_>,
@@ -47,8 +47,7 @@ impl Verdicts {
             }
         };
 
-        // The status already has the onset of an ongoing outage, unless the target now fails in
-        // another way, such as a refusal after timeouts. A job has no onset.
+        // An ongoing outage has its onset already, and a job, which is not probed, has none.
         let row = cx.row(slot);
         let counters = cx.active[slot.index()].counters;
         let is_same_outage = counters.state == State::Down && !reason.is_other_kind(row.reason());
@@ -57,7 +56,7 @@ impl Verdicts {
             return;
         }
 
-        // A failure continues the onset of an open streak, and otherwise begins a new one.
+        // Keep the onset of the earlier failures in this streak, or else estimate a new one.
         let extra_pass_at = self.extra_passes.remove(&slot);
         let mut onset = match cx.active.onsets.get(&slot) {
             Some(onset) if counters.failures > 0 => *onset,
@@ -90,8 +89,8 @@ impl Verdicts {
         }
     }
 
-    /// Removes the onset that was recorded during a target's streak, and returns the onset to store in its
-    /// new `status`. Only an outage has one.
+    /// Returns the *onset*, the record of when and where a target began to fail, to store in the
+    /// target's new `status`. Only an outage has one. Always clears the onset held in memory.
     pub(super) fn take_onset(
         &self,
         cx: &mut Context<'_>,

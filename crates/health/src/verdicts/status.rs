@@ -104,7 +104,8 @@ impl Verdicts {
     }
 
     /// Writes a target's transition to the state `to`, with the `votes` that have decided it. Also
-    /// resets the target's streak, and ends its gap if `to` is `down`.
+    /// resets the target's counters. `down` ends any *gap*, a time in which no node could check the
+    /// target.
     ///
     /// Does nothing unless this node may write the status. If the same transition is already on its
     /// way to the disk, waits for that one instead of writing a second.
@@ -125,8 +126,8 @@ impl Verdicts {
         cx.active[slot.index()].counters = Counters::new(to);
         self.effects.push_back(Effect::CountersReset(slot));
 
-        // A failed check does not end a gap, or the alert about the gap would be resolved before
-        // the one about the outage is raised. Now the outage takes the place of the gap.
+        // The outage takes the place of any gap. Ending the gap only now, and not at the first
+        // failure, keeps the gap's alert open until there is an outage to alert about.
         if to == State::Down {
             self.end_gap(cx, slot);
         }
@@ -167,7 +168,7 @@ impl Verdicts {
         let follows_outage = || has_predecessor && self.newest_status(cx, slot).is_outage();
         if status.is_outage() || follows_outage() {
             self.put_entry_in_store(cx, slot, &entry);
-            // The journal merges this with any outage that another node has stored concurrently.
+            // Tell the journal that an outage has begun, changed or ended.
             self.effects
                 .push_back(Effect::Outage(slot, Box::new(entry)));
         } else {
@@ -191,15 +192,14 @@ impl Verdicts {
     }
 
     /// Reduces the concurrent statuses of a target to one, as after a partition. Every node picks
-    /// the same winner among them. This writes the winner again, which replaces the others and
-    /// counts as no new transition. It also logs that, and ends the outages of the losers in the
-    /// journal if the winner is no outage.
+    /// the same winner. Writing the winner again replaces the losers without a new transition.
     pub(crate) fn merge_concurrent_statuses(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let name = cx.row(slot).shared_name();
         let (Some(winner), concurrent_writes) = cx.cluster.held_status(&name) else {
             return;
         };
-        // A write of this node that is on its way to the disk will replace them anyway.
+
+        // If this node is already writing a status, that write will replace the concurrent ones.
         let needs_collapse = concurrent_writes > 1 && !self.is_writing(slot);
         if !needs_collapse || Defect::NoCollapse.is_in(cx.defect) {
             return;
@@ -211,8 +211,8 @@ impl Verdicts {
         }
 
         self.unstored.insert(slot, winner.status.clone());
-        // `is_chosen` tells readers that the node that the entry names as its writer may not have
-        // observed this status.
+
+        // Mark the entry as chosen, so that readers do not take it for a new observation.
         let chosen = StatusEntry {
             is_chosen: true,
             ..winner

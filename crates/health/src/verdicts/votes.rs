@@ -88,8 +88,8 @@ struct Panel {
 
 impl Panel {
     /// Chooses the voters for a round: the first live peers in the order in which they would own
-    /// the target. `previous` is the overdue round that the new one replaces. The voters that have
-    /// sent nothing since it began are chosen last, as are suspected members.
+    /// the target, with unresponsive peers last. `electorate` is the zones that may vote, and
+    /// `previous` is the overdue round that the new one replaces.
     fn choose(
         cluster: &Cluster,
         definition: &Definition,
@@ -98,8 +98,8 @@ impl Panel {
     ) -> Self {
         let members = cluster.members();
 
-        // The target's setting `confirm` is the number of voters, as far as the cluster has other members.
-        // Dead members count here, so losing voters does not lower the number of votes needed.
+        // Ask for `confirm` voters, or for all peers if there are fewer. Dead peers count too, so
+        // that losing voters does not lower the number of votes needed.
         let quorum = members.quorum_in(electorate);
         let (member_count, peer_count) = (quorum.members(), quorum.others());
         let voters_wanted = usize::from(definition.confirm).min(peer_count);
@@ -127,6 +127,18 @@ impl Panel {
             voters,
             voters_wanted,
             is_minority: live_members.len() * 2 <= member_count,
+        }
+    }
+
+    /// How long a round waits for this panel's votes on a failure with the given `reason`.
+    ///
+    /// A job may send its heartbeat to any node. A round about a missed heartbeat therefore waits
+    /// until each voter has had time to answer or to be found missing.
+    fn time_to_vote(&self, definition: &Definition, reason: Reason) -> Duration {
+        if reason.is_missed() && !self.voters.is_empty() {
+            HEARTBEAT_VOTE
+        } else {
+            vote_timeout(definition.timeout)
         }
     }
 }
@@ -168,8 +180,7 @@ impl Verdicts {
             return;
         }
 
-        // If the target is restricted to zones, only their nodes vote. Voters that have been silent
-        // since the `previous` round began are chosen last.
+        // If the target is restricted to zones, only the nodes in those zones vote.
         let definition = cx.row(slot).definition();
         let zones = cx.zones_of(slot).cloned();
         let electorate = if Defect::OtherZonesVote.is_in(cx.defect) {
@@ -179,15 +190,7 @@ impl Verdicts {
         };
         let panel = Panel::choose(cx.cluster, &definition, electorate, previous);
 
-        // A job may send its heartbeat to any node, so a voter that has not answered yet may be the
-        // one that has received it. Wait until that voter has answered or been found missing.
-        // Otherwise the user would be alerted about a job that has run.
-        let is_missed_heartbeat = why.reason.is_missed();
-        let wait = if is_missed_heartbeat && !panel.voters.is_empty() {
-            HEARTBEAT_VOTE
-        } else {
-            vote_timeout(definition.timeout)
-        };
+        let wait = panel.time_to_vote(&definition, why.reason);
         let vote_round = VoteRound {
             // `VoteRounds::open` assigns the id.
             id: 0,
@@ -213,8 +216,8 @@ impl Verdicts {
         }
     }
 
-    /// Sends the requests of the round that has just been opened for a target, and logs the round
-    /// with `all_voters`, including any that need no request.
+    /// Requests the missing votes of the round that has just been opened for a target, and logs the
+    /// round with `all_voters`.
     fn send_requests(&mut self, cx: &mut Context<'_>, slot: Slot, all_voters: &[NodeId]) {
         let vote_round = self
             .vote_rounds
@@ -308,20 +311,18 @@ impl Verdicts {
             return;
         }
 
-        // Voters report how many members they know, in case this node has lost its disk and knows
-        // too few.
         let has_quorum = |zones: Option<&Zones>, failing_since, reported_member_count| {
             let quorum = cluster.members().quorum_in(zones);
             quorum.is_met(failing_since, reported_member_count)
         };
         let decided = self.vote_rounds.decide(now, has_quorum);
 
-        // This follows `decide`, so that the rounds that have just been decided send no reminder.
+        // Only the rounds that are still undecided get a reminder.
         self.send_due_reminders(cx);
 
         for (vote_round, decision) in decided {
-            // An unconfirmed round asks for its missing votes again at the target's next failure.
-            // If that is far off, ask now.
+            // Missing votes are normally requested again at the target's next failed check. If that
+            // check is far off, request them now.
             let is_next_check_far_off = cx.active[vote_round.slot.index()].interval > RETRY_AFTER;
             if decision == Decision::Unconfirmed && is_next_check_far_off {
                 self.repeat_request(cx, &vote_round);
@@ -352,8 +353,7 @@ impl Verdicts {
     /// Decides `down` without a vote for each open round whose only possible voter is gone. The survivor of a
     /// two-node cluster has no majority, and would otherwise never write `down`.
     pub(crate) fn decide_alone(&mut self, cx: &mut Context<'_>) {
-        // If this process was stalled, it could not receive anything, so only the silence since the
-        // end of that stall counts.
+        // A stalled process receives nothing, so only a peer's silence after the last stall counts.
         let stall_ended_at = cx.continuity.stalled();
         let has_lost_only_peer = |round: &&VoteRound| {
             let lost_peer = cx
@@ -377,9 +377,6 @@ impl Verdicts {
 
     /// Acts on the decision of a vote round: logs it, and writes the status that it calls for
     /// together with the votes. Votes that arrive later are added to that status.
-    ///
-    /// An unconfirmed round is only closed, and its decision ignored, in two cases: the target is
-    /// already down, or this node distrusts its own timeouts and yields the target.
     fn act_on_decision(
         &mut self,
         cx: &mut Context<'_>,
@@ -388,15 +385,13 @@ impl Verdicts {
     ) {
         let slot = vote_round.slot;
 
-        // Another owner may have confirmed the outage during this round. `unknown` must not replace
-        // its `down`, and this node can drop all that it has gathered for a `down` of its own.
+        // Another owner may have confirmed the outage meanwhile. Do not replace that `down` with
+        // `unknown`.
         if decision == Decision::Unconfirmed && self.has_confirmed_down(cx, slot) {
             self.drop_vote_round(slot);
             return;
         }
 
-        // The decision may change if the round reviews a `down` that one node has declared alone,
-        // or if passes refute the failure without a majority.
         let decision = self.apply_exceptions_to_majority(cx, vote_round, decision);
 
         // A timeout may be the fault of this node's own network, which the votes can reveal.
@@ -404,8 +399,7 @@ impl Verdicts {
             self.record_outvoted_timeout(cx, slot);
         }
         if decision == Decision::Unconfirmed && self.distrusts_own_timeout(vote_round) {
-            // `unknown` would be a false alert, so let the next node check the target. Nothing is
-            // decided, so the count of rounds in which this node was outvoted stays.
+            // `unknown` would be a false alert, so let the next node check the target instead.
             self.vote_rounds.close(slot);
             self.yield_target(cx, slot, YieldReason::Outvoted);
             return;
@@ -461,9 +455,8 @@ impl Verdicts {
         }
     }
 
-    /// Handles a round that has reached its deadline without a majority, or in which the peer has
-    /// contradicted a `down` that one node declared alone. Writes `unknown` with the reason
-    /// `unconfirmed`, unless the target has that status already, and logs if a quorum was missing.
+    /// Marks a target as `unknown` with the reason `unconfirmed`, because the voters have not
+    /// confirmed its failure. Also logs if a quorum was missing.
     fn declare_unconfirmed(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, votes: Votes) {
         let slot = vote_round.slot;
         self.log_missing_quorum(cx, vote_round);
@@ -476,8 +469,7 @@ impl Verdicts {
             self.declare_with(cx, slot, State::Unknown, why, Some(votes));
         }
 
-        // The round stays open for late votes. Leave `failures` at the `fall` threshold, so that the next
-        // failed check requests votes again.
+        // Set `failures` to the threshold, so that the next failed check requests votes again.
         let active = &mut cx.active[slot.index()];
         active.counters.failures = active.rule.fall;
 
@@ -519,8 +511,8 @@ impl Verdicts {
         self.vote_rounds.close(slot);
         self.outvoted.remove(&slot);
 
-        // In a cluster of two, one node may have declared the target down without the other's vote.
-        // That outage continues, unless the newest status, which may not be on disk yet, ends it.
+        // If one node has already declared the target down alone, the outage continues, and only
+        // its votes change.
         let newest = self.newest_status(cx, slot);
         let is_already_down = self.is_down_on_one_vote(cx, slot) && newest.state == State::Down;
         if is_already_down {
@@ -568,8 +560,8 @@ impl Verdicts {
         self.effects.push_back(Effect::RareEvent(log_event));
     }
 
-    /// The votes to store with a status, and whether they contest it. This node's own failure comes
-    /// first. A vote without a result stands for a voter that has not responded.
+    /// The votes to store with a status: this node's own failure, followed by each voter's result.
+    /// A voter that has not responded is listed without a result.
     fn votes_of(&self, cx: &Context<'_>, vote_round: &VoteRound, decision: Decision) -> Votes {
         let failed = CheckResult::Failed(vote_round.reason);
         let mine = Vote::of(Arc::clone(&cx.members().name), Some(failed));
@@ -591,15 +583,16 @@ impl Verdicts {
         Votes { votes, contested }
     }
 
-    /// Handles a round in which the voters saw the target pass. The target keeps its state, and its status is
-    /// marked as `contested`. If this node keeps losing, it yields the target to the next node.
+    /// Handles a round in which the voters saw the target pass. The target keeps its state, and its
+    /// status is marked as `contested`. If this node keeps being outvoted, it yields the target, so
+    /// that the next node checks it.
     fn handle_outvoted(&mut self, cx: &mut Context<'_>, slot: Slot, votes: Votes) {
         let active = &mut cx.active[slot.index()];
         // Reset the streak, so that the target must fail `fall` more times before the next vote round.
         active.counters = Counters::new(active.counters.state);
         self.effects.push_back(Effect::CountersReset(slot));
 
-        // The voters can check the target, so this node's earlier inconclusive checks are no gap.
+        // The voters have reached the target, so stop counting it as one that no node can check.
         let had_inconclusive_checks = self.yields.forget_inconclusive(slot);
         if had_inconclusive_checks {
             self.effects.push_back(Effect::GapChanged(slot));
@@ -607,8 +600,7 @@ impl Verdicts {
 
         let times = self.outvoted.entry(slot).or_default();
         *times = times.saturating_add(1);
-        // An unconfirmed target is yielded at once. It has an open alert that only a pass can end,
-        // and the target passes on the voters but not here.
+        // Yield an unconfirmed target at once, so that a node on which it passes can end its alert.
         let must_yield = *times >= OUTVOTED_MAX || self.is_unconfirmed(cx, slot);
 
         // Rewrite the status with the new votes. This is not a transition, so it causes no event.

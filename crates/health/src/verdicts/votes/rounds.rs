@@ -199,8 +199,7 @@ impl VoteRounds {
     /// Records a vote in its round, and marks the round for evaluation. Only the first vote of each of the
     /// round's voters counts.
     pub(crate) fn record(&mut self, now: Time, from: NodeId, reply: VoteReply) {
-        // Keep every vote, even if its round has ended. `amend.rs` adds such late votes to the
-        // stored status, so that users see what each voter has found.
+        // Keep the vote even if its round has ended, so that it can be added to the stored status.
         self.received.push((from, reply.clone()));
 
         let Some(vote_round) = self.by_id.get_mut(&reply.vote_round) else {
@@ -213,15 +212,7 @@ impl VoteRounds {
             *vote = Some((reply.result, now));
         }
 
-        // Each vote carries the voter's count of the members, and the quorum uses the highest. A
-        // voter that abstains may not know the target, and then counts the whole cluster instead of
-        // the target's zones. Such a count could put the quorum out of reach, so it is ignored.
-        let abstains = matches!(reply.result, CheckResult::Inconclusive(_));
-        let may_have_miscounted = abstains && vote_round.zones.is_some();
-        if !may_have_miscounted {
-            vote_round.reported_members =
-                vote_round.reported_members.max(usize::from(reply.members));
-        }
+        vote_round.raise_reported_members(&reply);
 
         self.changed.insert(reply.vote_round);
     }
@@ -287,10 +278,8 @@ impl VoteRounds {
         }
     }
 
-    /// Returns the ids of the rounds whose decision may have changed, and clears `changed`. They
-    /// are the rounds that are new or have a new vote, those whose timer is due, and those that
-    /// have gained their quorum. `is_quorate(zones, since, reported_member_count)` says whether a
-    /// majority in `zones` has sent a packet after `since`.
+    /// Returns the ids of the rounds whose decision may have changed, and clears `changed`. Those
+    /// rounds are new, have a new vote, have a timer that is due, or may have gained a quorum.
     fn take_candidates(
         &mut self,
         now: Time,
@@ -301,20 +290,27 @@ impl VoteRounds {
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
         candidates.extend(expired.map(|(_, id)| *id));
 
-        // A quorum needs packets sent after a round's first failure, and the rounds are sorted by
-        // that time. Once one round lacks a quorum, all later rounds do too, so stop there.
-        //
-        // Each vote also says how many members the voter knows, and a higher count raises the
-        // quorum of that round. `NO_REPORTED_MEMBERS` gives all rounds the same, lowest quorum, so
-        // that stopping early is valid. This may select too many rounds but never too few, and
-        // `VoteRound::decision` checks each against its real quorum.
+        self.add_rounds_that_may_have_quorum(&mut candidates, is_quorate);
+        candidates
+    }
+
+    /// Adds to `candidates` the waiting rounds that may now have their *quorum*: a packet from a
+    /// majority of the members since the round's first failure.
+    ///
+    /// This ignores the member counts that voters have reported, which can only raise the quorum.
+    /// It may thus add too many rounds, but never too few.
+    fn add_rounds_that_may_have_quorum(
+        &self,
+        candidates: &mut BTreeSet<u64>,
+        is_quorate: &impl Fn(Option<&Zones>, Time, usize) -> bool,
+    ) {
         for (zones, rounds) in &self.awaiting_quorum {
+            // The rounds are sorted by first failure. Once one lacks a quorum, all later ones do.
             let quorate = rounds.iter().take_while(|(failing_since, _)| {
                 is_quorate(zones.as_ref(), *failing_since, NO_REPORTED_MEMBERS)
             });
             candidates.extend(quorate.map(|(_, id)| *id));
         }
-        candidates
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &VoteRound> {
@@ -337,7 +333,7 @@ impl VoteRounds {
                 .by_id
                 .get_mut(&id)
                 .expect("a round with a timer is open");
-            // In any later stage, the timer is the round's deadline.
+            // A round's first timer is its reminder, and its second is its deadline.
             let is_reminder = vote_round.stage == Stage::Requested;
             if !is_reminder {
                 continue;
@@ -386,11 +382,23 @@ impl VoteRound {
         }
     }
 
+    /// Raises the member count from which the quorum is computed to the count in a voter's `reply`.
+    ///
+    /// In a round that is restricted to zones, an abstaining voter's count is ignored. That voter
+    /// may not know the zones and count the whole cluster, which could put the quorum out of reach.
+    fn raise_reported_members(&mut self, reply: &VoteReply) {
+        let abstains = matches!(reply.result, CheckResult::Inconclusive(_));
+        if abstains && self.zones.is_some() {
+            return;
+        }
+        self.reported_members = self.reported_members.max(usize::from(reply.members));
+    }
+
     /// Takes over the id, the reported member count and the valid votes of the overdue round `old`.
     ///
-    /// A vote is no longer valid if it arrived before the current streak began. Nor is a pass if
-    /// the target now fails in another way: a pass that contradicted a timeout says nothing about
-    /// the error page that the target has returned since.
+    /// A vote is valid only if it arrived during the current streak of failures. A pass is also
+    /// dropped if the target now fails in another way. For example, a pass that contradicted a
+    /// timeout says nothing about a later error page.
     fn inherit_from(&mut self, old: &Self) {
         // Keep the id, so that votes still in transit match.
         self.id = old.id;

@@ -154,6 +154,17 @@ impl ConfirmationProbes {
     }
 }
 
+/// The slot of the target that a vote request is about, if this node can vote on that target.
+///
+/// The target must be known here, not paused, and allowed in this node's zone. Both nodes must also
+/// have the same definition, or the vote would be about a different probe.
+fn slot_to_probe(cx: &Context<'_>, request: &VoteRequest) -> Option<Slot> {
+    cx.slot_of(&request.target).filter(|slot| {
+        cx.may_probe(*slot)
+            && definition_checksum(&cx.targets.common_definition(*slot)) == request.sum
+    })
+}
+
 impl Verdicts {
     /// Queues a peer's request for a vote, unless it repeats a request whose probe is already running.
     pub(crate) fn vote_requested(
@@ -177,9 +188,9 @@ impl Verdicts {
         }
     }
 
-    /// Starts the probes for as many queued vote requests as the rate limit allows. `own_rate` is
-    /// this node's scheduled checks per second, and `spare` is how many more probes may run
-    /// concurrently.
+    /// Starts the probes for as many queued vote requests as the rate limit allows. The limit
+    /// depends on `own_rate`, this node's scheduled checks per second, and on `spare`, the number
+    /// of further probes that may run at once.
     pub(crate) fn make_confirmation_probes(
         &mut self,
         cx: &mut Context<'_>,
@@ -223,13 +234,7 @@ impl Verdicts {
             vote_round: request.vote_round,
         };
 
-        // The target must be known here, not paused, and allowed in this node's zone. Both nodes
-        // must also define it alike, or the vote would be about another probe.
-        let probeable_slot = cx.slot_of(&request.target).filter(|slot| {
-            cx.may_probe(*slot)
-                && definition_checksum(&cx.targets.common_definition(*slot)) == request.sum
-        });
-        if let Some(slot) = probeable_slot {
+        if let Some(slot) = slot_to_probe(cx, request) {
             self.start_extra_probe(cx, requester, slot);
         } else {
             let abstention = CheckResult::Inconclusive(InconclusiveReason::Unable);
@@ -254,8 +259,7 @@ impl Verdicts {
                 .push_back(Effect::Define(slot, row.definition(), row.source));
         }
 
-        // The ticket matches the result to this probe. Its `VOTE` bit sets it apart from those of regular
-        // checks.
+        // The result will carry this ticket. The `VOTE` bit marks the probe as no regular check.
         let probes = &mut self.confirmation_probes;
         probes.last_ticket = probes.last_ticket.wrapping_add(1);
         let ticket = Ticket(Ticket::VOTE | probes.last_ticket);
@@ -273,10 +277,6 @@ impl Verdicts {
 
     /// Sends a vote. `probed_slot` is `None` if this node abstains without having probed the
     /// target.
-    ///
-    /// The vote includes how many members this node counts in the target's zones, or in the whole
-    /// cluster if it has not probed. A requester that has lost its disk would otherwise mistake the
-    /// few peers that it knows for a majority.
     fn send_vote(
         &mut self,
         cx: &mut Context<'_>,
@@ -284,8 +284,11 @@ impl Verdicts {
         probed_slot: Option<Slot>,
         result: CheckResult,
     ) {
+        // Report how many members there are. A requester that has lost its disk knows too few, and
+        // would otherwise mistake a few peers for a majority.
         let zones = probed_slot.and_then(|slot| cx.zones_of(slot));
         let members = cx.members().quorum_in(zones).members();
+
         let reply = Section::VoteReply(VoteReply {
             vote_round: to.vote_round,
             result,
@@ -317,9 +320,10 @@ impl Verdicts {
         }
     }
 
-    /// Handles the result of an extra probe: records what it shows about this node's network, and
-    /// sends it as a vote if a peer has requested it. Returns `false`, and does nothing, if
-    /// `probed` is the result of any other probe.
+    /// Handles the result of an *extra probe*, one outside the schedule. Records what the result
+    /// shows about this node's network, and sends a vote if a peer has requested the probe.
+    ///
+    /// Returns `false`, and does nothing, if `probed` is not from an extra probe.
     pub(crate) fn handle_extra_probe_result(
         &mut self,
         cx: &mut Context<'_>,
