@@ -272,7 +272,7 @@ impl Scheduler {
                 return Some(self.start(now, active, verdicts, slot, due.unwrap_or(now)));
             }
 
-            // The entry is obsolete. Drop only so many in one turn, so that other work is not delayed.
+            // Drop the obsolete entry. Limit the drops per turn, so that other work is not delayed.
             let may_drop_more = self.drop_budget.take();
             if !may_drop_more {
                 break;

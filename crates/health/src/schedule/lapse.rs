@@ -133,7 +133,7 @@ impl Lapse {
 
         let is_former_running = members.living(former).is_some() && !suspects.contains(former);
         if is_former_running {
-            // A running owner keeps checking, so checks were missed only around this node's restart.
+            // A running owner keeps checking, so only this node's restart can have cost checks.
             return Self {
                 from: went_down,
                 until: after(process_start, START_MARGIN),
