@@ -86,11 +86,10 @@ fn pause_between_reviews(cx: &Context<'_>, has_same_owners: bool) -> Duration {
 }
 
 impl Verdicts {
-    /// Records which `owners` are late in reporting their checks, and has the alerts review which
-    /// targets nobody checks. The review repeats while an owner stays late, because its targets
-    /// become stale without any event.
+    /// Records which `owners` are late in reporting their checks, and periodically requests a
+    /// *review*, in which the alerts look for the targets that nobody checks.
     ///
-    /// `is_reviewing` is whether the alerts are still busy with a review, whoever has requested it.
+    /// `is_reviewing` is whether any review is still running.
     pub(crate) fn set_late_owners(
         &mut self,
         cx: &Context<'_>,
@@ -102,17 +101,16 @@ impl Verdicts {
             self.overdue_since.entry(Arc::clone(name)).or_insert(cx.now);
         }
 
-        // The pause between two reviews begins only when the first has finished.
         self.late_review
             .postpone_pause_while_running(cx.now, is_reviewing);
 
-        // An owner that is only briefly overdue may be restarting, and causes no gap.
-        let overdue_now = self.long_overdue_owners(cx);
-        let overdue_at_last_review = &self.late_review.long_overdue;
-        let gaps_may_begin = !overdue_now.is_empty();
-        let gaps_may_end = !overdue_at_last_review.is_empty();
-        if gaps_may_begin || gaps_may_end {
-            self.request_review_if_due(cx, overdue_now);
+        // Review while an owner is long overdue, because more of its targets become stale over
+        // time. Review once more afterwards, to find the targets that are checked again.
+        let long_overdue = self.long_overdue_owners(cx);
+        let is_any_overdue = !long_overdue.is_empty();
+        let last_review_had_overdue = !self.late_review.long_overdue.is_empty();
+        if is_any_overdue || last_review_had_overdue {
+            self.request_review_if_due(cx, long_overdue);
         }
     }
 
@@ -158,22 +156,13 @@ impl Verdicts {
         view.is_stale(row, last_check_age) && view.is_stale_remotely(row, cx.now, || cx.wall())
     }
 
-    /// Updates whether this node is cut off from its peers, and requests a review if that has
-    /// changed. Call it once a second.
+    /// Updates whether this node is cut off from its peers. If that has changed, has the alerts
+    /// look again for the targets that nobody checks. Call it once a second.
     ///
-    /// Waiting for the failure detector would take too long: on an isolated node, the detector
-    /// needs about ten seconds to declare each member dead.
+    /// This is quicker than the failure detector, which on an isolated node needs about ten seconds
+    /// to declare each member dead.
     pub(super) fn update_contact(&mut self, cx: &Context<'_>) {
-        // The node is cut off if no peer has sent a packet for `PEER_TIMEOUT`. It receives nothing
-        // while it sleeps, so the silence normally counts from when it woke. But if it was cut off
-        // already, only a packet ends that, and waking up does not.
-        let last_packet = cx.members().last_packet;
-        let silent_since = if self.is_cut_off {
-            last_packet
-        } else {
-            last_packet.max(cx.continuity.woke())
-        };
-        let are_peers_silent = cx.has_live_peer() && cx.now.since(silent_since) > PEER_TIMEOUT;
+        let are_peers_silent = cx.has_live_peer() && self.peers_silent_for(cx) > PEER_TIMEOUT;
 
         // A lossy link delivers some packets but no results, so the node is also cut off if its uplink is
         // down and it suspects a peer.
@@ -189,12 +178,25 @@ impl Verdicts {
         }
     }
 
-    /// Remembers for how long a target that is still `up` has been failing at its owner. A `streak`
-    /// is the owner's count of the failures in a row.
+    /// Returns how long no peer has sent a packet to this node.
+    fn peers_silent_for(&self, cx: &Context<'_>) -> Duration {
+        let since_last_packet = cx.now.since(cx.members().last_packet);
+
+        // A node that is already cut off must not seem connected just because it has woken up.
+        if self.is_cut_off {
+            return since_last_packet;
+        }
+
+        // A sleeping machine receives nothing, so count only the time since it woke.
+        let awake_for = cx.now.since(cx.continuity.woke());
+        since_last_packet.min(awake_for)
+    }
+
+    /// Handles a peer's report of a target's failures in a row (a `streak`). Remembers how long the
+    /// target has been failing, if it is still `up`.
     ///
-    /// For example, a shop fails from 10:00, and its owner dies before reaching a verdict. While
-    /// the last streak is recent, the shop counts as unchecked since 10:00, so the alert is sent
-    /// sooner.
+    /// For example, a shop fails from 10:00, and the peer dies before it can declare the shop down.
+    /// The shop then counts as unchecked since 10:00, so the alert about that is sent sooner.
     pub(crate) fn streak_received(&mut self, cx: &Context<'_>, streak: &Streak) {
         let Some(slot) = cx.slot_of(&streak.target) else {
             return;
@@ -205,34 +207,39 @@ impl Verdicts {
         let is_up_but_failing = row.state() == State::Up && streak.failures > 0;
         if is_about_current_status && is_up_but_failing {
             let (interval, _timeout) = row.interval_and_timeout();
-            let failing_for = interval * u32::from(streak.failures - 1);
+            let intervals_since_first_failure = u32::from(streak.failures - 1);
+            let failing_for = interval * intervals_since_first_failure;
             self.failing_elsewhere.insert(slot, (cx.now, failing_for));
         } else {
             self.failing_elsewhere.remove(&slot);
         }
     }
 
-    /// The cause of a target's gap, or `None` if it has no gap. This is
-    /// [`Self::original_gap_cause`], brought up to date with what this node has learned since.
+    /// Returns why no node can check a target (the cause of its *gap*), for the alert about that.
+    /// Returns `None` if the target has no gap.
     pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
-        let mut cause = self.original_gap_cause(cx, slot)?;
+        let mut cause = self.detect_gap(cx, slot)?;
+        self.blame_uplink_if_offline(slot, &mut cause);
 
-        // The cause's detail may blame a single path, such as a private network that does not
-        // respond. If the whole uplink has since proved to be lost, blame that instead.
-        let names_what_is_silent = cause.is_lost_path() && cause.detail.is_some();
-        if names_what_is_silent && self.uplink.is_offline() {
+        // Failed checks that never led to a `down` also count as time without a result.
+        if let Some(failing_for) = self.failing_for_according_to_owner(cx, slot)
+            && failing_for > cause.without_result_for
+        {
+            cause.without_result_for = failing_for;
+        }
+        Some(cause)
+    }
+
+    /// Corrects a `cause` that blames one network path, if this node has turned out to be offline.
+    /// For example, "no response from 10.0.0.0/24" misleads once the whole uplink is lost.
+    fn blame_uplink_if_offline(&self, slot: Slot, cause: &mut Cause) {
+        let blames_one_path = cause.is_lost_path() && cause.detail.is_some();
+        if blames_one_path && self.uplink.is_offline() {
             let no_particular_path = None;
             let loss = self.uplink.describe_loss(slot, no_particular_path);
             cause.reason = loss.reason.into();
             cause.detail = loss.detail;
         }
-
-        // The owner may have seen failures before its results stopped. They led to no verdict, so
-        // date the gap from the first of them.
-        if let Some(failing_for) = self.failing_for_according_to_owner(cx, slot) {
-            cause.without_result_for = cause.without_result_for.max(failing_for);
-        }
-        Some(cause)
     }
 
     /// Returns how long a target has been failing, according to the peer that owns the target.
@@ -250,19 +257,21 @@ impl Verdicts {
         (is_current && !cx.owns(slot)).then(|| lasted + report_age)
     }
 
-    /// Why no node gets results for a target, judging by its zones, its inconclusive checks and
-    /// yields, and its owner's watermarks. `None` if it has results, or is paused and needs none.
-    ///
-    /// [`Self::gap_cause`] adds a later loss of the uplink, and failures that the owner reported.
-    fn original_gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
-        let row = cx.row(slot);
-        if row.is_paused() || Defect::LostZoneIsSilent.is_in(cx.defect) {
+    /// Returns why no node gets results for a target. Returns `None` if the target has results, or
+    /// is paused and needs none.
+    fn detect_gap(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
+        if Defect::LostZoneIsSilent.is_in(cx.defect) {
             return None;
         }
 
-        // A target is masked while its zones have no live node. If this node has lost its uplink,
-        // those nodes may only seem dead from here, so blame the uplink and not the zones.
-        if cx.is_masked(slot) {
+        let row = cx.row(slot);
+        if row.is_paused() {
+            return None;
+        }
+
+        let lacks_live_node = cx.is_masked(slot);
+        if lacks_live_node {
+            // The nodes in the target's zones may only seem dead because this node is disconnected.
             if self.uplink.is_disconnected() {
                 return Some(Cause::lost_uplink());
             }
@@ -277,8 +286,7 @@ impl Verdicts {
 
         let cause = self.gap_cause_at_current_owner(cx, slot);
 
-        // If one owner after another has yielded the target (a *relay*), their time without a
-        // result counts too. That can make a gap before the current owner has even tried.
+        // Include the time for which earlier owners got no result either.
         self.yields.cause_with_relay(cx.now, slot, cause)
     }
 
@@ -295,32 +303,26 @@ impl Verdicts {
         }
     }
 
-    /// The cause of the gap of a target with `each`, or `None` if some zone has results that do not
-    /// contradict an overall `up`.
+    /// Returns why a target that is checked from each zone has no usable result from any zone.
+    /// Returns `None` if one zone has such a result.
     fn gap_cause_in_all_zones(
         &self,
         cx: &Context<'_>,
         row: &Row,
         zone_checks: &[Slot],
     ) -> Option<Cause> {
-        let is_up = row.state() == State::Up;
-        // The outage of a masked zone is out of date, and so contradicts nothing.
-        let contradicts_up =
-            |check: Slot| is_up && cx.row(check).is_outage() && !cx.is_masked(check);
-
         let mut causes = Vec::new();
         for &check in zone_checks {
-            // Skip a zone that sees an outage while the target is `up` overall. Its results do not
-            // support that `up`, so they must not hide that all other zones have gaps.
-            if contradicts_up(check) {
+            // A live zone that sees an outage cannot confirm an overall `up`.
+            if row.state() == State::Up && cx.row(check).is_outage() && !cx.is_masked(check) {
                 continue;
             }
-            // `?` returns `None` if this zone has results, because the target then has no gap.
-            let cause = self.gap_cause(cx, check)?;
-            causes.push(cause);
+
+            // If even one zone has no gap, the target has none.
+            causes.push(self.gap_cause(cx, check)?);
         }
 
-        // Report a zone without a live node only if no zone has another cause. `false` sorts before `true`.
+        // Prefer any other cause to "no live node" (`false` sorts before `true`).
         causes.into_iter().min_by_key(Cause::is_no_live_node)
     }
 
@@ -390,20 +392,19 @@ impl Verdicts {
         outage_began: Wall,
     ) -> Option<Reason> {
         let checks = self.overalls.zone_checks(slot).iter();
-        let zones = checks.map(|&check| cx.unmasked_row(check));
+        let mut zones = checks.map(|&check| cx.unmasked_row(check));
 
         // If several zones fail, only the first is considered.
         let failing_zone = zones.clone().find(|zone| zone.is_outage())?;
         let original_failure_continues = failing_zone.since() <= outage_began;
 
-        let mut zones_that_came_up =
-            zones.filter(|zone| zone.state() == State::Up && zone.since() >= outage_began);
+        let has_come_up = |zone: &Row| zone.state() == State::Up && zone.since() >= outage_began;
         let has_any_zone_recovered = if original_failure_continues {
-            // A newly added zone, whose first status is `up`, has not recovered from anything.
-            let has_first_status = |zone: &Row| zone.transition() == 1;
-            zones_that_came_up.any(|zone| !has_first_status(zone))
+            // A newly added zone starts as `up`, which is no recovery from the original failure.
+            let is_new = |zone: &Row| zone.transition() == 1;
+            zones.any(|zone| has_come_up(zone) && !is_new(zone))
         } else {
-            zones_that_came_up.next().is_some()
+            zones.any(has_come_up)
         };
         if has_any_zone_recovered {
             return None;

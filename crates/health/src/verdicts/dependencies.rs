@@ -14,7 +14,7 @@
 //! - A *gap* is a time in which a target cannot be checked. A *job* is a target that sends
 //!   heartbeats instead of being probed.
 
-use base::Slot;
+use base::{Slot, Wall};
 use model::alerting::after;
 use model::{Onset, ProbeSpec, Push, split_zone};
 
@@ -59,19 +59,11 @@ impl Verdicts {
     /// Whether the alert of a target that has just gone down must wait, because one of its dependencies may
     /// be about to go down too and would then suppress the alert.
     pub(crate) fn awaits_dependency(&self, cx: &Context<'_>, row: &OpenRow) -> bool {
-        // The alert waits for `DEPENDENCY_WAIT` at most, counted from the start of the outage. A
-        // node with a wrong clock may have dated that start in the future. The alert then does not
-        // wait at all, because it would wait too long.
-        let wall = cx.wall();
-        let down_since = row.status.since;
-        let has_begun = down_since <= after(wall, CLOCK_TOLERANCE);
-        let may_still_wait = has_begun && wall < after(down_since, DEPENDENCY_WAIT);
-        if !may_still_wait {
+        if !is_within_dependency_wait(cx.wall(), row.status.since) {
             return false;
         }
 
-        // Without an onset, there is no telling whether a dependency has passed since the target
-        // began to fail.
+        // The dependencies can be judged only against the time when the target began to fail.
         let Some(onset) = row.status.onset else {
             return false;
         };
@@ -84,15 +76,14 @@ impl Verdicts {
             .any(|check| self.may_go_down(cx, check, row, onset))
     }
 
-    /// Whether a dependency may yet go down and explain the outage of `dependent`. `onset` says
-    /// when the dependent last passed and first failed.
+    /// Whether a dependency, such as a router, may yet go down and explain the outage of
+    /// `dependent`, such as a shop behind that router.
     ///
-    /// `slot` is the dependency's own check, or one of its per-zone checks. The dependency as a
-    /// whole has no outage so far, but a per-zone check may have one.
+    /// `slot` is the dependency's check, or its check in one zone. `onset` says when the dependent
+    /// last passed and first failed.
     fn may_go_down(&self, cx: &Context<'_>, slot: Slot, dependent: &OpenRow, onset: Onset) -> bool {
-        // If one zone's outage began after the dependent's last pass, the other zones may be about
-        // to follow. An older outage has not brought the whole dependency down, and does not
-        // explain why the dependent fails now.
+        // The dependency has an outage in this zone. Other zones may follow, unless the outage is
+        // older than the dependent's last pass.
         let check = cx.row(slot);
         if check.is_outage() {
             return check.since() >= onset.passed_at;
@@ -111,30 +102,34 @@ impl Verdicts {
             return false;
         }
 
-        // Nothing is known about the dependency yet. That is too little to delay the alert of a
-        // dependent that keeps going up and down (flapping), whose outage could be over before the
-        // wait ends.
+        // Do not wait on a mere guess if the dependent keeps going up and down (flapping). Its
+        // outage could be over before the wait ends.
         if dependent.status.flapping.is_some() {
             return false;
         }
 
-        // The dependency's owner reports only failures, so its silence is the only sign of a pass.
-        // That silence means something once there has been time for four steps:
-        //
-        // 1. The dependent's first failing check ends.
-        // 2. The owner starts an extra check of the dependency. It spaces such checks by the
-        //    dependent's interval, but by `RECHECK` at most.
-        // 3. That check ends.
-        // 4. The owner's report arrives.
-        let dependent_timeout = dependent.definition.timeout;
-        let wait_for_extra_check = dependent.definition.interval.min(RECHECK);
-        let (_interval, check_timeout) = check.interval_and_timeout();
-        let report_due = after(
-            onset.failed_at,
-            dependent_timeout + wait_for_extra_check + check_timeout + REPORT_TAKES,
-        );
-        cx.wall() < report_due
+        // Only failures are reported, so assume a pass once a report would have arrived.
+        cx.wall() < failure_report_due(check, dependent, onset)
     }
+}
+
+/// Whether the alert of a target that has been down since `down_since` may still be delayed.
+fn is_within_dependency_wait(now: Wall, down_since: Wall) -> bool {
+    // A peer's wrong clock can date the outage in the future, which would make the wait too long.
+    let is_date_plausible = down_since <= after(now, CLOCK_TOLERANCE);
+    is_date_plausible && now < after(down_since, DEPENDENCY_WAIT)
+}
+
+/// Returns by when this node would have heard of a failure of `dependency`. The failure of
+/// `dependent` prompts an extra check of the dependency, whose result must then reach this node.
+fn failure_report_due(dependency: &Row, dependent: &OpenRow, onset: Onset) -> Wall {
+    let dependent_timeout = dependent.definition.timeout;
+    let wait_for_extra_check = dependent.definition.interval.min(RECHECK);
+    let (_interval, extra_check_timeout) = dependency.interval_and_timeout();
+    after(
+        onset.failed_at,
+        dependent_timeout + wait_for_extra_check + extra_check_timeout + REPORT_TAKES,
+    )
 }
 
 /// The rows of the targets that a target depends on, except those that run no probe: paused ones and jobs.

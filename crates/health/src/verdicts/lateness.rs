@@ -31,11 +31,11 @@ impl Verdicts {
         self.watermarks_reviewed == now
     }
 
-    /// Recomputes which watermarks are late. Returns the events to log: each change of lateness,
-    /// and the age of each of this node's own watermarks.
+    /// Finds the nodes that are late in reporting their checks. Such a report is a *watermark*: "I
+    /// have checked all my targets with this interval since 12:00."
     ///
-    /// `has_alert` returns whether there is already an alert about the named node. Such a node's
-    /// restart does not make its watermarks punctual again.
+    /// Returns the events to log: each change of lateness, and the age of this node's own
+    /// watermarks. `has_alert` tells whether there is already an alert about the named node.
     pub(crate) fn review_watermarks(
         &mut self,
         cx: &Context<'_>,
@@ -87,10 +87,9 @@ impl Verdicts {
         events
     }
 
-    /// Returns, for each owner and interval, the last time at which no watermark could be expected:
-    /// either the owner had no targets with that interval, or it is this node and had been asleep.
-    ///
-    /// The table is built anew, so that it drops the watermarks that this node no longer has.
+    /// Returns, for each owner and check interval, when the owner last had an excuse for not
+    /// reporting its checks. An owner is excused while it has no targets with that interval. This
+    /// node is also excused when it has just woken from sleep.
     fn current_excuses(&self, cx: &Context<'_>) -> BTreeMap<(NodeId, Duration), Time> {
         let has_just_woken = self.watermarks_reviewed < cx.continuity.woke();
 
@@ -115,11 +114,8 @@ fn has_targets(cx: &Context<'_>, owner: &str, interval: Duration) -> bool {
     target_count > 0
 }
 
-/// The part of a watermark's `age` that is held against its owner. The time before the owner was
-/// last excused does not count, and neither does the time before it started.
-///
-/// An owner that already has an alert gets no allowance for its start. A restart would otherwise
-/// make it look punctual, although it has still checked nothing.
+/// Returns how much of the `age` of an owner's last report (its watermark) counts as lateness.
+/// `excused_at` is the last time at which no report could be expected of the owner.
 fn unexcused_age(
     cx: &Context<'_>,
     owner: NodeId,
@@ -128,11 +124,15 @@ fn unexcused_age(
     has_alert: impl FnOnce() -> bool,
 ) -> Duration {
     let mut counted = age;
+
+    // Count only the time since the owner started. An owner that already has an alert gets no such
+    // allowance, or a mere restart would make it look punctual.
     if let Some(uptime) = uptime_of(cx, owner)
         && !has_alert()
     {
         counted = counted.min(uptime);
     }
+
     if let Some(at) = excused_at {
         counted = counted.min(cx.now.since(at));
     }
