@@ -78,8 +78,8 @@ fn earliest_valid_test_start(cx: &Context<'_>, probed: &Probed) -> Time {
     let check_start = active.last_start;
 
     if !is_timeout(probed.result) {
-        // A refusal, for example, usually comes at once, before a test can run. So if the previous
-        // check may have failed too, accept a test since the start of that check.
+        // Other failures, such as refusals, are usually over before a test can start. During a run
+        // of failures, a test since the start of the previous check is therefore recent enough.
         return if active.has_failures() {
             check_start - active.interval
         } else {
@@ -87,8 +87,8 @@ fn earliest_valid_test_start(cx: &Context<'_>, probed: &Probed) -> Time {
         };
     }
 
-    // If one failure is enough for `down`, the network is tested early in a slow check. The
-    // network may have failed just after that test, so require a new one.
+    // With `fall: 1`, a test may have run early in this check. The network could have failed right
+    // after that test, so accept only a test that starts from now on.
     let may_have_early_test = active.rule.fall == 1 && has_room_for_test(probed.timeout);
     if may_have_early_test {
         cx.now
@@ -145,11 +145,10 @@ fn count_response_in_silence(active: &mut ActiveCheck, are_witnesses_silent: boo
     }
 }
 
-/// Returns this node's vote on a failure that a peer has seen: the `result` of its own probe, or
-/// an abstention if that says nothing about the target.
+/// Returns this node's vote on a failure that a peer has seen. The vote is the `result` of this
+/// node's own probe, or `Inconclusive` (an abstention) if the probe says nothing about the target.
 ///
-/// `symptom` is `Some` if this node's own network could have caused the failure. Even then, a vote
-/// waits for no test of the network, because the peer has already made sure that its own works.
+/// A vote never waits for a network test, because the peer has already tested its own network.
 fn vote_for(
     probed: &Probed,
     result: CheckResult,
@@ -166,9 +165,10 @@ fn vote_for(
         return CheckResult::Inconclusive(InconclusiveReason::NameServer);
     }
 
-    // No target responds to this node, although its peers reach them.
+    // A timeout says nothing while no target responds to this node, although peers reach them.
     let is_isolated = uplink.is_contradicted();
-    if is_isolated && is_timeout(result) && symptom.is_some() {
+    let may_be_own_network = symptom.is_some();
+    if is_isolated && is_timeout(result) && may_be_own_network {
         return CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
     }
     result
@@ -202,7 +202,7 @@ impl Verdicts {
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
         let slot = probed.slot;
         let probe_result = streak::evaluate(&probed);
-        let network_proof = self.record_and_prove_network(cx, &probed, probe_result);
+        let network_proof = self.judge_network(cx, &probed, probe_result);
         let (result, proof) = self.apply_overrides(cx, &mut probed, probe_result, network_proof);
 
         self.effects
@@ -217,9 +217,9 @@ impl Verdicts {
         self.apply_result_by_proof(cx, slot, proof, result, probed.detail);
     }
 
-    /// Records what a check shows about this node's network, and returns whether its result
-    /// counts. A failure that must wait for a test is put into `unproven`.
-    fn record_and_prove_network(
+    /// Decides whether this node's own network worked well enough for a check's `result` to count,
+    /// and records what the check shows about that network.
+    fn judge_network(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
@@ -237,9 +237,10 @@ impl Verdicts {
         self.seek_proof(cx, probed, route, symptom)
     }
 
-    /// Decides the results that no test of this node's network could change, and returns them with
-    /// `Proof::Given`, so that they count at once. Any other `result` is returned unchanged, with
-    /// its `proof`.
+    /// Overrides a check's `result` in two cases: the target has `ignore_uplink`, or the check has
+    /// an [`Excuse`], whose text is then stored in `probed.detail`.
+    ///
+    /// An overridden result needs no network test, so it is returned with `Proof::Given`.
     fn apply_overrides(
         &self,
         cx: &Context<'_>,
@@ -268,9 +269,10 @@ impl Verdicts {
         (result, proof)
     }
 
-    /// Counts a result, counts it as inconclusive, or discards it, depending on the proof of its
-    /// path. A discarded check is repeated. No caller passes `Pending`, because such a failure
-    /// stays in `unproven` until it has another proof.
+    /// Counts a check's `result` only if `proof` shows that this node's own network worked.
+    /// Otherwise the check is counted as inconclusive, or discarded and repeated.
+    ///
+    /// `proof` is never `Pending`.
     fn apply_result_by_proof(
         &mut self,
         cx: &mut Context<'_>,
@@ -287,8 +289,8 @@ impl Verdicts {
                 let inconclusive = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
                 self.apply_result(cx, slot, inconclusive, None);
             }
-            // The path may not have worked when the check started, so the check must be repeated.
-            // With a short interval, the next regular check is soon enough. `Pending` cannot occur.
+            // The path may have been lost when the check started, so repeat the check. With a short
+            // interval, the next regular check is soon enough.
             Proof::Outdated | Proof::Pending => {
                 if cx.active[slot.index()].interval > RETRY_AFTER {
                     self.effects.push_back(Effect::CheckSoon(slot));
@@ -300,8 +302,10 @@ impl Verdicts {
     /// Decides whether a failure counts, although this node's own network may have caused it.
     ///
     /// Returns [`Proof::Pending`] if the failure must wait in `unproven` for a test of the network.
-    /// For example, with `fall: 3` and nothing known about the network, the first timeout simply
-    /// counts, the second also requests a test, and the third waits for a test's result.
+    ///
+    /// For example, with `fall: 3`, if other hosts are known but none has recently proven the
+    /// network, the first timeout simply counts, the second also requests a test, and the third
+    /// waits for a test's result.
     fn seek_proof(
         &mut self,
         cx: &mut Context<'_>,
@@ -328,16 +332,17 @@ impl Verdicts {
         if Defect::TimeoutNeedsNoWitness.is_in(cx.defect) {
             return Proof::Given;
         }
-        if proof != Proof::Pending {
-            return proof;
-        }
 
-        self.test_network_for_failure(cx, probed, attempt)
+        match proof {
+            Proof::Pending => self.count_or_await_test(cx, probed, attempt),
+            decided => decided,
+        }
     }
 
-    /// Handles a failure that only a new test of this node's network could explain. Puts it into
-    /// `unproven` if it must wait for that test. Otherwise it changes no status, and simply counts.
-    fn test_network_for_failure(
+    /// Handles a failure while it is unknown whether this node's own network works. A *decisive*
+    /// failure, such as the one that makes the target down, waits in `unproven` for a test of the
+    /// network (`Pending`). Any other failure counts at once (`Given`).
+    fn count_or_await_test(
         &mut self,
         cx: &Context<'_>,
         probed: &Probed,
@@ -346,19 +351,17 @@ impl Verdicts {
         let slot = probed.slot;
         let active = &cx.active[slot.index()];
 
-        // A failure is decisive if it makes the target down, or affects a gap or a yield. The
-        // counters do not include it yet.
         let goes_down_now = goes_down_after(active, 1);
         let is_decisive = goes_down_now || self.needs_proof_at_once(cx, slot);
 
-        // Isolated timeouts are common, so test only for a decisive failure and the one before it.
+        // Occasional timeouts are common, so start testing only one failure before `down`.
         let goes_down_at_next_failure = goes_down_after(active, 2);
         if is_decisive || goes_down_at_next_failure {
             let is_urgent = is_test_urgent(active, probed.result, is_decisive);
             self.request_test_with_urgency(cx.now, path_of(attempt.route), is_urgent);
         }
 
-        // A standby writes no status, so it never waits.
+        // A standby checks the target without writing its status, so it need not wait.
         let must_wait = is_decisive && active.role != Role::ActiveStandby;
         if must_wait {
             self.unproven
@@ -396,12 +399,12 @@ impl Verdicts {
         probed: &Probed,
         adjusted_result: CheckResult,
     ) -> CheckResult {
-        // No further check follows, so the path need not be kept in use.
+        // A one-off probe is no reason to keep monitoring its network path.
         let keep_path_for = Duration::ZERO;
         let route = self.uplink.route(cx.now, probed, keep_path_for);
         let symptom = symptom_of(probed, adjusted_result, path_of(route));
 
-        // The target's next outage cannot have begun before this pass.
+        // The time of the last pass is used to estimate when the target's next outage began.
         if probed.result == CheckResult::Passed {
             self.record_extra_pass(cx, probed);
         }
@@ -456,8 +459,7 @@ impl Verdicts {
                 .evaluate(cx.now, &attempt, &mut active.responses_in_silence);
 
             if proof == Proof::Pending {
-                // A refused check fails at once, so the usual pause between two tests would be most
-                // of the delay of its verdict.
+                // A refusal comes at once, so only the pause between tests would delay the verdict.
                 let is_urgent = attempt.symptom == Symptom::Refusal;
                 tests_needed.insert((path_of(attempt.route), is_urgent));
             } else if let Some((_attempt, probed)) = self.unproven.remove(&slot) {
@@ -465,7 +467,7 @@ impl Verdicts {
             }
         }
 
-        // The checks that still wait may have started after the last test, so they need a new one.
+        // The finished test may have started too early for the checks that are still undecided.
         for (path, is_urgent) in tests_needed {
             self.request_test_with_urgency(cx.now, path, is_urgent);
         }

@@ -49,12 +49,11 @@ fn witness_label(cx: &Context<'_>, contact: &Contact, name: Option<&str>) -> Opt
 }
 
 impl Verdicts {
-    /// Schedules a test of the path during the check of a target that goes down at its first
-    /// failure (`fall: 1`).
+    /// Schedules a test of this node's own network to run during `check`, if a single failure would
+    /// make the target down (`fall: 1`).
     ///
-    /// Other targets have earlier failures that trigger a test. This one has none, and a test after
-    /// the check's timeout could come too late: if the network is back by then, the test passes and
-    /// a healthy target is marked as down.
+    /// A test after the check's timeout could miss a brief loss of the network, and a healthy
+    /// target would be marked as down.
     pub(crate) fn check_started(&mut self, cx: &Context<'_>, check: &Check) {
         let active = &cx.active[check.slot.index()];
         let is_decisive = active.rule.fall == 1 && active.counters.state != State::Down;
@@ -163,7 +162,7 @@ impl Verdicts {
     ) {
         let slot = probed.slot;
 
-        // The monitor has requested this probe to test the network, and waits for the result.
+        // If the monitor has requested this probe to test the network, it waits for any result.
         if self.uplink.is_probing(slot) {
             let connection = match tested_route {
                 Some(_) => witness_connection(probed, symptom),
@@ -175,7 +174,8 @@ impl Verdicts {
             return;
         }
 
-        // Any other probe matters only if it shows that its route works.
+        // Any other probe matters only if the target has responded, which shows that the route
+        // works. A `symptom` is a sign of network trouble, such as silence.
         let has_target_responded = symptom.is_none();
         if has_target_responded && let Some(route) = tested_route {
             let started = now - probed.latency.unwrap_or(probed.timeout);
@@ -195,8 +195,8 @@ impl Verdicts {
         }
     }
 
-    /// Describes, for `explain`, the path of a target's last check and what its witnesses have shown.
-    /// Returns `None` if the check has no known path.
+    /// Describes, for `explain`, the network path of a target's last check, and the other hosts
+    /// (*witnesses*) that were contacted to test the path. Returns `None` if the path is unknown.
     pub(crate) fn path_report(&self, cx: &Context<'_>, slot: Slot) -> Option<PathReport> {
         let path = self.deciding_path(cx, slot)?;
         let witnesses = path
@@ -233,8 +233,8 @@ impl Verdicts {
         paths.find(|path| path.is_cut())
     }
 
-    /// Drives the uplink's state machine: requests the tests that are due for slow checks, runs the
-    /// uplink's timers, and then acts on each of its outputs.
+    /// Runs the monitor of this node's own network (`uplink`): requests the tests that are due for
+    /// slow checks, runs the monitor's timers, and acts on each of its outputs.
     pub(crate) fn turn_uplink(&mut self, cx: &mut Context<'_>) {
         self.test_for_slow_checks(cx);
         if self.uplink.deadline().is_some_and(|due| due <= cx.now) {
@@ -247,8 +247,7 @@ impl Verdicts {
                     self.contact_witness(cx, contact, address)
                 }
                 uplink::Output::TestFinished => self.reevaluate_unproven(cx),
-                // Some path is *cut*, so that failures on it are inconclusive, or it works again.
-                // The output does not say which path, and neither handler needs to know.
+                // A network path has stopped working (`true`), or works again (`false`).
                 uplink::Output::Cut(true) => self.path_lost(cx),
                 uplink::Output::Cut(false) => self.path_returned(cx),
                 uplink::Output::Paths(paths) => self.report_paths(cx.now, paths),
@@ -282,8 +281,9 @@ impl Verdicts {
             .extend(in_empty_zones.map(|slot| Effect::GapChanged(*slot)));
     }
 
-    /// Tests a witness: dials a server, pings a peer or probes a target. `address` is where an
-    /// earlier attempt of the same test has found the server.
+    /// Contacts another host (a *witness*) to learn whether this node's own network works: dials a
+    /// server, pings a peer or probes a target. `address` is the server's IP address, if an earlier
+    /// attempt of the same test has resolved it.
     fn contact_witness(&mut self, cx: &mut Context<'_>, contact: Contact, address: Option<IpAddr>) {
         match contact {
             Contact::Server(server, is_ipv6) => {
@@ -317,7 +317,7 @@ impl Verdicts {
         let lost_now = lost_since.keys().cloned().collect();
         let lost_before = std::mem::replace(&mut self.lost_paths, lost_now);
 
-        // A path that is in only one of the two sets has changed. A loss is dated back to its start.
+        // The paths that are in only one of the two sets have just been lost or have just returned.
         for name in lost_before.symmetric_difference(&self.lost_paths) {
             let lost_at = lost_since.get(name).copied();
             let is_lost = lost_at.is_some();

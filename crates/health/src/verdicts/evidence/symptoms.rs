@@ -40,8 +40,7 @@ pub(super) fn symptom_of(
     };
     let transit = &probed.transit;
 
-    // The check was a query to the system's name servers, which forward it. The address of such a
-    // server does not show where the query was lost.
+    // The system's name servers forward a query, so it could have been lost anywhere on the way.
     if transit.is_forwarded {
         return Some(Symptom::Unknown);
     }
@@ -52,8 +51,8 @@ pub(super) fn symptom_of(
     if failed_at_proxy(probed) {
         return Some(Symptom::Silence);
     }
-    // The resolver reports `NameServer` only after the servers have answered for another name. They
-    // are reachable, so only packet loss could be to blame.
+    // This reason means that the name servers did answer for another name, so the network can at
+    // most have lost some packets.
     if reason == Reason::NameServer {
         return Some(Symptom::Stall);
     }
@@ -154,8 +153,8 @@ impl Verdicts {
             return describe_proxy_failure(probed, reason).map(Excuse::node_cannot_check);
         }
 
-        // A path is *foreign* if peers reach targets on it, but no host on it has ever responded to
-        // this node. It probably belongs to another site, so a timeout says nothing.
+        // A *foreign* path works for peers but has never worked for this node, as with the private
+        // network of another site. A timeout on such a path says nothing about the target.
         let path_id = cx.active[probed.slot.index()].path;
         let path = self.uplink.get(path_id);
         let has_no_route = reason.is_timeout() && path.is_some_and(Path::is_foreign);
