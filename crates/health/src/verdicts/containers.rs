@@ -35,8 +35,8 @@ impl Verdicts {
         watch
     }
 
-    /// Keeps the [`Watch`] that a check of a container has returned, for the next check. Also writes it to
-    /// the store if it has changed, and records a crash that the check has found. Only the owner does this.
+    /// Saves what a check has learned about a container (its [`Watch`]) for the next check, and
+    /// records a crash if the check has found one. Does nothing unless this node owns the target.
     pub(crate) fn store_container_watch(
         &mut self,
         cx: &mut Context<'_>,
@@ -77,8 +77,7 @@ impl Verdicts {
             return;
         }
 
-        // Take only the list of transitions from the changed status. The target is still up since the same
-        // time, and has no failure reason.
+        // Add the crash to the history, but keep the rest of the status, such as "up since".
         let changed = after_transition(&current, State::Up, cx.wall(), cause);
         let status = Status {
             transition: changed.transition,

@@ -36,14 +36,15 @@ fn members_to_yield_for(cx: &Context<'_>, wire: u8) -> Vec<Arc<str>> {
 
 impl Verdicts {
     /// Prevents members on an older release from owning targets whose probes they cannot run, by
-    /// writing yields for them. Call it once a second; each call scans the next targets.
+    /// giving those targets up (*yielding* them) in the members' names. Call it once a second; each
+    /// call scans the next batch of targets.
     pub(crate) fn yield_for_older(&mut self, cx: &mut Context<'_>) {
         let has_older_member = !cx.members().older_than(WIRE).is_empty();
         if !has_older_member {
             return;
         }
 
-        // Indexed by wire version: the members that lack it, and whose yields this node must write.
+        // For each protocol (wire) version, list the older members that this node must yield for.
         let members_lacking_version: Vec<_> = (0..=WIRE)
             .map(|wire| members_to_yield_for(cx, wire))
             .collect();

@@ -105,7 +105,7 @@ impl Overalls {
             return;
         };
 
-        // A zone needs up to `of` checks to go down, and `rise` checks to recover.
+        // A zone needs up to `rule.of` checks to go down, and `rule.rise` checks to recover.
         let rule = definition.rule;
         let settings = Settings {
             down_if,
@@ -201,14 +201,13 @@ impl Verdicts {
             return None;
         }
 
-        // A report may have been written while this node was stopped or stalled, and not have
-        // arrived yet. Count only the time for which it has been running since.
+        // This node may have missed a report while it was stopped or stalled, so count no more than
+        // the time for which it has been running.
         Some(outage_age.min(cx.continuity.running_for(cx.now)))
     }
 
-    /// For how long the outage in a target's zones has been as it is now: the time since the last
-    /// of the failing zones went down, or since the overall state changed if that was later. `None`
-    /// if no zone sees the target down.
+    /// Returns the age of the outage in a target's zones, or `None` if no zone sees the target
+    /// down. The age restarts when a further zone goes down, and when the overall state changes.
     fn zone_outage_age(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let last_down = self
             .overalls
@@ -243,14 +242,20 @@ impl Verdicts {
         slot: Slot,
         warnings: &Warnings,
     ) -> Option<(Duration, Duration)> {
-        let settings = self.overalls.by_target.get(&slot)?.settings;
-        if cx.owns(slot) || Defect::PartialIsSilent.is_in(cx.defect) {
+        if Defect::PartialIsSilent.is_in(cx.defect) {
             return None;
         }
 
-        // The owner itself may wait for the verdicts of the other zones, so allow for that and for a margin.
+        let settings = self.overalls.by_target.get(&slot)?.settings;
+        if cx.owns(slot) {
+            return None;
+        }
+
         let waited = self.unreported_for(cx, slot, warnings)?;
-        let limit = settings.verdict_time(cx.row(slot)) + RESTART / 2;
+
+        // The owner may itself be waiting for the verdicts of the other zones.
+        let margin = RESTART / 2;
+        let limit = settings.verdict_time(cx.row(slot)) + margin;
         Some((waited, limit))
     }
 
@@ -343,8 +348,7 @@ impl Verdicts {
         // Usually every zone is up and the status says so already, which leaves no status to write.
         let is_up_everywhere = zones.iter().all(|zone| zone.sees_now(State::Up));
         let result = if is_up_everywhere && self.shows_plain_up(cx, slot) {
-            // A `down` may have been waiting for further zones to fail. None fails now, so stop the
-            // timer of that wait.
+            // No zone fails any more, so cancel any delayed `down`.
             self.overalls.down_delayed_since.remove(&slot);
             CheckResult::Passed
         } else {
@@ -375,8 +379,11 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Returns what one zone last saw of a target, and whether that is still fresh.
-    /// `unreported_for` is how long an outage in any zone has gone unreported.
+    /// Returns what one zone last saw of a target and whether that is still fresh, and updates the
+    /// timer of how long the zone has been stale.
+    ///
+    /// `unreported_for` is how long a zone has had an outage without an overall `down` or a
+    /// warning.
     fn update_zone_state<'a>(
         &mut self,
         cx: &Context<'_>,
@@ -440,14 +447,13 @@ fn rate_stale_data(
         return Data::Fresh;
     }
 
-    // A zone with a live node gets the time for a verdict, and one without gets the time for a
-    // restart.
+    // Wait for a live node to reach a verdict, or for a dead node to restart.
     let verdict_time = settings.verdict_time(check);
     let has_live_node = !cx.is_masked(check.slot);
     let wait_max = if has_live_node { verdict_time } else { RESTART };
 
-    // `stale_for` restarts with each new owner, and whenever the zone is briefly fresh. Without a
-    // second limit, the report of another zone's outage could be delayed for ever.
+    // `stale_for` can restart again and again, for example with each new owner. Limit
+    // `unreported_for` too, so that the wait cannot hide another zone's outage for ever.
     if stale_for < wait_max && unreported_for < verdict_time {
         Data::Awaited
     } else {

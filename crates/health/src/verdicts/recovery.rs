@@ -66,7 +66,7 @@ impl Verdicts {
     /// For example, a shop fails from London but has always passed from Paris. Another pass from
     /// Paris proves no recovery, so Paris leaves the end of the outage to London.
     pub(super) fn outage_elsewhere(&self, cx: &Context<'_>, slot: Slot) -> Option<Arc<str>> {
-        // These tests need no stored status, and cover most passes.
+        // Most passes return here, before the stored status has to be read.
         let active = &cx.active[slot.index()];
         let is_up = active.counters.state == State::Up;
         let has_failed_here = active.has_failed;
@@ -93,10 +93,10 @@ impl Verdicts {
         Some(format!("it passes here, but has failed from {names}").into())
     }
 
-    /// The peers to which this node leaves the end of an outage: those that saw the failure. Only
-    /// those that may check the target again count, or the outage could never end.
+    /// Returns the peers to which this node leaves the end of an outage: the peers that saw the
+    /// failure and may check the target again.
     ///
-    /// There are none if this node saw the failure too, as a voter or before its restart.
+    /// The list is empty if this node saw the failure too, and so can judge the recovery itself.
     fn peers_that_must_see_recovery<'a>(
         &self,
         cx: &Context<'_>,
@@ -134,8 +134,8 @@ impl Verdicts {
             return is_in_target_zones && !self.yields.has_yielded(name, cx.row(slot).name());
         }
 
-        // Wait for a dead member while it may be rebooting. If the target passed here even during the outage,
-        // another pass proves no recovery, so wait for as long as the node is a member.
+        // Wait for a dead member while it may be rebooting. If this node has voted "pass", its
+        // passes prove no recovery, so keep waiting until the member is removed.
         let absent_for = cx.now.since(cx.members().last_packet_or_start(name));
         let may_be_rebooting = absent_for < REBOOT;
         cx.members().is_known(name) && (may_be_rebooting || has_voted_pass)

@@ -69,9 +69,8 @@ fn count_in_check_round(cx: &mut Context<'_>, slot: Slot) {
 }
 
 impl Verdicts {
-    /// Counts the final result of a check. The caller has already made it inconclusive if this
-    /// node's own network is to blame. A pass or a failure may change the target's state. Most
-    /// inconclusive results begin or continue a gap.
+    /// Counts the final result of a check. A pass or a failure may change the target's state. Most
+    /// inconclusive results begin or continue a *gap*, a time in which the target is unchecked.
     pub(super) fn apply_result(
         &mut self,
         cx: &mut Context<'_>,
@@ -79,9 +78,8 @@ impl Verdicts {
         result: CheckResult,
         detail: Option<Arc<str>>,
     ) {
-        // A Docker daemon that stops takes its containers with it. If the target depends on a
-        // container that cannot be checked, its failure is treated as part of that gap, so that the
-        // user gets one alert about the daemon instead of one for each port.
+        // A failure is inconclusive if the target depends on a container that cannot be checked.
+        // A stopped Docker daemon then causes one alert, instead of one for each port.
         if matches!(result, CheckResult::Failed(_))
             && let Some(cause) = self.gap_of_container(cx, slot)
         {
@@ -100,8 +98,8 @@ impl Verdicts {
                 self.wait_for_heartbeat(cx, slot)
             }
             CheckResult::Inconclusive(inconclusive) => {
-                // The status usually stays. But `unknown` may replace it if the cause can last for
-                // days: one that only a config change removes, or a silent domain registry.
+                // Two causes can last for days, and so may make the target `unknown`: a problem in
+                // the config, and a domain registry that does not answer.
                 self.declare_gap_if_permanent(cx, slot, inconclusive);
                 if inconclusive.is_about_registry() {
                     self.handle_silent_registry(cx, slot, inconclusive, detail.clone());
@@ -127,16 +125,17 @@ impl Verdicts {
         }
     }
 
-    /// Counts a passing check towards the `rise` rule, and acts if that makes the target up. The
-    /// pass may also end the target's gap or this node's yield, and advance the watermarks.
+    /// Counts a passing check towards the `rise` rule, and acts if that makes the target up. Also
+    /// records that this node is able to check the target.
     fn count_pass(&mut self, cx: &mut Context<'_>, slot: Slot, detail: Option<Arc<str>>) {
         let active = &mut cx.active[slot.index()];
+        // After a pass, the alerts no longer link an outage to an earlier loss of the zone.
         active.has_passed = true;
-        // Record the time of this pass, because a later outage cannot have begun before it.
+
+        // The time of the last pass is used to estimate when the target's next outage began.
         active.passed_or_settled.raise(Dated::of(active.last_start));
 
-        // Forget an earlier failure only once the recovery is complete. Until then this node needs
-        // the flag, because only a node that has seen the target fail may end its outage.
+        // `has_failed` entitles this node to end an outage, so keep it until the target is up.
         let was_already_up = active.counters.state == State::Up;
         if was_already_up {
             active.has_failed = false;
@@ -161,12 +160,11 @@ impl Verdicts {
         }
     }
 
-    /// Counts a failed check towards the `fall` rule, and acts if that makes the target down. The
-    /// failure may also end the target's gap or this node's yield, and advance the watermarks.
+    /// Counts a failed check towards the `fall` rule, and acts if that makes the target down. Also
+    /// records that this node is able to check the target.
     ///
     /// If the target is down already, the failure may instead change the reason of its outage, for
-    /// example from "timeout" to "refused". A failure during an outage is also reported as
-    /// [`Effect::StillFailing`].
+    /// example from "timeout" to "refused".
     fn count_failure(&mut self, cx: &mut Context<'_>, slot: Slot, why: Why) {
         let active = &mut cx.active[slot.index()];
         // Only a node that has seen the target fail may later end its outage.
@@ -191,8 +189,8 @@ impl Verdicts {
         }
     }
 
-    /// Handles a pass or a failure, which shows that this node can check the target. As soon as it
-    /// is safe, ends the target's gap, and takes the target back if this node has yielded it.
+    /// Handles a pass or a failure as evidence that this node can check the target. That may end
+    /// the target's *gap* (its time without results), and take the target back from a peer.
     ///
     /// `new_state` is the state that the result calls for, or `None` if the state stays.
     fn note_conclusive_result(
@@ -202,16 +200,15 @@ impl Verdicts {
         result: CheckResult,
         new_state: Option<State>,
     ) {
-        let mut may_take_back = result == CheckResult::Passed;
+        // A standby takes a failing target back only at its second verdict, so that it does not
+        // interrupt an owner that is about to reach the same verdict.
         let is_standby_verdict = new_state.is_some() && !cx.owns(slot);
-        if is_standby_verdict {
-            // A standby waits for its second verdict, so that it does not interrupt an owner that
-            // is about to reach the same one.
-            may_take_back |= self.yields.record_standby_verdict_and_is_repeat(slot);
-        }
+        let is_repeated_verdict =
+            is_standby_verdict && self.yields.record_standby_verdict_and_is_repeat(slot);
+        let may_take_back = result == CheckResult::Passed || is_repeated_verdict;
 
-        // While failures are still being counted, the gap stays open. Its alert would otherwise be
-        // resolved before the outage's alert is raised.
+        // End the gap only once the state is known. Otherwise the gap's alert would be resolved
+        // just before an outage's alert is raised.
         let is_state_known = cx.active[slot.index()].confirms_status
             || new_state == Some(State::Up)
             || cx.row(slot).is_outage();
@@ -252,8 +249,8 @@ impl Verdicts {
         }
     }
 
-    /// Makes a target `unknown` if no node can check it until the config changes, as with a denied address.
-    /// Otherwise an earlier `down` would stay published, and count as downtime, for as long.
+    /// Makes a target `unknown` if no node can check it until the config changes, as with a denied
+    /// address. Otherwise an earlier `down` would keep counting as downtime.
     fn declare_gap_if_permanent(
         &mut self,
         cx: &mut Context<'_>,
@@ -304,12 +301,9 @@ impl Verdicts {
         !is_briefly_queued && self.newest_status(cx, slot).state == State::Up
     }
 
-    /// Handles a check of a `domain` target that its registry has not answered.
-    ///
-    /// The fault is the registry's, so the check normally still advances this node's watermark.
-    /// Otherwise the peers would consider this node's other targets stale, and report the node as
-    /// down. A watermark claims that the stored status is fresh, so an `up` that nothing confirms
-    /// is first replaced with `unknown`.
+    /// Handles a check of a `domain` target that its registry has not answered. Replaces an
+    /// outdated `up` with `unknown`, and tells the peers that the check has run. Otherwise the
+    /// peers would report this node as down, although the fault is the registry's.
     fn handle_silent_registry(
         &mut self,
         cx: &mut Context<'_>,
@@ -318,8 +312,7 @@ impl Verdicts {
         detail: Option<Arc<str>>,
     ) {
         if self.has_outdated_up(cx, slot, inconclusive) {
-            // A disconnected node must not overwrite the status of a target that others can check.
-            // The outdated `up` then stays, so the watermark must not advance either.
+            // A disconnected node leaves the target to its peers, which may reach the registry.
             let has_peers = cx.members().others() > 0;
             let is_disconnected = has_peers && !is_in_contact(cx);
             if is_disconnected {
@@ -327,17 +320,17 @@ impl Verdicts {
             }
 
             self.drop_vote_round(slot);
-            // `unknown` without a reason is the status of a target that has no result yet. With a
-            // reason, it would count as an outage and cause an alert.
+            // Give no reason, so that the `unknown` does not count as an outage and cause an alert.
             self.declare(cx, slot, State::Unknown, Reason::None, detail);
         }
 
         self.advance_watermark(cx, slot);
     }
 
-    /// Acts on a pass or a failure that has just been counted, as far as this node's role allows,
-    /// and then advances the watermarks. `new_state` is the state that the result calls for, or
-    /// `None` if it stays. `why` describes the result, for the status and the vote round.
+    /// Acts on a pass or a failure that has just been counted, as far as this node's role allows.
+    /// Then records the check for this node's progress reports to its peers (the watermarks).
+    ///
+    /// `new_state` is the state that the result calls for, or `None` if the state stays.
     fn act_on_counted_result(
         &mut self,
         cx: &mut Context<'_>,
@@ -375,9 +368,8 @@ impl Verdicts {
         why: Why,
     ) {
         if state == State::Down && self.needs_votes(cx, slot) {
-            // Counting has already moved the counters to `down`, but the state must not change
-            // before the votes are in. `with_deciding_failure` returns the old state with a full
-            // streak of failures.
+            // The counters already say `down`. Restore their old state until the votes are in, but
+            // keep the failure counted.
             let active = &mut cx.active[slot.index()];
             active.counters = counters_before.with_deciding_failure(active.rule);
             self.effects.push_back(Effect::CountersChanged(slot));
@@ -389,8 +381,8 @@ impl Verdicts {
         }
     }
 
-    /// Acts, as the owner, on a result that calls for no new state: opens or closes a vote round if needed,
-    /// and has the changed streak saved.
+    /// Handles a result that leaves the target's state as it is. Starts or cancels the peers' vote
+    /// on a `down` if needed, and saves the changed count of passes or failures (the streak).
     fn update_votes_and_streak(
         &mut self,
         cx: &mut Context<'_>,
@@ -405,9 +397,8 @@ impl Verdicts {
             return self.request_votes(cx, slot, why);
         }
 
-        // Without a streak of failures, there is nothing left to vote on. The status may be marked
-        // as contested, because voters saw the target pass while it failed here. That mark is
-        // obsolete too.
+        // The target no longer fails here, so cancel any vote, and remove any note that the voters
+        // have disagreed with this node.
         if !cx.active[slot.index()].has_failures() {
             self.drop_vote_round(slot);
             self.clear_contested(cx, slot);
@@ -426,20 +417,21 @@ impl Verdicts {
         }
     }
 
-    /// Counts a target's last check towards this node's *watermarks*, which tell the peers, "All my
-    /// targets have been checked since 10:00."
+    /// Counts a target's last check towards the two *watermarks* that this node sends its peers:
+    ///
+    /// - Progress: "All my targets have been checked since 10:00."
+    /// - Settled: the same, and "their stored statuses are up to date."
     pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        // The progress watermark says only that the checks are running.
+        // Every check counts as progress.
         let active = &mut cx.active[slot.index()];
         let check_start = active.last_start;
         active.checked.raise(Dated::of(check_start));
 
-        // The settled watermark also says that the stored statuses are fresh.
-        if self.can_vouch_for(cx, slot) {
+        let is_settled = self.can_vouch_for(cx, slot);
+        if is_settled {
             count_in_check_round(cx, slot);
 
-            // If this time grows too old while the target is `up`, its verdict counts as stuck,
-            // which holds back the progress watermark too.
+            // Record when the target last settled, so that a stuck verdict can be detected.
             let active = &mut cx.active[slot.index()];
             active.passed_or_settled.raise(Dated::of(check_start));
         }

@@ -291,12 +291,11 @@ impl Verdicts {
         }
     }
 
-    /// Yields a target to the next node, by writing a yield to the store. The yield expires after
-    /// `PASSED_OVER_FOR`. Does nothing if this node has no peers, or has yielded the target
-    /// already.
+    /// Gives a target up to the next node for `PASSED_OVER_FOR`, by writing a *yield* to the store.
+    /// Does nothing if this node has no peers, or has yielded the target already.
     pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: YieldReason) {
-        // Any peer suffices, even one in another zone. Such a peer cannot take the target over, but it may
-        // send the alerts, and the yield informs it of the gap.
+        // Even a peer that cannot take the target over counts, because it may have to send the
+        // alert that the target is unchecked.
         let name = cx.row(slot).shared_name();
         let has_peers = cx.members().others() > 0;
         if !has_peers || self.yields.own.contains_key(&name) {

@@ -41,8 +41,7 @@ impl Verdicts {
         let current = self.newest_status(cx, slot);
         let wanted = self.wanted_status(cx, slot, settings, zones, &current, warnings);
 
-        // Update the timer before any return, so that it stops when the target is no longer going
-        // down.
+        // Track how long a new `down` has been delayed. Any other outcome resets the timer.
         let is_going_down = matches!(wanted, Some((State::Down, _))) && !current.is_outage();
         let timers = &mut self.overalls.down_delayed_since;
         let delayed_for = track_duration_of(timers, slot, cx.now, is_going_down);
@@ -91,16 +90,16 @@ impl Verdicts {
     ) {
         let Why { reason, detail } = why;
 
-        // A *transition* is a change of state. A new reason for `unknown` is one too, because it
-        // may begin or end an outage: `unknown` is an outage only with the reason `Unconfirmed`.
+        // A new reason for `unknown` counts as a transition, because the reason decides whether
+        // `unknown` is an outage.
         let has_new_reason = reason != current.reason;
         let is_transition = state != current.state || (state == State::Unknown && has_new_reason);
         if is_transition {
             return self.declare(cx, slot, state, reason, detail);
         }
 
-        // Any other change only *amends* the status. That causes no event, and keeps the count of
-        // transitions, so that another node's concurrent transition takes precedence over it.
+        // Any other change is written without a transition, so it causes no event and cannot
+        // override a transition that another node writes at the same time.
         let detail = detail.map(Into::into);
         if has_new_reason || detail != current.detail {
             let amended = Status {
@@ -177,14 +176,14 @@ impl Verdicts {
         zones: &[ZoneState<'_>],
         status: &Status,
     ) -> bool {
-        // For example, a shop was down only from `eu`, and `eu` has since stopped reporting.
+        // Silence is no recovery: a shop that is down from `eu` stays down if `eu` goes silent.
         let are_failing_zones_lost =
             status.is_outage() && has_lost_zone(zones) && lost_zones_keep_outage(down_if, zones);
         if are_failing_zones_lost {
             return true;
         }
 
-        // A previous owner's `down` can arrive here before the zone's failure that has caused it.
+        // The zones may look up only because a zone's failure has not been replicated here yet.
         status.state == State::Down
             && self.may_zone_failure_be_in_transit(cx, slot, status.since, zones)
     }
@@ -202,11 +201,11 @@ impl Verdicts {
         !self.has_zone_entered(cx, slot, State::Down, reported_at)
     }
 
-    /// Whether the failure in a zone that caused an overall `down` or a warning at `reported_at`
-    /// may not have reached this node yet.
+    /// Whether the zones may all look up only because one zone's failure has not reached this node
+    /// yet. `reported_at` is when that failure caused an overall `down` or a warning.
     ///
-    /// The two are separate writes, and the overall one can arrive first. A new owner would then
-    /// see every zone up, and announce a recovery that has not happened.
+    /// The report is a separate write, and can arrive before the failure. A new owner must not take
+    /// that for a recovery.
     pub(super) fn may_zone_failure_be_in_transit(
         &self,
         cx: &Context<'_>,
@@ -219,7 +218,7 @@ impl Verdicts {
         let can_still_arrive = is_recent || zones.iter().any(|zone| zone.data != Data::Fresh);
         let all_appear_up = zones.iter().all(|zone| zone.state == State::Up);
 
-        // If a zone has recovered since about then, the failure has arrived and is already over.
+        // A zone that came up around or after the report shows that the failure is already over.
         let shortly_before_report = Wall(reported_at.0 - EARLY_RECOVERY_MILLIS);
         let has_recovered = || self.has_zone_entered(cx, slot, State::Up, shortly_before_report);
 
@@ -246,8 +245,7 @@ fn should_wait_for_other_zones(
         return false;
     }
 
-    // A check that is running in another zone ends within the timeout, and its status arrives
-    // within `SPREAD`. `GATHER` limits the wait if the timeout is long.
+    // Allow for a running check to time out and for its status to spread, but at most `GATHER`.
     let (_interval, timeout) = cx.row(slot).interval_and_timeout();
     let wait_max = GATHER.min(timeout + SPREAD);
 
@@ -264,8 +262,9 @@ fn reason_of_outage(zones: &[ZoneState<'_>]) -> Option<Reason> {
     reasons.min_by_key(|reason| reason.is_silent())
 }
 
-/// The state and reason that a target should have while its zones allow no decision; `None` to keep
-/// the present `status`. The only possible change is that an unconfirmed outage begins or ends.
+/// Returns the new state and reason of a target whose zones add up to neither `up` nor `down`, or
+/// `None` to keep its `status`. The only possible change is the start or the end of an
+/// *unconfirmed* outage: a failure that too few nodes have confirmed.
 fn status_while_undecided(
     down_if: DownIf,
     zones: &[ZoneState<'_>],
@@ -275,8 +274,8 @@ fn status_while_undecided(
     let is_unconfirmed_somewhere = zones.iter().any(ZoneState::is_unconfirmed);
 
     if is_up_somewhere {
-        // Some zone sees the target up. That ends an unconfirmed outage, unless another zone still
-        // has one, or the zones with fresh data add up to `down`.
+        // End an unconfirmed outage, unless some zone still has one, or the zones with fresh data
+        // add up to `down`.
         let are_fresh_zones_down = state_by_fresh_zones(down_if, zones) == Some(State::Down);
         let have_zones_cleared = !is_unconfirmed_somewhere && !are_fresh_zones_down;
         let ends_outage = status.is_unconfirmed() && have_zones_cleared;

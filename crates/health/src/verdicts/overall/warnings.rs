@@ -46,18 +46,17 @@ impl Verdicts {
             return;
         }
 
-        // Of each other kind, the target gets the earliest warning among its zones.
         let stored = stored_warnings(warnings, cx.row(slot));
-        let earliest = |kind| self.earliest_zone_warning(cx, slot, kind, warnings);
+        let earliest_in_zones = |kind| self.earliest_zone_warning(cx, slot, kind, warnings);
         let wanted = Vec::from_iter(Kind::ALL.iter().filter_map(|&kind| match kind {
             Kind::Condition(Condition::Partial) => partial.clone(),
-            // Each zone has its own start and latency for this warning. Keep the stored one for as
-            // long as any zone is slow, so that it does not change when one zone recovers.
+            // Keep the stored warning while any zone is slow, so that its start and latency do not
+            // change when one zone recovers.
             Kind::Condition(Condition::Slow) => {
-                let in_zone = earliest(kind)?;
+                let in_zone = earliest_in_zones(kind)?;
                 Some(warning_of_kind(stored, kind).cloned().unwrap_or(in_zone))
             }
-            _ => earliest(kind),
+            _ => earliest_in_zones(kind),
         }));
 
         if wanted != stored {
@@ -85,13 +84,13 @@ impl Verdicts {
         let timers = &mut self.overalls.partial_since;
         let partial_for = track_duration_of(timers, slot, cx.now, is_partial);
 
-        // Keep a stored warning while it applies. It always does while the whole target is `down`
-        // or `unknown`, because ending it then would look like a recovery.
+        // Keep a stored warning while the partial outage may continue. Also keep it while the whole
+        // target is not up, because ending the warning then would look like a recovery.
         if let Some(stored) = stored_partial_warning(warnings, cx.row(slot))
             && (!is_up || self.may_partial_outage_continue(cx, slot, stored, zones))
         {
             if !is_failing_somewhere {
-                // The warning may only be waiting for a zone's data or status. That wait expires.
+                // No zone fails now, so look again soon whether the warning can end.
                 self.overalls.due_next_second.insert(slot);
             }
             return Some(stored.clone());
@@ -126,9 +125,8 @@ impl Verdicts {
             && !self.awaits_only_watermarks(cx, slot, settings, zones)
     }
 
-    /// Whether the partial outage that `warning` reports may continue: some zone last saw the
-    /// target down or may be about to, or the failure behind the warning has yet to reach this
-    /// node.
+    /// Whether it is too early to end the `warning` about a partial outage: some zone may still be
+    /// failing, or a zone's failure has yet to reach this node.
     fn may_partial_outage_continue(
         &self,
         cx: &Context<'_>,
@@ -139,9 +137,7 @@ impl Verdicts {
         let may_fail = |zone: &ZoneState<'_>| match zone.state {
             State::Up => false,
             State::Down => true,
-            // The zone may have an unconfirmed outage, or its verdict may still come. A zone is
-            // still `Paused` if the target has just been resumed. But a lost zone may never reach a
-            // verdict, and must not keep the warning open for ever.
+            // The zone has no verdict yet. Wait for one, unless the zone has stopped reporting.
             State::Unknown | State::Paused => zone.data != Data::Missing,
         };
         zones.iter().any(may_fail)
@@ -167,9 +163,8 @@ impl Verdicts {
             .cloned()
     }
 
-    /// Whether the overall state is undecided only because this node has just started, and has yet
-    /// to receive the first watermark of a healthy zone. Until then, the zone's data is not fresh
-    /// although nothing is wrong with the zone.
+    /// Whether the overall state is undecided only because this node has just started, and still
+    /// awaits a healthy zone's first *watermark*: the report that the zone's results are recent.
     fn awaits_only_watermarks(
         &self,
         cx: &Context<'_>,
@@ -185,7 +180,7 @@ impl Verdicts {
             .iter()
             .any(|zone| zone.state == State::Up && zone.data == Data::Awaited);
         let is_undecided = || decided_state(settings.down_if, zones).is_none();
-        // A zone with a gap lacks results, and not only a watermark.
+        // A zone that cannot check the target lacks more than a watermark.
         let can_all_zones_check = || {
             let mut checks = self.overalls.zone_checks(slot).iter();
             checks.all(|check| self.gap_cause(cx, *check).is_none())
@@ -257,8 +252,8 @@ impl Verdicts {
             return true;
         }
 
-        // A peer's wrong clock may have put `since` far into the future. With `abs_diff`, such a
-        // status counts as old, so that it cannot hold the warning back.
+        // `abs_diff` makes a status that a wrong clock has dated far in the future count as old.
+        // Such a status would otherwise delay the warning.
         let status_age = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
         let up_for = status_age.max(observed_for);
 

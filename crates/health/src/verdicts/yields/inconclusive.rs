@@ -27,11 +27,8 @@ fn next_registry_retry(now: Time, slot: Slot) -> Time {
 }
 
 impl Verdicts {
-    /// Handles a check that has neither passed nor failed, so that it does not confirm the status:
-    ///
-    /// 1. If the network is lost, forgets the failures before it and any vote on them.
-    /// 2. May schedule an early retry, and records the cause for the target's gap.
-    /// 3. Yields the target if another node may be able to get a result.
+    /// Handles a check that has neither passed nor failed. Records why the target has no result,
+    /// and gives the target up (*yields* it) if another node may do better.
     pub(in crate::verdicts) fn count_inconclusive(
         &mut self,
         cx: &mut Context<'_>,
@@ -43,6 +40,8 @@ impl Verdicts {
 
         let active = &mut cx.active[slot.index()];
         active.confirms_status = false;
+
+        // The lost network may have caused the preceding failures too, so forget them.
         let is_network_lost = reason == InconclusiveReason::NothingAnswers;
         if is_network_lost && active.has_failures() {
             self.discard_streak(cx, slot);
@@ -93,9 +92,8 @@ impl Verdicts {
     ) -> Cause {
         let mut cause = Cause::of(inconclusive, detail);
 
-        // Failures that led to no verdict count as time without a result. With `fall: 3` and a
-        // check every 10 seconds, two failures just before this check count as 20 seconds. A third
-        // would have led to a verdict.
+        // Failures that never led to a `down` count as time without a result. For example, with a
+        // check every 10 seconds, two such failures count as 20 seconds.
         let active = &cx.active[slot.index()];
         let failures_without_verdict = active.counters.failures.min(active.rule.fall - 1);
         cause.without_result_for = active.interval * u32::from(failures_without_verdict);
@@ -149,8 +147,9 @@ impl Verdicts {
             // The next node would only send the same requests.
             InconclusiveReason::RegistryQueued => false,
             InconclusiveReason::RegistryUnavailable | InconclusiveReason::NoExpiryDate => {
-                // Only the first owner waits. If all did, the first would get the target back
-                // before the last had given up, and the target would go round for ever.
+                // Only the first owner waits for the registry. If every owner waited, the first
+                // yield would expire before the last owner gave up, and the target would circulate
+                // for ever.
                 let has_any_node_given_up = self.yields.is_yielded(cx.row(slot).name());
                 has_any_node_given_up || lasted >= registry_wait(slot)
             }

@@ -97,8 +97,8 @@ impl Verdicts {
         }
     }
 
-    /// Records that `node` has yielded `target`, begins or continues the target's [`Relay`], and
-    /// has its owner chosen again.
+    /// Records that `node` has given `target` up (*yielded* it), and has the target's owner chosen
+    /// again. `key` is the yield's key in the store.
     fn yield_added(
         &mut self,
         cx: &mut Context<'_>,
@@ -118,8 +118,8 @@ impl Verdicts {
             return;
         };
 
-        // Only a node that gets no results stores the cause of a gap with its yield. Any other
-        // yield, as by a node that was outvoted, is not part of a relay.
+        // A stored cause means that the node got no results. Track how long the target is passed
+        // from owner to owner for that reason (a `Relay`).
         if is_new_yield
             && let Some((gap_cause, without_result_for)) =
                 cx.cluster.store.get(key).and_then(decode_cause)
@@ -131,8 +131,8 @@ impl Verdicts {
         update_ownership(cx, slot, node, has_yielded);
     }
 
-    /// Records that `node` has taken `target` back, ends the target's [`Relay`], and has its owner
-    /// chosen again.
+    /// Records that `node` has withdrawn its *yield*, the statement that it gives `target` up, and
+    /// has the target's owner chosen again.
     fn yield_removed(&mut self, cx: &mut Context<'_>, node: &Arc<str>, target: &Arc<str>) {
         self.yields.remove_yielder(target, node);
         // A peer may have deleted this node's yield.
@@ -185,19 +185,20 @@ impl Verdicts {
             }
         };
 
-        // The next owner needs time to check the target and to give up too.
+        // Keep the relay for as long as the next owner needs to check the target and give up too.
         let definition = cx.row(slot).definition();
         relay.expires_at = now + PASS_ON_MAX + definition.timeout;
 
-        // Even an ordinary outage takes `fall` checks to detect, so a gap must last clearly longer.
+        // Report a gap only after clearly more time than an ordinary outage takes to detect.
         let time_to_detect_outage = definition.interval * u32::from(definition.rule.fall - 1);
         relay.is_gap = relay.without_result_for(now) > time_to_detect_outage + RELAY_MAX;
         self.effects.push_back(Effect::GapChanged(slot));
     }
 
-    /// Applies the yields that concern the member `name`, which can own targets again after an absence.
+    /// Handles the return of the member `name`, for the targets that the member or this node has
+    /// given up (*yielded*).
     pub(crate) fn member_returned(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
-        // `ownership` dropped the member's own yields when the member left, so tell it of them again.
+        // Restore the member's yields, which `ownership` dropped when the member left.
         let yielded_by_member = self.yields.targets(name);
         let slots = Vec::from_iter(yielded_by_member.filter_map(|target| cx.slot_of(target)));
         for slot in slots {
@@ -205,9 +206,8 @@ impl Verdicts {
             update_ownership(cx, slot, name, has_yielded);
         }
 
-        // The member may now own targets that this node has yielded. This node may have kept
-        // checking them for lack of an able owner (`must_check_despite_yield`), so have that
-        // decided again.
+        // This node may still be checking a yielded target because no other node could. If the
+        // member now owns that target, decide this node's role again.
         let yielded_here = self.yields.own.keys();
         for slot in yielded_here.filter_map(|target| cx.slot_of(target)) {
             if cx.cluster.ownership.is_owner(slot, name) {
