@@ -46,7 +46,8 @@ pub(crate) struct Leftovers {
 enum Expiry {
     /// Once the node has been gone for this long.
     After(Duration),
-    /// Not in this sweep. The time for which the node has been gone keeps running.
+    /// Not in this sweep. The time for which the node has been gone keeps running, or frequent
+    /// joins would prevent the deletion for ever.
     Suspended,
 }
 
@@ -76,9 +77,8 @@ impl Leftovers {
     }
 }
 
-/// Removes and returns the nodes that have been gone for as long as `expiry` requires.
-///
-/// A node's absence counts from the first call that finds it gone, and is forgotten if it returns.
+/// Updates since when each node has been gone. Then removes and returns the nodes that have been
+/// gone for as long as `expiry` requires.
 fn take_expired<K: Ord>(
     gone_since_by_node: &mut BTreeMap<K, Option<Time>>,
     now: Time,
@@ -106,34 +106,35 @@ impl Node {
     /// Deletes the entries of sinks and nodes that have been gone for long enough. Call it once a second.
     pub(super) fn sweep_leftovers(&mut self) {
         let now = self.shared.now;
-        let expiry = self.leftover_expiry(LEFTOVERS_KEPT);
+
+        // Entries are stored under a name or under a node ID, and the two kinds expire separately.
+        let name_expiry = self.leftover_expiry(LEFTOVERS_KEPT);
         let id_expiry = self.leftover_expiry(ID_KEPT);
 
         self.incidents
-            .sweep_sinks(&mut self.shared.context(), expiry.unless_suspended());
+            .sweep_sinks(&mut self.shared.context(), name_expiry.unless_suspended());
 
         // Nodes are swept less often than sinks, and only in a cluster.
         let is_node_sweep_due = now >= self.leftovers.review_at;
         if is_node_sweep_due && !self.shared.is_alone {
             self.leftovers.review_at = now + REVIEW_EVERY;
-            self.sweep_entries_by_node_name(expiry);
+            self.sweep_entries_by_node_name(name_expiry);
             self.sweep_entries_by_node_id(id_expiry);
         }
     }
 
-    /// When this node deletes the entries that must be kept for at least `kept_for`.
+    /// Decides how long a node or sink must have been gone before this node deletes its entries.
+    /// The wait is at least `kept_for`.
     fn leftover_expiry(&self, kept_for: Duration) -> Expiry {
         let now = self.shared.now;
         let cluster = &self.shared.cluster;
 
-        // The later a node's name sorts among the members (its rank), the longer it waits. So
-        // usually the first node deletes the entries, and the others find nothing left to do.
+        // Members wait in the order of their names (their *rank*), so that usually only one
+        // deletes.
         let delay = DELAY_PER_RANK * cluster.rank().min(RANK_MAX);
 
-        // Delete nothing while this node's knowledge may be incomplete. A node or sink that seems
-        // gone may exist on the other side of a partition, or in a config that is still arriving.
-        // Only the deletion is suspended, and the timers keep running. Otherwise frequent joins
-        // would prevent the deletion for ever.
+        // Delete nothing while this node's knowledge may be incomplete. For example, a node that
+        // seems gone may be on the other side of a partition.
         let may_delete = cluster.is_informed() && self.shared.continuity.is_current(now);
         if may_delete {
             Expiry::After(kept_for + delay)
@@ -145,8 +146,7 @@ impl Node {
     /// Deletes what is stored under the node names that belong to no member any more. `expiry` says
     /// how long a name must have been gone.
     fn sweep_entries_by_node_name(&mut self, expiry: Expiry) {
-        // A node that has owned a target, or stood by for one, also has an index in `assignments`,
-        // in memory. Track those names too, so that their indexes are released.
+        // Also track the names that `assignments` keeps in memory, so that they are released too.
         let names = &mut self.leftovers.names;
         for name in self.shared.freshness.assignments.indexed_names() {
             names.entry(Arc::clone(name)).or_default();
@@ -166,10 +166,9 @@ impl Node {
     fn sweep_entries_by_node_id(&mut self, normal_expiry: Expiry) {
         let now = self.shared.now;
         let cluster = &mut self.shared.cluster;
-        // An ID that this node does not know may belong to a dead node that its peers still
-        // remember. Deleting its entries would end the incident about its absence. So delete
-        // nothing while any node has an incident. `take_expired` must still run then, because it
-        // also records since when each ID has been gone.
+
+        // Delete nothing while there is an incident about any node. Deleting a dead node's entries
+        // would end the incident about its absence.
         let expiry = if self.incidents.has_node_incidents() {
             Expiry::Suspended
         } else {

@@ -115,8 +115,8 @@ impl Orphans {
 
         let names = self.undefined_names(cx);
         if !has_targets_key {
-            // The file may have been truncated by accident, so let the next file decide. A count
-            // above 0 keeps `awaits_file_with_targets` true.
+            // The file may have been truncated by accident, so keep the statuses until the next
+            // file.
             self.statuses_awaiting_file = names.len();
             return Vec::new();
         }
@@ -139,11 +139,11 @@ impl Orphans {
         status
     }
 
-    /// Deletes statuses that have had no definition for [`ORPHAN_TTL`]. Returns them, each with the
-    /// time at which its definition was first missing. Every node keeps track of such statuses,
-    /// because any may become the one node that deletes them.
+    /// Deletes the statuses whose targets have been undefined for [`ORPHAN_TTL`]. Returns each
+    /// deleted status with its target's name and the time since which the target has been
+    /// undefined.
     pub(crate) fn sweep_statuses(&mut self, cx: &mut Context<'_>) -> Vec<(Arc<str>, Status, Time)> {
-        // Add to `statuses` those that the owner of a removed target should have deleted by now.
+        // Every node tracks the statuses, but only one node of the cluster may delete them.
         self.track_statuses_left_by_owners(cx);
         if self.statuses.is_empty() || !cx.cluster.may_sweep() {
             return Vec::new();
@@ -153,8 +153,7 @@ impl Orphans {
         let is_expired = |_: &Arc<str>, since: &mut Time| now.since(*since) > ORPHAN_TTL;
         let mut deleted = Vec::new();
         for (name, since) in self.statuses.extract_if(.., is_expired) {
-            // This node ignores a definition that only a newer release can read. Its target exists
-            // nevertheless, and must keep its status.
+            // Look in the store too, for a definition that only a newer release can read.
             let is_defined = cx.known(&name).is_some() || has_stored_definition(cx, &name);
             if !is_defined {
                 let status = stored_status(cx, &name);
@@ -214,8 +213,8 @@ fn track(names: &mut BTreeMap<Arc<str>, Time>, now: Time, name: &Arc<str>, is_or
     }
 }
 
-/// The keys of the store's entries for the target `name` that no definition needs: its heartbeats,
-/// its warnings, and what its checks remember about a container.
+/// Returns the keys of the store entries that the target `name` no longer needs. For example, a
+/// deleted target needs no warnings.
 pub(crate) fn unneeded(
     cx: &Context<'_>,
     heartbeats: &Heartbeats,
@@ -231,8 +230,9 @@ pub(crate) fn unneeded(
         keys.push(Key::Heartbeat(Arc::clone(name)));
     }
 
-    // The other entries stay for as long as the name has any definition.
-    if slot.is_some() {
+    // Warnings, and the remembered state of a container, are needed while the target exists.
+    let target_exists = slot.is_some();
+    if target_exists {
         return keys;
     }
     if incidents.warnings().contains_key(name) {

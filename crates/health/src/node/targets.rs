@@ -89,9 +89,8 @@ impl Node {
         old_winner: Option<Winner>,
         new_winner: Option<Winner>,
     ) {
-        // Decide who cleans up before the ownership changes. Normally that is the owner. A job's
-        // first standby does it too, in case the owner has just died. Otherwise, a new job of the
-        // same name would inherit the old heartbeats.
+        // Decide now who cleans up, because the change may remove the owner. For a job, the first
+        // standby cleans up too, so that no old heartbeats remain if the owner has just died.
         let is_standby_of_job = self.heartbeats.is_push(slot) && self.is_first_standby(slot);
         let is_responsible_for_cleanup = is_standby_of_job || self.owns(slot);
 
@@ -101,17 +100,17 @@ impl Node {
 
         self.heartbeats.define(slot, new_definition);
         self.incidents.definition_changed(slot, new_definition);
-        self.prepare_row_for_change(slot, name, old_definition, new_definition);
+        self.unmask_and_change_zones(slot, name, old_definition, new_definition);
         self.apply_winner(slot, old_winner, new_winner, is_standby_of_job);
         self.clean_up_orphans(name, is_responsible_for_cleanup);
 
-        // With `from.each`, the target has a hidden check for each zone. Add or remove those.
+        // Add or remove the hidden checks of a target that is checked separately from each zone.
         if involves_zones {
             self.define_zone_checks(slot);
         }
     }
 
-    /// Adds, refreshes, redefines or removes a target whose definition in effect has changed from
+    /// Adds, updates or removes a target whose definition in effect (the *winner*) has changed from
     /// `old` to `new`. At least one of the two must exist.
     fn apply_winner(
         &mut self,
@@ -130,9 +129,11 @@ impl Node {
         }
     }
 
-    /// Prepares a target's row for a new definition, which may name other zones to check it from.
-    /// `old` is `None` for a new target, and `new` is `None` for one that is being removed.
-    fn prepare_row_for_change(
+    /// Prepares a target for a new definition: restores its real row if that is *masked* as
+    /// `unknown`, and applies any change of the zones from which the target is checked.
+    ///
+    /// `old` is `None` for a new target, and `new` is `None` for a target that is being removed.
+    fn unmask_and_change_zones(
         &mut self,
         slot: Slot,
         name: &Arc<str>,
@@ -143,13 +144,12 @@ impl Node {
         let new_from = new.and_then(|definition| definition.from.as_ref());
         let have_zones_changed = old_from != new_from;
 
-        // Only the new zones now decide when an open outage ends.
+        // If the target has an open outage, let the new zones decide when the outage ends.
         let is_redefined = old.is_some() && new.is_some();
         if have_zones_changed && is_redefined {
             self.incidents.relocate(slot, name);
         }
 
-        // Restore the real row, if the target is shown as `unknown` because its zones have no node.
         self.unmask(slot);
 
         if have_zones_changed {
@@ -204,35 +204,42 @@ impl Node {
         self.assign_owner(slot, name);
     }
 
-    /// Builds the row of a new target. Its status is the stored one, or else one that the boot has
-    /// migrated from an older release, or else `unknown`. A stored status is also reported to
-    /// `origins` and `verdicts`.
+    /// Builds the row of a new target, with any status that the target already has.
     fn build_initial_row(&mut self, slot: Slot, winner: &Winner) -> Row {
         let name = &winner.definition.name;
         let bytes = shared_or_encoded_definition(&mut self.shared.cluster.store, winner);
 
+        // Begin with a status from an older release's records, or else with `unknown`.
         let status = self
             .orphans
             .take_migrated(name)
             .unwrap_or_else(|| Status::new(self.shared.context().wall()));
         let no_votes = None;
         let new_row = Row::new(slot, bytes, provenance(winner), &status, &no_votes);
-        let mut row = self.pauses.apply(new_row);
+        let row = self.pauses.apply(new_row);
 
-        // The store may already hold a status, from a peer or from before a restart.
+        self.adopt_stored_status(row, name)
+    }
+
+    /// Returns a new target's `row` with any status that the store already holds for it, from a
+    /// peer or from before a restart. Reports that status to the components that track stored
+    /// statuses.
+    fn adopt_stored_status(&mut self, row: Row, name: &str) -> Row {
         let (stored_status, _concurrent_writes) = self.shared.cluster.held_write(name);
-        if let Some((entry, version)) = stored_status {
-            self.origins
-                .status_stored(&self.shared.cluster, &entry.by, version);
-            let status_bytes = self.stored_status_bytes(name, version);
-            row = row.with_entry(status_bytes, entry.status.state);
-            self.verdicts.status_stored(slot, &entry);
-        }
+        let Some((entry, version)) = stored_status else {
+            return row;
+        };
+
+        self.origins
+            .status_stored(&self.shared.cluster, &entry.by, version);
+        let status_bytes = self.stored_status_bytes(name, version);
+        let row = row.with_entry(status_bytes, entry.status.state);
+        self.verdicts.status_stored(row.slot, &entry);
         row
     }
 
-    /// Asks `ownership` to choose a new target's owner and standbys, and tells it which nodes have
-    /// already yielded the target.
+    /// Asks `ownership` to choose a new target's owner and standbys, and tells it which nodes are
+    /// unable to check the target.
     fn assign_owner(&mut self, slot: Slot, name: &Arc<str>) {
         let now = self.shared.now;
         let cluster = &mut self.shared.cluster;
@@ -242,33 +249,32 @@ impl Node {
             ownership::KeyHash::of(name),
         ));
 
-        // Yields can arrive before the definition. To `ownership`, a node that has yielded a target
-        // is *unable* to check it.
+        // A node's report that it cannot check the target (a *yield*) can arrive before the
+        // definition.
         for node in self.verdicts.yields().nodes(name) {
             let is_unable = true;
             tell_ownership(ownership::Input::Unable(slot, Arc::clone(node), is_unable));
         }
     }
 
-    /// Updates a row whose new definition has the same content as the old one, as when a target
-    /// moves from the API to the config file. Two things can still differ: the *provenance* (the
-    /// source, and whether it overrides a definition of the API), and the allocation in which the
-    /// store keeps the definition.
+    /// Updates a target's row when the new definition has the same content as the old one, as when
+    /// the target moves from the API to the config file.
+    ///
+    /// The row takes the new *provenance*, which says where the definition comes from. The row also
+    /// switches to the store's copy of the definition, so that the bytes are in memory only once.
     fn refresh_equal_definition(&mut self, slot: Slot, before: &Winner, after: Winner) {
         let new_provenance = provenance(&after);
         let has_same_provenance = provenance(before) == new_provenance;
 
-        // Rewriting a definition can give it a new allocation in the store. The row must switch to
-        // that allocation, or the definition would be in memory twice.
+        // With the same provenance, continue only if the store has a copy that the row does not
+        // share.
         let store = &mut self.shared.cluster.store;
         let key = definition_key(after.source, &after.definition.name);
         if has_same_provenance && store.get(&key).is_none() {
-            // Nothing to update, because the store has no allocation that the row could share.
             return;
         }
         let bytes = shared_or_encoded_definition(store, &after);
         if has_same_provenance && self.row(slot).shares_definition(&bytes) {
-            // Nothing to update, because the row already shares the store's allocation.
             return;
         }
 
@@ -291,12 +297,10 @@ impl Node {
         self.put_row(self.row(slot).with_definition(bytes, provenance(after)));
     }
 
-    /// Replaces a target's definition. Takes the target out of everything that depends on the old
-    /// one, applies the operator's pauses to the new one, and schedules the target again. Its
-    /// status stays, unless the change pauses or resumes it.
+    /// Replaces a target's definition, and schedules the target again. The status stays, unless the
+    /// change pauses or resumes the target.
     fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
-        // The present watermarks will stop covering the target. Save the time of the last check
-        // that they prove, or the target would look stale until a new watermark covers it.
+        // Save the time of the last check, so that the target does not look stale after the change.
         self.with_scheduler(|scheduler, cx| scheduler.save_last_check_time(cx, slot));
 
         let role = self.shared.active[slot.index()].role;
@@ -306,8 +310,8 @@ impl Node {
         let new_definition = after.definition;
         let check_change = self.classify_change(&before.definition, &new_definition);
 
-        // Schedule the target again. This compares the new row with the old one, so it must come
-        // before `put_row`.
+        // Reschedule while the old row is still in place, so that the scheduler can compare the
+        // rows.
         let cx = &mut self.shared.context();
         self.scheduler
             .redefine(cx, &self.verdicts, &new_row, &new_definition, check_change);
@@ -327,9 +331,8 @@ impl Node {
         self.put_row(new_row);
         self.attach_to_new_definition(slot, role);
 
-        // If this node has yielded the target, a different check may no longer have the problem.
-        let are_earlier_results_obsolete = check_change == CheckChange::Changed;
-        if are_earlier_results_obsolete {
+        // If this node has passed the target on (*yielded* it), try again with the changed check.
+        if check_change == CheckChange::Changed {
             self.withdraw_own_yield(&new_definition.name);
         }
 

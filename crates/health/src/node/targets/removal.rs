@@ -28,9 +28,11 @@ impl Node {
     }
 
     /// Removes a target from all components, ends any outage of it, and frees its slot.
-    /// `is_standby_of_job` is whether the target is a job, and this node its first standby.
+    ///
+    /// `is_standby_of_job` is whether the target receives a job's heartbeats, and this node is the
+    /// first in line to take the target over.
     pub(super) fn remove_target(&mut self, slot: Slot, is_standby_of_job: bool) {
-        // Read these before the removal clears them.
+        // Read the state that the removal will clear.
         let agent_has_probe = self.agent_has_probe(slot);
         let role = self.shared.active[slot.index()].role;
 
@@ -45,7 +47,6 @@ impl Node {
         let wall = self.shared.context().wall();
         self.incidents.remove(slot, &name, wall);
         self.journal.forget(slot);
-        // The checks of a Docker container remember what they have seen of it.
         self.verdicts.forget_container(slot);
 
         // Clean up the store.
@@ -55,8 +56,8 @@ impl Node {
         if agent_has_probe {
             self.outputs.push_back(Output::Undefine(slot));
         }
-        // Clear the votes and the remaining state in `verdicts`. Do so even if this node is not the
-        // owner, because a former owner collects votes in a handover.
+
+        // Drop any votes on every node, because even a former owner may still be collecting them.
         self.with_verdicts(|verdicts, cx| verdicts.remove(cx, slot));
         self.shared
             .cluster
@@ -74,8 +75,11 @@ impl Node {
         }
     }
 
-    /// Cleans up the stored status of a removed target. Its owner deletes the status and ends any
-    /// outage in the journal. Other nodes start a timer, in case the owner never does.
+    /// Cleans up the stored status of a removed target. Its owner ends any outage in the journal,
+    /// and deletes the status. Other nodes start a timer, in case the owner never does.
+    ///
+    /// For a job, the first standby acts like the owner. Otherwise, if the owner has just died, a
+    /// new job of the same name could inherit the status.
     fn delete_status_or_leave_to_owner(
         &mut self,
         name: &Arc<str>,
@@ -84,8 +88,6 @@ impl Node {
         is_standby_of_job: bool,
     ) {
         let was_owner = matches!(role, Role::Owner | Role::HandingOver);
-        // A job's first standby does not wait either. If the owner has just died, a new job of the
-        // same name could otherwise inherit the status.
         if was_owner || is_standby_of_job {
             let cx = &mut self.shared.context();
             self.journal.target_deleted(cx, name, status, cx.now);
@@ -123,9 +125,8 @@ impl Node {
             return;
         }
 
-        // `unneeded` goes by the definitions in effect on this node. The store may hold one that
-        // has not been applied yet, or that only a newer release can read. Its target needs the
-        // entries.
+        // Keep the entries if the store has a definition that this node has not applied, such as
+        // one that only a newer release can read.
         let is_defined_only_in_store =
             cx.known(name).is_none() && orphans::has_stored_definition(cx, name);
         if is_defined_only_in_store {

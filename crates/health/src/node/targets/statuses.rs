@@ -17,23 +17,17 @@ use model::{State, Status};
 use crate::cluster::status_key;
 use crate::node::Node;
 use crate::schedule::{self, StoredStatus};
-use crate::targets::{Counters, StatusEntry, Winner};
+use crate::targets::{Counters, Row, StatusEntry, Winner};
 
 impl Node {
     /// Applies a status that was added, changed or deleted in the store.
     pub(in crate::node) fn status_stored(&mut self, name: &Arc<str>) {
         let Some(slot) = self.shared.targets.get(name).map(|entry| entry.slot) else {
-            // The target is unknown, because the status arrived before the definition or after its
-            // deletion. Such a status is an orphan until a definition arrives. Once it is deleted,
-            // the event log need not remember which of its transitions were emitted.
-            let status_exists = self.orphans.status_stored(&self.shared.context(), name);
-            if !status_exists {
-                self.events.remove(name);
-            }
-            return;
+            return self.status_of_unknown_target_stored(name);
         };
 
-        // The change applies to the target's real row, so lift any mask meanwhile.
+        // While a target's zones have no live node, a *mask* shows it as `unknown`. Lift the mask
+        // during the change, so that the real status is updated.
         self.unmask(slot);
         let (stored, _concurrent_writes) = self.shared.cluster.held_write(name);
         match stored {
@@ -41,6 +35,17 @@ impl Node {
             None => self.reset_status(slot, name),
         }
         self.update_mask(slot);
+    }
+
+    /// Handles a change to a status whose target is not defined, because the status arrived before
+    /// the definition or after the target's deletion. Such a status expires unless a definition
+    /// arrives.
+    fn status_of_unknown_target_stored(&mut self, name: &Arc<str>) {
+        let status_exists = self.orphans.status_stored(&self.shared.context(), name);
+        if !status_exists {
+            // Forget which of the deleted status's transitions were emitted as events.
+            self.events.remove(name);
+        }
     }
 
     /// Returns the store's buffer with a target's status, and the offset at which the status
@@ -57,25 +62,36 @@ impl Node {
             .expect("it was just read")
     }
 
-    /// Applies the status `entry` that the store now holds for a target, whichever node has written
-    /// it. Emits its new transitions as events, and updates the target's row, watermarks and
-    /// counters of results. If an outage has begun or ended, has the target's dependencies checked.
+    /// Brings this node up to date with a target's newly stored status `entry`, whichever node has
+    /// written it.
     fn adopt_status(&mut self, slot: Slot, name: &Arc<str>, entry: &StatusEntry, version: Version) {
         // Tell `origins` about the write, in case this node made it before a restart.
         self.origins
             .status_stored(&self.shared.cluster, &entry.by, version);
         let status_bytes = self.stored_status_bytes(name, version);
 
-        // Tell `verdicts` too. It returns whether this node has since written a newer status, which
-        // is not on disk yet.
+        // The entry is *superseded* if this node is already writing a newer status.
         let is_superseded = self.verdicts.status_stored(slot, entry);
 
         let previous = self.row(slot).entry();
         let is_first = self.row(slot).transition() == 0;
         let has_new_status = previous.status != entry.status;
         let has_new_status_or_votes = has_new_status || previous.votes != entry.votes;
-        self.emit_events_and_update_row(slot, name, entry, status_bytes, has_new_status_or_votes);
 
+        let old_row = self.row(slot).clone();
+        if has_new_status_or_votes {
+            self.emit_new_transitions(name, entry, &old_row);
+        }
+
+        // A row shares the store's buffer. Update it even for an equal entry, to free the old
+        // buffer.
+        let (buffer, _offset) = &status_bytes;
+        if has_new_status_or_votes || !old_row.shares_entry(buffer) {
+            self.put_row(old_row.with_entry(status_bytes, entry.status.state));
+        }
+
+        // Update the checksum with which peers verify that they hold the same statuses as the
+        // owner.
         if has_new_status {
             self.update_checksum_and_watermarks(slot, entry, version);
         } else {
@@ -91,7 +107,8 @@ impl Node {
         };
         self.with_scheduler(|scheduler, cx| scheduler.status_stored(cx, slot, stored));
 
-        // If an outage has begun or ended, a dependency may be the cause, so check those early.
+        // If an outage has begun or ended, check the target's dependencies early: one may be the
+        // cause.
         if entry.status.is_outage() != previous.status.is_outage() {
             let cx = &mut self.shared.context();
             self.scheduler.check_dependencies(cx, &self.verdicts, slot);
@@ -102,31 +119,13 @@ impl Node {
         }
     }
 
-    /// Shows a newly stored status in the target's row, and emits its new transitions as events.
-    ///
-    /// A row does not copy its status, but shares the store's buffer. `status_bytes` is that buffer
-    /// and the offset of `entry` in it.
-    fn emit_events_and_update_row(
-        &mut self,
-        slot: Slot,
-        name: &Arc<str>,
-        entry: &StatusEntry,
-        status_bytes: (Arc<[u8]>, usize),
-        has_new_status_or_votes: bool,
-    ) {
-        let row = self.row(slot).clone();
-        if has_new_status_or_votes {
-            let last_emitted = row.transition();
-            self.with_events(|events, _| {
-                events.emit_transitions(name, entry, |transition| transition.number > last_emitted)
-            });
-        }
-
-        let (buffer, _offset) = &status_bytes;
-        let keeps_old_buffer_alive = !row.shares_entry(buffer);
-        if has_new_status_or_votes || keeps_old_buffer_alive {
-            self.put_row(row.with_entry(status_bytes, entry.status.state));
-        }
+    /// Emits an event for each change of state (*transition*) in `entry` that `old_row` does not
+    /// show.
+    fn emit_new_transitions(&mut self, name: &Arc<str>, entry: &StatusEntry, old_row: &Row) {
+        let last_emitted = old_row.transition();
+        self.with_events(|events, _| {
+            events.emit_transitions(name, entry, |transition| transition.number > last_emitted)
+        });
     }
 
     /// Does the owner's part after a target's status was stored: notes whether the target is
@@ -154,9 +153,8 @@ impl Node {
         }
     }
 
-    /// Resets a target to `unknown` because its stored status was deleted although the target
-    /// exists. That can happen when a target is deleted and then defined again. The status belonged
-    /// to the deleted target, so any outage in it is ended as for a deletion.
+    /// Resets a target to `unknown` after its stored status was deleted, and ends any outage of it.
+    /// This can happen when a target is deleted and then defined again.
     fn reset_status(&mut self, slot: Slot, name: &Arc<str>) {
         // There is nothing to reset if the target has no status yet, or if a new one is on its way.
         let old_row = self.row(slot).clone();
@@ -165,8 +163,9 @@ impl Node {
             return;
         }
 
-        // Each node has its own log of events, so each ends the outage there.
+        // Every node ends the outage in its own log of events.
         self.with_events(|events, cx| events.close_outage(cx, name, &old_row.status()));
+
         let status = Status::new(self.shared.context().wall());
         let no_votes = None;
         self.shared.active[slot.index()].counters = Counters::new(State::Unknown);
@@ -223,20 +222,17 @@ impl Node {
         self.update_mask(slot);
     }
 
-    /// Makes a target's status agree with whether it is paused: writes the state `paused` for a
-    /// target that has been paused, or `unknown` for one that has been resumed. Writes no state if
-    /// the status already agrees, or if this node may not write it.
-    ///
-    /// Also deletes the target's warnings if its stored status is already `paused`. A pause thus
-    /// takes two calls: one writes the status, and the owner makes another once it is stored.
+    /// Writes the state `paused` for a target that has been paused, or `unknown` for a target that
+    /// has been resumed, if this node may write the status. Once `paused` is stored, also deletes
+    /// the target's warnings.
     pub(in crate::node) fn sync_status_with_pause(&mut self, slot: Slot) {
         let row = self.row(slot);
         if self.shared.is_booting {
             return;
         }
+
+        // Wait until the row shows the latest pause or resume.
         if !self.pauses.is_applied(row) {
-            // The row lacks the latest pause or resume. `apply_pauses` updates it later in this
-            // turn.
             return;
         }
 

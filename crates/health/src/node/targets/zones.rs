@@ -43,20 +43,22 @@ impl Node {
     /// one, has none.
     pub(super) fn define_zone_checks(&mut self, slot: Slot) {
         let old_checks = self.verdicts.overalls().zone_checks(slot).to_vec();
-        let needed = self.define_needed_zone_checks(slot);
+        let current = self.define_needed_zone_checks(slot);
 
         let mut obsolete_checks = old_checks;
-        if let Some((_definition, needed_checks)) = &needed {
-            obsolete_checks.retain(|check| !needed_checks.contains(check));
+        if let Some((_definition, current_checks)) = &current {
+            obsolete_checks.retain(|check| !current_checks.contains(check));
         }
 
-        self.verdicts.define_overall(slot, needed);
+        // Compute the target's overall status from the current checks, and remove the obsolete
+        // ones.
+        self.verdicts.define_overall(slot, current);
         for check in obsolete_checks {
             let row = self.row(check);
             self.remove_definition(&row.shared_name(), row.source);
         }
 
-        // The target's new zones may have no live node.
+        // Show the target as `unknown` if none of its new zones has a live node.
         if self.shared.targets.is_live(slot) {
             self.update_mask(slot);
         }
@@ -83,26 +85,28 @@ impl Node {
             .collect()
     }
 
-    /// Defines a per-zone check. It inherits its target's source, which decides whether it may read secrets.
+    /// Defines the hidden check of a target from one zone, and returns the check's slot. `source`
+    /// is where the target is defined, which decides whether the check may read secrets.
     fn define_zone_check(&mut self, definition: Definition, source: Source) -> Slot {
         let name = Arc::clone(&definition.name);
         self.set_definition(&name, source, Arc::new(definition));
 
-        // If the target's source has changed, remove the definition that the check had from the old one.
+        // If the target has moved between the config file and the API, the check is now defined in
+        // both. Remove the old definition.
         let entry = self.shared.targets.get(&name).expect("it was just defined");
         if entry.in_file && entry.in_api {
-            let other = match source {
+            let old_source = match source {
                 Source::File => Source::Api,
                 Source::Api => Source::File,
             };
-            self.remove_definition(&name, other);
+            self.remove_definition(&name, old_source);
         }
         entry.slot
     }
 
-    /// Applies a change of members to the targets that depend on zones. Then recomputes the overall status of
-    /// the targets whose per-zone checks have changed. Both steps do only as much as this turn's slice
-    /// allows.
+    /// Keeps the targets that depend on zones up to date: applies any change of members, and then
+    /// recomputes the overall statuses. Work that exceeds this turn's budget waits for the next
+    /// turn.
     pub(in crate::node) fn update_zones(&mut self) {
         let have_members_changed = self.shared.targets.are_zones_old();
         if have_members_changed {
@@ -116,9 +120,15 @@ impl Node {
             self.continue_zone_review();
         }
 
-        // An overall status must not be computed from a half-applied change of zones. That cannot
-        // happen here: if the review above is unfinished, it has used up the slice, and this loop
-        // does not run.
+        self.recompute_overall_statuses();
+    }
+
+    /// Recomputes the overall status of the targets whose per-zone checks have changed, until this
+    /// turn's work budget (`slice`) is used up.
+    ///
+    /// Call it after `continue_zone_review`. An unfinished review leaves no budget, so no status is
+    /// computed from a half-applied change of zones.
+    fn recompute_overall_statuses(&mut self) {
         while self.verdicts.overalls().is_due() && self.shared.cluster.slice.take() {
             self.verdicts
                 .evaluate_next(&mut self.shared.context(), self.incidents.warnings());
