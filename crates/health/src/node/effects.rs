@@ -26,7 +26,7 @@
 
 use std::sync::Arc;
 
-use base::{Slot, Version};
+use base::{Slot, Version, Wall};
 use model::{Check, Reason, State};
 
 use super::Node;
@@ -97,7 +97,7 @@ impl Node {
             Effect::RareEvent(event) => self.log(event),
             // No probe starts during a shutdown.
             Effect::Probe(_) if self.scheduler.is_stopping() => {}
-            // This probe is not a regular check. It confirms a peer's failure, or tests the uplink.
+            // An extra probe, to confirm a failure that a peer has seen or to test the uplink.
             Effect::Probe(check) => {
                 self.scheduler.confirmation_started();
                 self.start_probe(check);
@@ -112,11 +112,12 @@ impl Node {
                 self.with_scheduler(|scheduler, cx| scheduler.streak_changed(cx, slot))
             }
             Effect::RoleChanged(slot) => self.update_role(slot, None),
-            // The target's alert may be on hold, waiting for just such a new failure.
+            // An alert may be waiting for a new failure, for example after a maintenance window.
             Effect::StillFailing(slot) => {
                 let cx = &self.shared.context();
                 self.incidents.holds.check_failed(cx, slot);
             }
+            // A *gap* is a time in which no node can check a target. Review the affected incidents.
             Effect::GapChanged(slot) => self.incidents.touch(slot),
             Effect::AllGapsChanged => {
                 let rows = self.shared.targets.rows().iter();
@@ -138,9 +139,9 @@ impl Node {
         use incidents::Effect;
         match effect {
             Effect::Send(mut message) => {
-                // Fill in when each gap in the message began, which the journal knows. The journal
-                // also keeps the message, to record it once its sink has responded.
+                // If the alert is about a time without checks (a *gap*), fill in the gap's times.
                 self.journal.date_gaps(&self.shared.context(), &mut message);
+                // The journal keeps the message until the sink responds.
                 self.journal.sending(&message);
                 self.outputs.push_back(Output::Alert(message));
             }
@@ -150,21 +151,22 @@ impl Node {
             Effect::Warned(target, warnings) => {
                 self.outputs
                     .push_back(Output::Warned(Arc::clone(&target), warnings));
-                // If this is a per-zone check, its warnings must be copied to the target that it
-                // belongs to.
+
+                // If `target` is one zone's check of a parent target, update the parent's warnings.
                 if let Some(entry) = self.shared.targets.get(&target) {
                     self.with_verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, entry.slot));
                 }
-                // The warnings may belong to a target that has been deleted.
+
+                // If `target` has been deleted, let its warnings expire.
                 self.track_orphans(&target);
             }
         }
     }
 
-    /// Updates the *holds*, and does what they request. A hold makes an alert wait for a new
-    /// failure, for example after a maintenance window, because a failure from before its end says
-    /// nothing about the time after it. `reviews_all_holds` is set once a second, to examine the
-    /// existing holds too.
+    /// Updates the *holds*, and applies their effects. A hold makes an alert wait for a new
+    /// failure. For example, after maintenance until 10:00, a failure from 09:59 sends no alert.
+    ///
+    /// `reviews_all_holds` is set once a second, to examine the existing holds too.
     pub(super) fn update_holds(&mut self, reviews_all_holds: bool) {
         use incidents::holds::Effect;
         let cx = &self.shared.context();
@@ -175,14 +177,7 @@ impl Node {
             match effect {
                 Effect::Changed(slot) => self.incidents.touch(slot),
                 Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
-                // The owner has acted on the end of a silence, a window or a dependency's outage,
-                // for example by seeing a check fail after it. It tells the other nodes by writing
-                // that end to the field `resumed` of the status. `None` clears the field.
-                Effect::SetResumed(slot, end) if self.owns(slot) => {
-                    self.with_verdicts(|verdicts, cx| verdicts.set_resumed(cx, slot, end))
-                }
-                // The target has been deleted or handed over since the effect was queued.
-                Effect::SetResumed(..) => {}
+                Effect::SetResumed(slot, end) => self.set_resumed_if_owner(slot, end),
                 // A maintenance window of a job has ended. The job is `unknown` until its next run.
                 Effect::Excuse(slot, end) => {
                     self.with_heartbeats(|heartbeats, cx| heartbeats.excuse_failure(cx, slot));
@@ -192,16 +187,26 @@ impl Node {
         }
     }
 
+    /// Tells the other nodes that this node has acted on the `end` of a silence, a maintenance
+    /// window or a dependency's outage, by writing `end` to the target's status. `None` clears that
+    /// field.
+    ///
+    /// Does nothing if the target has meanwhile been deleted or handed over.
+    fn set_resumed_if_owner(&mut self, slot: Slot, end: Option<Wall>) {
+        if self.owns(slot) {
+            self.with_verdicts(|verdicts, cx| verdicts.set_resumed(cx, slot, end));
+        }
+    }
+
     /// Does what `config_sync` has requested. [`config::Effect`] describes each request.
     fn apply_config_effects(&mut self) {
         use config::Effect;
 
-        // Whatever `config_sync` has just done, the cluster must know whether a revision (a version
-        // of the cluster-wide config) is still being applied.
+        // Tell the cluster whether a new revision of the config is still being applied.
         self.shared.cluster.revision = self.config_sync.files().state();
 
-        // Any effects that `verdicts` and `incidents` have queued earlier go first, because they
-        // refer to slots, which the loop below may free or give to other targets.
+        // Apply the other components' effects now, while their slots are valid. The loop below may
+        // remove targets and reuse their slots.
         self.apply_effects();
 
         // Take all effects at once, because defining a target calls `config_sync` again.
@@ -254,7 +259,7 @@ impl Node {
                 Effect::Write(write) => self.shared.staging.open.writes.push(write),
                 Effect::Owners(slot, owned) => self.shared.staging.own(slot, owned),
                 Effect::Retry(slot, at) => self.verdicts.retry_at(at, slot),
-                Effect::Acquired(slot) => self.acquired(slot),
+                Effect::Acquired(slot) => self.take_over_target(slot),
                 Effect::Disowned(slot) => self.verdicts.disown(slot),
                 Effect::Stopped(slot) => self.stopped_checking(slot),
             }
@@ -274,19 +279,22 @@ impl Node {
         }
     }
 
-    /// Takes up the duties of an owner for a target that this node has just acquired.
-    fn acquired(&mut self, slot: Slot) {
-        // If the target was paused or resumed, the previous owner may not have written the status
-        // that says so.
+    /// Brings a target's status up to date when this node becomes its owner, because the previous
+    /// owner may have left work undone.
+    fn take_over_target(&mut self, slot: Slot) {
         self.sync_status_with_pause(slot);
 
-        // Two nodes may have written the status concurrently, as in a partition. Only an owner
-        // merges such versions (`merge_concurrent_statuses`), and the previous owner may have left
-        // some unmerged.
+        // Merge any statuses that two nodes wrote concurrently, for example during a partition.
         self.with_verdicts(|verdicts, cx| verdicts.merge_concurrent_statuses(cx, slot));
+
+        // If the target is checked separately from each zone, recompute its overall status.
         self.verdicts.touch_overall(slot);
 
-        // The rest are bugs that tests can plant.
+        self.inject_takeover_defects(slot);
+    }
+
+    /// Writes a wrong state after a takeover, if a test has injected such a bug.
+    fn inject_takeover_defects(&mut self, slot: Slot) {
         let active = &self.shared.active[slot.index()];
         let defect = self.shared.defect;
         if Defect::TakeoverResetsState.is_in(defect) && active.was_checked {
@@ -302,10 +310,11 @@ impl Node {
         use heartbeats::Effect;
         while let Some(effect) = self.heartbeats.poll() {
             match effect {
-                Effect::CheckNow(slot) if self.owns(slot) => {
-                    self.scheduler.catch_up(&mut self.shared.active, slot);
+                Effect::CheckNow(slot) => {
+                    if self.owns(slot) {
+                        self.scheduler.catch_up(&mut self.shared.active, slot);
+                    }
                 }
-                Effect::CheckNow(_) => {}
                 Effect::Retry(slot, at) => self.verdicts.retry_at(at, slot),
                 Effect::TestUplink(input) => self.tell_uplink(input),
                 Effect::Unknown(slot, detail) => {

@@ -75,27 +75,18 @@ impl Lifecycle {
         self.housekeeping_at = cx.now + LEAVING_EVERY;
     }
 
-    /// If this node is leaving the cluster, completes that once the handover of its targets is done
-    /// or impossible, and the alerts have nothing left to do (`are_alerts_settled`). It leaves
-    /// without waiting for either if it is the only live member, or if its time is up.
+    /// Lets a leaving node exit the cluster once it has handed over its targets and its alerts have
+    /// nothing left to do. The node exits sooner if it is the only live member, or if its time is
+    /// up.
     pub(crate) fn finish_leave(&mut self, cx: &mut Context<'_>, are_alerts_settled: bool) {
         let Some(Leaving { since, until }) = self.leaving else {
             return;
         };
-        // The housekeeping calls this function, so let it run more often than usual.
+
+        // Have the housekeeping call this function again soon.
         self.housekeeping_at = cx.now + LEAVING_EVERY;
 
-        // If all nodes stop together, no node can take over the targets. Wait `SUCCESSOR_TIMEOUT` in case a
-        // node is just starting, and then stop waiting for a handover.
-        let lacks_successor =
-            cx.now >= since + SUCCESSOR_TIMEOUT && !cx.cluster.is_anybody_usable();
-        let has_targets = || {
-            let mut roles = cx.active.iter().map(|(_, active)| active.role);
-            roles.any(|role| matches!(role, Role::Owner | Role::HandingOver))
-        };
-        let is_handover_over = lacks_successor || !has_targets();
-        let is_done = is_handover_over && are_alerts_settled;
-
+        let is_done = is_handover_over(cx, since) && are_alerts_settled;
         let is_only_live_member = cx.members().membership.living() <= 1;
         let has_timed_out = cx.now >= until;
         if is_done || is_only_live_member || has_timed_out {
@@ -103,4 +94,18 @@ impl Lifecycle {
             cx.cluster.leave(cx.now);
         }
     }
+}
+
+/// Whether a node that began to leave at `leaving_since` has handed over all its targets, or has no
+/// successor to hand them to, as when all nodes stop together.
+fn is_handover_over(cx: &Context<'_>, leaving_since: Time) -> bool {
+    // Wait a little for a successor, in case a node is just starting.
+    let has_waited = cx.now >= leaving_since + SUCCESSOR_TIMEOUT;
+    if has_waited && !cx.cluster.is_anybody_usable() {
+        return true;
+    }
+
+    let mut roles = cx.active.iter().map(|(_, active)| active.role);
+    let has_targets = roles.any(|role| matches!(role, Role::Owner | Role::HandingOver));
+    !has_targets
 }

@@ -65,7 +65,6 @@ impl Node {
         self.retry_stats_requests();
         self.end_handovers();
 
-        // Apply the changes to the targets, and do the periodic work once a second.
         let is_housekeeping_due = self.lifecycle.start_housekeeping(self.shared.now);
         self.advance_config(is_housekeeping_due);
         if is_housekeeping_due {
@@ -74,22 +73,14 @@ impl Node {
         self.apply_pauses();
         self.update_zones();
 
-        // `advance_verdicts` has advanced the tests of the uplink, but the steps since then may
-        // have requested another, so advance them again. Then record when the network last came
-        // back.
-        self.with_verdicts(Verdicts::turn_uplink);
-        let reconnected_at = self.verdicts.uplink().restored();
-        self.shared.continuity.set_reconnected(reconnected_at);
-
+        self.advance_uplink_tests();
         self.advance_alerts(is_tick, is_housekeeping_due);
 
-        // The steps above write to the store, which produces further effects. Among them may be
-        // flushes with nothing to write, which the disk will never confirm.
+        // Apply the effects of what the steps above have written to the store.
         self.apply_cluster_effects();
         self.complete_empty_flushes();
 
-        // A config file is reported as loaded once it is in effect and its writes are durable,
-        // which any of the effects above may have brought about.
+        // Report the config files that have now been applied and saved.
         if self.config_sync.is_busy() {
             self.with_config_sync(ConfigSync::report_loads);
         }
@@ -99,6 +90,14 @@ impl Node {
         self.start_checks();
     }
 
+    /// Advances the tests of this node's own network connection (its *uplink*), including any that
+    /// this turn has requested. Records when the connection last came back.
+    fn advance_uplink_tests(&mut self) {
+        self.with_verdicts(Verdicts::turn_uplink);
+        let reconnected_at = self.verdicts.uplink().restored();
+        self.shared.continuity.set_reconnected(reconnected_at);
+    }
+
     /// Brings the cluster and this node's roles up to date, and tells the components if the node
     /// was interrupted since its previous turn, for example because its machine was asleep.
     fn begin_turn(&mut self) {
@@ -106,40 +105,56 @@ impl Node {
         let since_last_turn = now.since(self.shared.continuity.last_turn());
         let interruption = self.shared.continuity.turn(now, &self.shared.cluster);
         let has_slept = interruption == Some(Interruption::Sleep);
-        if has_slept && !self.shared.is_booting {
-            // Jobs could not deliver their heartbeats during the sleep. Extend their deadlines as
-            // if the API had refused their requests, or healthy jobs would be reported as late.
-            // This writes to the store, so it comes before the cluster's effects are applied.
-            self.with_heartbeats(Heartbeats::requests_refused);
+        if has_slept {
+            // This writes to the store, so it comes before the cluster is advanced.
+            self.excuse_heartbeats_missed_in_sleep();
         }
 
-        // Run the timers of the cluster's protocols. They may change the members, and so the targets' owners.
+        self.advance_cluster();
+        self.review_roles();
+        self.inject_burst_defect(since_last_turn);
+
+        // Report the interruption only now that the members and roles are up to date.
+        if let Some(interruption) = interruption {
+            self.with_incidents(|incidents, cx| incidents.interrupted(cx, interruption));
+        }
+        if has_slept {
+            // Test the network, which may not be back yet.
+            self.verdicts.woke(now);
+        }
+
+        // After a restart, give jobs more time for the heartbeats that were due in the downtime.
+        self.with_heartbeats(Heartbeats::allow_for_restart);
+    }
+
+    /// Gives jobs more time for their heartbeats after this node's machine has slept. Otherwise,
+    /// healthy jobs would be reported as late.
+    fn excuse_heartbeats_missed_in_sleep(&mut self) {
+        if !self.shared.is_booting {
+            // To a job, a sleeping node is the same as one that refuses its requests.
+            self.with_heartbeats(Heartbeats::requests_refused);
+        }
+    }
+
+    /// Runs the due timers of the cluster's protocols, and applies the cluster's effects. This may
+    /// change the members, and so the owners of targets.
+    fn advance_cluster(&mut self) {
+        let now = self.shared.now;
         if self.cluster_deadline() <= now {
             self.shared.cluster.tick(now, &mut self.shared.freshness);
             self.verdicts
                 .ping_silent_members(&mut self.shared.cluster, now);
         }
         self.apply_cluster_effects();
-        self.review_roles();
+    }
 
+    /// Checks all owned targets at once after a stall, if a test has injected that bug.
+    fn inject_burst_defect(&mut self, since_last_turn: Duration) {
         if Defect::BurstAfterPause.is_in(self.shared.defect)
             && since_last_turn >= Duration::from_secs(2)
         {
             self.check_all_owned();
         }
-
-        // Now that the members and roles are up to date, tell the other components about any
-        // interruption. After a sleep, `verdicts` tests the network, which may not be back yet.
-        if let Some(interruption) = interruption {
-            self.with_incidents(|incidents, cx| incidents.interrupted(cx, interruption));
-        }
-        if has_slept {
-            self.verdicts.woke(now);
-        }
-
-        // Extend the deadlines of the heartbeats that were due while this node was restarting. This
-        // call does nothing once that has been done.
-        self.with_heartbeats(Heartbeats::allow_for_restart);
     }
 
     /// Advances the tests of the uplink and the vote rounds, and starts the probes that peers have requested.
@@ -160,26 +175,28 @@ impl Node {
         }
     }
 
-    /// Continues the work on the config. In a cluster, that means applying the newest revision, and
-    /// comparing the nodes' files to decide whether to publish this node's. Every node also
-    /// continues to load its own file, and reports the config sections that have changed.
+    /// Continues to load and apply the config, and reports the config sections that have changed.
     fn advance_config(&mut self, is_housekeeping_due: bool) {
-        // A sole node uses its own file, and needs no revisions.
+        // Only a node that has ever had peers shares its config with a cluster.
         if !self.shared.members().is_sole {
             self.apply_revision();
             if is_housekeeping_due {
-                // A node with a new data directory begins by copying the store from its peers.
-                // Whether that *first sync* is complete also depends on the config that has
-                // arrived.
-                let config = self.config_sync.files().stored(self.shared.members());
-                self.shared.cluster.advance_first_sync(config);
-                self.apply_cluster_effects();
+                self.advance_first_sync();
             }
+            // Compare the nodes' config files, to decide whether to publish this node's file.
             self.with_config_sync(ConfigSync::choose_files);
         }
 
         self.continue_loads();
         self.with_config_sync(ConfigSync::update_sections);
+    }
+
+    /// Advances the *first sync*, in which a node with a new data directory copies the store from
+    /// its peers. Whether the sync is complete depends in part on the config that has arrived.
+    fn advance_first_sync(&mut self) {
+        let stored_config = self.config_sync.files().stored(self.shared.members());
+        self.shared.cluster.advance_first_sync(stored_config);
+        self.apply_cluster_effects();
     }
 
     /// Updates the holds and the incidents, and executes what the alerts request.
@@ -363,8 +380,9 @@ impl Node {
         self.apply_effects();
     }
 
-    /// The members that are suspected of being dead, the owners whose watermarks are late, and the
-    /// zones with and without a live node.
+    /// Reports who is absent, for the alerts about nodes and zones: the members that may be dead,
+    /// the owners that are late in reporting their checks, and the zones with and without a live
+    /// node.
     fn attendance(&self) -> Attendance {
         let cluster = &self.shared.cluster;
         let targets = &self.shared.targets;

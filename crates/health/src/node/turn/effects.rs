@@ -58,7 +58,7 @@ impl Node {
                 self.outputs.extend(effects.map(Output::from));
             }
             Effect::History(from, message) => self.pass_history_message_to_agent(from, message),
-            // A newer watermark was accepted, which readers must see.
+            // An owner has reported more recent checks, which readers must see.
             Effect::Watermarks => self.snapshot.invalidate(),
 
             // The members, and which targets they own.
@@ -66,15 +66,15 @@ impl Node {
             Effect::Owners(change) => self.owners_changed(&change),
             Effect::Suspect(name, is_suspect) => self.set_suspect(&name, is_suspect),
             Effect::Usable(member) => self.member_became_available(member),
-            // A live member now has this name, so its earlier yields apply again.
+            // A live member has this name again, so the targets that it had passed on (*yielded*)
+            // count as yielded again.
             Effect::Seated(name) => {
                 self.with_verdicts(|verdicts, cx| verdicts.member_returned(cx, &name))
             }
             // The membership protocol no longer knows this ID.
             Effect::Gone(id) => cx.freshness.watermarks.forget(id),
             Effect::Forgotten(id, name) => self.member_removed_for_good(id, &name),
-            // A member has been dead for so long that it is no longer listed. The incident about
-            // its absence must stay open nevertheless.
+            // A long-dead member is no longer listed. Keep the incident about its absence open.
             Effect::Dropped(name) => {
                 self.with_incidents(|incidents, cx| incidents.keep_absence(cx, &name))
             }
@@ -126,17 +126,15 @@ impl Node {
         self.tell_uplink(crate::uplink::Input::Contacted(contact, None, result));
     }
 
-    /// Handles a peer's report of a target's streak. The scheduler continues it if this node owns
-    /// the target, and otherwise keeps it in case this node takes the target over.
+    /// Handles a peer's report of a target's *streak*: a run of results that has not changed the
+    /// status yet. The report lets this node continue the count if it takes the target over.
     fn streak_received(&mut self, streak: Streak) {
         let cx = &mut self.shared.context();
 
-        // `verdicts` notes for how long the target has been failing. If it later has a gap, that
-        // time counts as part of the gap, so that the alert is sent sooner.
+        // Note how long the target has been failing, to alert sooner if its checks then stop.
         self.verdicts.streak_received(cx, &streak);
 
-        // If the target has begun to fail, the cause may be a target that it depends on. Check
-        // those of its dependencies that this node owns ahead of their schedule.
+        // If the target has begun to fail, check its dependencies early: one may be the cause.
         if let Some(target) = cx.known(&streak.target)
             && streak.failures > 0
             && !cx.row(target.slot).is_outage()
@@ -197,6 +195,8 @@ impl Node {
         let Some(kind) = kind_of(key) else {
             return;
         };
+
+        // If the entry belongs to a node, track the node, to clean up once it is gone.
         self.leftovers.stored(&kind);
 
         let cx = &mut self.shared.context();
@@ -208,8 +208,8 @@ impl Node {
             Kind::Manifest(part) => {
                 self.with_config_sync(|sync, cx| sync.manifest_stored(cx, &part, key))
             }
-            Kind::Chunk(sum, index) => {
-                self.with_config_sync(|sync, cx| sync.chunk_stored(cx, sum, index))
+            Kind::Chunk(section_hash, index) => {
+                self.with_config_sync(|sync, cx| sync.chunk_stored(cx, section_hash, index))
             }
             Kind::NoticeUpdate(id, update) => {
                 self.notices
@@ -267,42 +267,44 @@ impl Node {
         }
     }
 
-    /// Handles a change of a target's owner or standbys. Records the new ones, has the target's gap
-    /// and its zones looked at again, logs the move, and updates this node's role.
+    /// Handles a change of the node that checks a target (its *owner*), or of the nodes that would
+    /// take over (its *standbys*).
     fn owners_changed(&mut self, change: &Change) {
-        // The list of members shows how many targets each owns.
-        self.snapshot.invalidate_members();
         let slot = change.slot;
-        // Read this before `assign` overwrites it.
         let was_yielded_by_all = self.shared.staging.owned(slot).is_yielded_by_all;
 
-        // Record the new owner and standbys. This node's role for the target changes only in
-        // `update_role` below.
+        // Record the change. The list of members shows how many targets each member owns.
+        self.snapshot.invalidate_members();
         self.with_scheduler(|scheduler, cx| scheduler.assign(cx, change));
         let target_exists = self.shared.targets.is_live(slot);
         if !target_exists {
             return;
         }
 
+        // Review the target's incident if a time without checks (a *gap*) may have begun or ended.
         if self.does_gap_depend_on_owner(change, was_yielded_by_all) {
-            // Queue the target's incident for another evaluation.
             self.incidents.touch(slot);
         }
-        // A target is shown as `unknown` (masked) while none of the zones that may check it has a
-        // live node. That may just have begun or ended.
+
+        // Show the target as `unknown` if none of its zones has a live node.
         self.update_mask(slot);
 
         let cx = &mut self.shared.context();
         self.log_limiter.owners_changed(cx, &self.verdicts, change);
 
-        // If this node still has the role of owner, send its streak to the new owner and standbys,
-        // so that they continue to count the results.
+        // If this node was the owner, let its successors continue the count of recent results.
         schedule::pass_on_streak(cx, slot);
 
-        // Most changes cannot affect this node's role. For the others, work out the lapse too.
-        let lapse_if_role_is_affected = self.scheduler.lapse_after(cx, &self.verdicts, change);
-        if let Some(lapse) = lapse_if_role_is_affected {
-            self.update_role(slot, Some(lapse));
+        self.update_role_if_affected(change);
+    }
+
+    /// Starts or stops checking a target, if a `change` of its owners can affect this node.
+    fn update_role_if_affected(&mut self, change: &Change) {
+        // The *lapse* is the period in which the target may have gone unchecked. It is `None` if
+        // the change cannot affect this node.
+        let cx = &mut self.shared.context();
+        if let Some(lapse) = self.scheduler.lapse_after(cx, &self.verdicts, change) {
+            self.update_role(change.slot, Some(lapse));
         }
     }
 

@@ -17,7 +17,6 @@ use crate::verdicts::Verdicts;
 impl Node {
     /// Runs the periodic work of all components, once a second.
     pub(super) fn housekeeping(&mut self) {
-        let now = self.shared.now;
         if !self.shared.members().is_sole {
             self.cluster_housekeeping();
         }
@@ -25,33 +24,50 @@ impl Node {
         self.with_verdicts(Verdicts::retry);
         self.review_members_and_incidents();
 
-        // A target whose check hangs would hold back this node's watermark, and all targets that it
-        // covers would look stale. List such targets as exceptions instead.
+        // Keep a hanging check from making this node's other targets look stale.
         self.with_scheduler(Scheduler::exclude_hanging_targets);
-        // Queue the early checks of targets on which a failing or recovered target depends.
+        // Queue early checks for the dependencies of targets that have failed or recovered.
         self.with_scheduler(Scheduler::review_dependencies);
 
-        // Drop what has expired.
+        self.drop_expired_state();
+        self.maintain_store_entries();
+        self.review_own_warnings();
+        self.confirm_overdue_writes();
+
+        // If this node is leaving the cluster, see whether it can go now.
+        let are_alerts_settled = self.incidents.is_settled();
+        self.lifecycle
+            .finish_leave(&mut self.shared.context(), are_alerts_settled);
+    }
+
+    /// Drops state that is too old to be of use, so that it does not accumulate.
+    fn drop_expired_state(&mut self) {
+        let now = self.shared.now;
+
+        // The IDs under which earlier runs of this node wrote to the store.
         self.origins.retire_earlier(&mut self.shared.cluster, now);
+
+        // The recent results and check times that were kept in case of a takeover.
         self.with_scheduler(Scheduler::expire_streaks);
         self.scheduler.forget_stopped(now);
+
+        // The notices on status pages.
         let wall = self.shared.clock.wall(now);
         self.notices
             .delete_expired(&mut self.shared.cluster, (now, wall));
+    }
 
-        // Bring the other entries of the store up to date.
+    /// Brings the store's journal of incidents, heartbeats and pauses up to date, and deletes the
+    /// entries of targets, nodes and sinks that are gone.
+    fn maintain_store_entries(&mut self) {
+        let now = self.shared.now;
+        let wall = self.shared.clock.wall(now);
+
         self.review_journal();
         self.sweep_orphans();
         self.sweep_leftovers();
         self.with_heartbeats(Heartbeats::add_timestamps);
         self.pauses.expire(&mut self.shared.cluster, (now, wall));
-
-        // Look after this node itself.
-        self.review_own_warnings();
-        self.confirm_overdue_writes();
-        let are_alerts_settled = self.incidents.is_settled();
-        self.lifecycle
-            .finish_leave(&mut self.shared.context(), are_alerts_settled);
     }
 
     /// Records which members are reachable, and then reviews the incidents, which depend on that.
@@ -118,7 +134,7 @@ impl Node {
         self.journal.flush(cx);
     }
 
-    /// The housekeeping that only a node with present or past peers needs.
+    /// Runs the once-a-second work that only a node with present or past peers needs.
     fn cluster_housekeeping(&mut self) {
         let now = self.shared.now;
         // End the vote rounds whose only possible voter is gone, as in a two-node cluster.
@@ -127,9 +143,9 @@ impl Node {
         self.publish_to_peers();
         self.review_watermarks_and_flush_log();
 
-        // Take back the targets whose yields have expired.
+        // A node passes on (*yields*) a target that it cannot check. Take back the expired yields.
         self.with_verdicts(Verdicts::expire_yields);
-        // Yield targets on behalf of the members whose older release cannot run their probes.
+        // If a member's release is too old for a target's probe, yield the target on its behalf.
         self.with_verdicts(Verdicts::yield_for_older);
 
         // Clean up after the nodes that are gone, and after the IDs that nodes no longer use.
@@ -137,28 +153,26 @@ impl Node {
             .finish_retirements(&mut self.shared.cluster, now);
         origins::delete_former_identities(&mut self.shared.cluster, now);
 
-        // Keep the cluster's ID and size current in the stored config, and save the members if they
-        // have changed.
+        // Keep the cluster's ID and size current in the stored config.
         self.with_config_sync(ConfigSync::update_cluster_identity);
         self.save_members();
     }
 
-    /// Tells the peers about this node's origins, notification sinks, isolation and watermarks.
+    /// Tells the peers what they need to know about this node.
     fn publish_to_peers(&mut self) {
-        // Publish the list of origins before the watermarks below. A peer accepts a watermark only
-        // once it has this node's earlier writes. It then also has the list, which it needs to find
-        // this node's writes from before a restart.
+        // Publish the IDs under which this node has written to the store (its *origins*).
         let now = self.shared.now;
         self.origins
             .publish(&mut self.shared.cluster, now, self.config.release);
 
-        // Publish which notification sinks this node can send to, and whether it is *isolated*: no
-        // target responds to it, although the peers reach them.
+        // Publish which notification sinks this node can send to, and whether this node is
+        // *isolated*: cut off from targets that its peers can reach.
         self.incidents
             .publish_sinks_and_isolation(&mut self.shared.context(), self.verdicts.uplink());
         self.apply_effects();
 
-        // Publish how fresh the statuses of this node's targets are.
+        // Publish how recently this node has checked its targets (its *watermarks*). This comes
+        // last, because a peer needs the origins to interpret a watermark.
         self.with_scheduler(Scheduler::publish_watermarks);
     }
 
