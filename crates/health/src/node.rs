@@ -50,7 +50,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 
-use base::{Slot, Time, Wall, Way};
+use base::{NodeId, Slot, Time, Wall, Way};
 use model::definition::is_zone_check;
 use model::outcome::Probed;
 
@@ -115,8 +115,7 @@ impl Node {
             return Err(ConfigError::NoCapacity);
         }
 
-        // The members and the store come from the disk, which has not been read yet. Until
-        // `restore` replaces it, the node has an empty cluster that knows no peers.
+        // Begin with an empty cluster, because the saved members and store have not been read yet.
         let cluster = Cluster::new(
             &config.cluster,
             Known::nobody(config.cluster.fresh_id),
@@ -161,7 +160,8 @@ impl Node {
     pub fn handle(&mut self, now: Time, input: Input) {
         self.shared.now = self.shared.now.max(now);
 
-        // Limit the bulk work of this input to one slice of targets, so that it delays no check.
+        // Limit how many targets this input may process (its *slice*), so that bulk work such as a
+        // reload does not delay the checks.
         let is_tick = matches!(input, Input::Tick);
         let slice_size = self.slice_size(is_tick);
         self.shared.cluster.slice.renew(slice_size);
@@ -172,7 +172,7 @@ impl Node {
             self.route(input);
         }
 
-        // The node is idle until it has received the records from its disk.
+        // Run the work that is now due, once the node has received the records from its disk.
         if self.lifecycle.is_restored() {
             self.turn(is_tick);
         }
@@ -333,14 +333,13 @@ impl Node {
         let slot = probed.slot;
         let cx = &mut self.shared.context();
 
-        // A job's latency is its run time. Take that from `heartbeats`, because a probe's timings
-        // saturate at 71 minutes (`u32` microseconds), and a job may run for longer.
+        // For a job that sends heartbeats, use the run time as the latency. The probe's own timings
+        // cannot hold more than 71 minutes.
         probed.latency = self.heartbeats.run_time(cx, slot).or(probed.latency);
 
         self.scheduler.probe_ended();
 
-        // `handle_extra_probe_result` consumes the result of an extra probe, which does not count
-        // as a check.
+        // An extra probe does not count as a check, so only `verdicts` gets its result.
         let was_extra_probe = self.verdicts.handle_extra_probe_result(cx, &probed);
         if was_extra_probe {
             return self.apply_effects();
@@ -353,8 +352,12 @@ impl Node {
         }
         self.apply_effects();
 
-        // Checks of a target never overlap. If the next one became due while this one was running,
-        // it is *owed*, and may start now.
+        self.start_owed_check(slot);
+    }
+
+    /// Starts a target's next check if it is *owed*: it became due while the previous check was
+    /// running, and had to wait because the checks of a target never overlap.
+    fn start_owed_check(&mut self, slot: Slot) {
         let cx = &mut self.shared.context();
         if cx.active[slot.index()].is_check_owed
             && let Some(start) = self.scheduler.start_owed_check(cx, &self.verdicts, slot)
@@ -372,12 +375,15 @@ impl Node {
             self.verdicts.store_container_watch(cx, slot, report);
         }
         self.journal.probed(cx, &probed);
+
+        // This flag lets `update_warnings` tell a target's first result from the later ones.
         cx.active[slot.index()].had_result = true;
 
-        // Estimate when a failure began (its onset). Then count the result towards the target's
-        // streak, which may change its status.
+        // If the check failed, estimate when the failure began (its *onset*).
         self.verdicts
             .update_onset(cx, &probed, schedule::previous_due);
+
+        // Count the result. Enough failures or passes in a row change the target's status.
         self.verdicts.count(cx, probed);
     }
 
@@ -406,11 +412,12 @@ impl Node {
         self.with_config_sync(|sync, cx| sync.delete(cx, request, name));
     }
 
-    /// Responds to a query for the statistics of a target, which come from its owner. The node does
-    /// not keep a target's recent results, so it has first had to ask the agent for `results`.
+    /// Responds to a query for a target's statistics, now that the agent (the program around the
+    /// node) has supplied the target's recent `results`.
     fn complete_stats(&mut self, query: StatsQuery, results: RecentResults) {
-        // There are no statistics if the target has been deleted since the query.
         let slot = query.slot;
+
+        // The explanation is `None` if the target has been deleted since the query.
         let explanation = self.explain(slot);
         let cx = &mut self.shared.context();
         let stats = explanation.map(|explanation| {
@@ -472,45 +479,53 @@ impl Node {
         }
     }
 
-    /// Handles an operator's request to remove the dead member `name` for good: ends the incident
-    /// about its absence, and deletes its entries in the store. A live member is refused.
+    /// Handles an operator's request to remove the dead member `name` for good. Ends the member's
+    /// alerts, and deletes its entries in the store. Refuses to remove a live member.
     fn forget_member(&mut self, request: Request, name: &str) {
         if self.shared.members().living(name).is_some() {
             return self.reply(request, Reply::Now(Answer::Alive));
         }
 
-        // Forget the member, and collect the node IDs that its name has had: those that this node
-        // knows, and those that only its peers remember.
-        let ids_known_here = self.shared.cluster.forget(self.shared.now, name);
-        let ids_from_peers = self.with_incidents(|incidents, cx| incidents.forget_unseen(cx, name));
-        let ids = BTreeSet::from_iter(ids_known_here.into_iter().chain(ids_from_peers));
-
-        // A member that has been dead for long may have no ID left, but only an open incident about
-        // its absence.
+        let ids = self.forget_node_ids_of(name);
         let had_incident = self.with_incidents(|incidents, cx| incidents.end_absence(cx, name));
-        let was_found = had_incident || !ids.is_empty();
 
-        // Have all nodes retire the origins under which the member has written, because the store
-        // can hold only a limited number of origins.
+        // A member that died long ago may be known only from the incident about its absence.
+        let was_known = had_incident || !ids.is_empty();
+
+        // The store has room for only a limited number of writers (*origins*), so free the
+        // member's.
         for id in ids {
             origins::request_retirement(&mut self.shared.cluster, self.shared.now, id);
         }
         self.delete_yields_and_gaps_of(name);
+        self.delete_fault_warnings_of(name);
 
-        // End the warnings about the member's own faults, such as a full disk. After the steps
-        // above, no member should have the name. The test is only a safeguard: the warnings are
-        // stored by name, and would belong to any member that still has it.
-        let is_name_in_use = self.shared.members().knows(name);
-        if !is_name_in_use {
-            self.with_incidents(|incidents, cx| incidents.delete_faults_of(cx, name));
-        }
-
-        let answer = if was_found {
+        let answer = if was_known {
             Answer::Accepted
         } else {
             Answer::NotFound
         };
         self.reply(request, Reply::Now(answer));
+    }
+
+    /// Forgets the node IDs that the dead member `name` has had, and returns them. A member has
+    /// several IDs if, for example, its disk was replaced.
+    fn forget_node_ids_of(&mut self, name: &str) -> BTreeSet<NodeId> {
+        let ids_known_here = self.shared.cluster.forget(self.shared.now, name);
+        let ids_known_to_peers =
+            self.with_incidents(|incidents, cx| incidents.forget_unseen(cx, name));
+        ids_known_here
+            .into_iter()
+            .chain(ids_known_to_peers)
+            .collect()
+    }
+
+    /// Deletes a removed member's warnings about its own faults, such as a full disk. Warnings are
+    /// stored by name, so they stay if a current member has the same `name`.
+    fn delete_fault_warnings_of(&mut self, name: &str) {
+        if !self.shared.members().knows(name) {
+            self.with_incidents(|incidents, cx| incidents.delete_faults_of(cx, name));
+        }
     }
 
     /// The next output. Drain until `None` after every [`Node::handle`].
@@ -532,9 +547,8 @@ impl Node {
         }
     }
 
-    /// Publishes the changes that have reached the disk as a new view, followed by what has waited
-    /// for them: events, reports of loaded config files, and API responses. A timer limits how
-    /// often this happens, unless an API response is waiting.
+    /// Shows readers the changes that have reached the disk. Publishes a new view, and then the
+    /// events, config reports and API responses that have waited for those changes.
     fn publish_view_if_due(&mut self) {
         let now = self.shared.now;
         let staging = &mut self.shared.staging;
@@ -544,11 +558,10 @@ impl Node {
         let rows = self.shared.targets.rows();
         self.snapshot.restart_view_timer(now, rows);
 
-        // Take everything that is ready for readers. There is no new view if none of it changes the
-        // view, as with a mere API response.
         let publishable = staging.show(rows);
 
-        // The view goes first, so that whoever gets an event or a response finds the change in it.
+        // The view goes first, so that a client that gets an event or a response can already read
+        // the change.
         self.outputs.extend(publishable.view.map(Output::View));
         for event in publishable.events {
             let output = if is_zone_check(&event.target) {
@@ -566,11 +579,22 @@ impl Node {
         }
     }
 
-    /// Closes the open batch of changes, and passes its writes to the disk. Readers see the batch's changes
-    /// once the disk has confirmed it.
+    /// Closes the open batch of changes, and passes any writes in it to the disk.
     fn seal_batch(&mut self) {
+        self.complete_open_batch();
+
+        let store_version = self.shared.cluster.store.version().unwrap_or_default();
+        if let Some((batch, writes)) = self.shared.staging.seal(store_version) {
+            // Remember the batch, so that the store can be told when its writes are on disk.
+            self.commits.sealed(batch);
+            self.outputs.push_back(Output::Persist { batch, writes });
+        }
+    }
+
+    /// Adds what is needed only once per batch: any new description of the cluster, any changed
+    /// status page notices, and the counter that numbers the events.
+    fn complete_open_batch(&mut self) {
         let cx = &mut self.shared.context();
-        // The description of the cluster is rebuilt only now and then. `None` keeps the old one.
         let cluster_view =
             self.snapshot
                 .rebuild_if_due(cx, &self.config_sync, self.events.version());
@@ -578,22 +602,10 @@ impl Node {
         open_batch.cluster_view = cluster_view;
         open_batch.notices = self.notices.take_changed();
 
-        // Save the counter that numbers the events in the same batch as the events, so that no
-        // number is reused after a crash. A batch without writes has no numbered events.
+        // Save the counter together with the writes, so that no event number is reused after a
+        // crash.
         if !open_batch.writes.is_empty() {
             open_batch.writes.extend(self.events.take_counter());
-        }
-
-        // `staging.seal` returns nothing for a batch without writes, which need not go to the disk.
-        let store_version = self.shared.cluster.store.version().unwrap_or_default();
-        if let Some((batch_number, writes)) = self.shared.staging.seal(store_version) {
-            // Remember which batch carries the store's writes, to tell the store once it is on
-            // disk.
-            self.commits.sealed(batch_number);
-            self.outputs.push_back(Output::Persist {
-                batch: batch_number,
-                writes,
-            });
         }
     }
 
@@ -610,9 +622,10 @@ impl Node {
             ..
         } = &self.shared;
 
-        let mut first = self.lifecycle.deadline().min(self.cluster_deadline());
-        // This function runs after every input, so it uses a closure, which is faster than an iterator chain.
-        let mut consider = |due: Option<Time>| first = earlier(first, due);
+        // Find the earliest deadline. This runs after every input, and a closure is faster here
+        // than an iterator chain.
+        let mut earliest = self.lifecycle.deadline().min(self.cluster_deadline());
+        let mut consider = |due: Option<Time>| earliest = earlier(earliest, due);
         consider(self.scheduler.deadline(*now, clock));
         consider(self.snapshot.deadline());
         consider(self.snapshot.view_deadline(staging));
@@ -624,7 +637,7 @@ impl Node {
 
         let has_work_now = self.pauses.is_due() || self.has_bulk_work();
         consider(has_work_now.then_some(*now));
-        Some(first)
+        Some(earliest)
     }
 
     /// When the cluster, the relaying of watermarks or a vote round is due.

@@ -31,8 +31,7 @@ use crate::targets::StatusEntry;
 use crate::targets::encoding::SavedStreak;
 
 impl Node {
-    /// Begins the boot by passing the records from the disk to the components. The records hold the targets
-    /// that were created through the API. In a cluster, they also hold the targets of the config file.
+    /// Begins the boot by restoring the node's state from the `records` on its disk.
     pub(super) fn restore(&mut self, records: Vec<Record>) {
         let mut saved = Saved::decode(records, &self.config_sync);
         // A disk without a list of members is new, or comes from a release without clusters.
@@ -43,8 +42,7 @@ impl Node {
 
         self.restore_cluster(&mut saved);
 
-        // On a first boot, any statuses on the disk show that the node has run standalone before.
-        // Find out since when now, because the next step consumes the saved statuses.
+        // A node without saved members may have run standalone. Its oldest status shows since when.
         let standalone_since = if is_first_boot {
             saved.oldest_status(&self.shared.cluster)
         } else {
@@ -52,13 +50,10 @@ impl Node {
         };
 
         self.restore_events_and_statuses(saved.log, saved.statuses, is_first_boot);
-
-        // Pass the store's entries to the components. This defines the targets of the API.
         self.restore_store(saved.definitions);
-
         self.restore_config_file_state(standalone_since);
 
-        // Define the targets of the cluster's config revision.
+        // Define the targets of the config that the cluster shares.
         self.apply_revision();
 
         self.restore_alerts(saved.alerts);
@@ -122,7 +117,8 @@ impl Node {
         }
     }
 
-    /// Writes the `status` from an older release's record to the store, unless that has one.
+    /// Copies a target's `status` from an older release's disk record to the store. A status that
+    /// is already in the store takes precedence.
     fn migrate_status(&mut self, name: Arc<str>, status: Status) {
         let cluster = &mut self.shared.cluster;
         let (in_store, _concurrent_writes) = cluster.held_status(&name);
@@ -139,8 +135,7 @@ impl Node {
         };
         cluster.write(self.shared.now, status_key(&name), Some(entry.encode()));
 
-        // The store shows the write only once it is on disk, but the target may be defined before
-        // that. So leave a copy with `orphans`, which tracks the statuses of undefined targets.
+        // Keep a copy in memory, in case the target is defined before the write can be read back.
         self.orphans.keep_migrated(name, status);
     }
 
@@ -149,23 +144,13 @@ impl Node {
     fn restore_store(&mut self, older_definitions: Vec<Arc<Definition>>) {
         let mut definitions = self.distribute_store_entries();
 
-        // Move each older definition into the store, unless that has one of the same name.
         for definition in older_definitions {
-            let name = &definition.name;
-            self.remove_record(Key::Definition(Arc::clone(name)));
-            if self.api_definition(name).is_none() {
-                let key = definition_key(Source::Api, name);
-                let content = definition::encode(&definition);
-                self.shared
-                    .cluster
-                    .write(self.shared.now, key, Some(content));
-                definitions.push(definition);
-            }
+            definitions.extend(self.migrate_definition(definition));
         }
 
-        // Targets get their slots, the indexes into all arrays, in the order of their definition.
-        // Sort them by when they are checked (`phase` is the offset within the interval), so that
-        // consecutive checks touch adjacent memory.
+        // Define the targets in the order in which they are checked, so that consecutive checks
+        // touch adjacent memory. A target's `phase` is the offset of its checks within its
+        // interval.
         definitions
             .sort_by_cached_key(|target| (target.interval, phase(&target.name, target.interval)));
         for definition in definitions {
@@ -173,7 +158,26 @@ impl Node {
         }
     }
 
-    /// Passes the entries of the store to their components, except the API's definitions, which it returns.
+    /// Moves a `definition` from an older release's disk record to the store, and returns it. If
+    /// the store already has an API definition of that name, only removes the record and returns
+    /// `None`.
+    fn migrate_definition(&mut self, definition: Arc<Definition>) -> Option<Arc<Definition>> {
+        let name = &definition.name;
+        self.remove_record(Key::Definition(Arc::clone(name)));
+        if self.api_definition(name).is_some() {
+            return None;
+        }
+
+        let key = definition_key(Source::Api, name);
+        let content = definition::encode(&definition);
+        self.shared
+            .cluster
+            .write(self.shared.now, key, Some(content));
+        Some(definition)
+    }
+
+    /// Passes the store's entries to their components at boot. Returns the definitions that were
+    /// made through the API, for the caller to apply.
     fn distribute_store_entries(&mut self) -> Vec<Arc<Definition>> {
         let entries = self.shared.cluster.store.iter();
         let keys = Vec::from_iter(entries.map(|(key, _)| key.into_owned()));
@@ -186,7 +190,8 @@ impl Node {
                 }
                 Some(Kind::Yield(_, target)) => {
                     self.key_stored(&key);
-                    // If this node yielded the target, take it back: the restart may have fixed the cause.
+                    // If this node passed the target on (*yielded* it) because it could not check
+                    // it, try again: the restart may have fixed the cause.
                     self.with_verdicts(|verdicts, cx| verdicts.take_back_target(cx, &target));
                 }
                 // Skip statuses. Each status is read later, when its target is added.
@@ -201,31 +206,35 @@ impl Node {
         self.with_config_sync(|sync, cx| sync.stored_definition(cx, Source::Api, name))
     }
 
-    /// Migrates the disk's alert records, each a key and a value, to the store. An older standalone
-    /// node has written them, or the tool that restores a backup. That tool also stores the records
-    /// of the journal of incidents this way.
+    /// Moves the alert state from disk records, each a key and a value, to the store. Such records
+    /// come from an older release or from a restored backup.
     fn restore_alerts(&mut self, records: Vec<(Vec<u8>, Vec<u8>)>) {
         // Restoring a backup marks the disk with a record whose key is empty (`Key::RESTORED`).
         let is_from_backup = records.iter().any(|(key, _)| key.is_empty());
 
         for (key, value) in records {
-            // An entry in the store takes precedence over the record.
-            let is_in_store = self.shared.cluster.store.get(&key).is_some();
-            if !is_in_store {
-                if let Some(alert_key) = alerts::Key::of(&key) {
-                    self.write_entry(alert_key, Some(value));
-                } else if let Some(Kind::Journal(id)) = kind_of(&key) {
-                    self.journal.add(&mut self.shared.context(), id, value);
-                }
-            }
+            self.copy_alert_record_to_store(&key, value);
             self.remove_record(Key::Alert(key));
         }
 
-        // A backup knows nothing of the notifications and heartbeats since it was taken. Tell the
-        // components that their records may be outdated.
+        // A backup lacks the latest notifications and heartbeats, so warn the components.
         if is_from_backup {
             self.tell_alerts(alerts::Input::Restored);
             self.heartbeats.started_from_backup();
+        }
+    }
+
+    /// Copies a disk record of the alerts or of the journal of incidents to the store. An entry
+    /// that is already in the store takes precedence.
+    fn copy_alert_record_to_store(&mut self, key: &[u8], value: Vec<u8>) {
+        if self.shared.cluster.store.get(key).is_some() {
+            return;
+        }
+
+        if let Some(alert_key) = alerts::Key::of(key) {
+            self.write_entry(alert_key, Some(value));
+        } else if let Some(Kind::Journal(id)) = kind_of(key) {
+            self.journal.add(&mut self.shared.context(), id, value);
         }
     }
 

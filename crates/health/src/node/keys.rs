@@ -50,36 +50,54 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
         b'o' => Some(Kind::Origins(node_of(rest)?)),
         b'x' => Some(Kind::Retirement(node_of(rest)?)),
         b'c' => Some(Kind::FileChecksums(node_of(rest)?)),
-        // `I` marks a notice for named pages, which older releases must not show.
-        b'i' | b'I' => {
-            let (update, id) = rest.split_first_chunk()?;
-            let id = std::str::from_utf8(id).ok()?;
-            Some(Kind::NoticeUpdate(id.into(), u64::from_be_bytes(*update)))
-        }
-        b'd' => {
-            let (section_hash, index) = rest.split_first_chunk()?;
-            let index = u16::from_be_bytes(index.try_into().ok()?);
-            Some(Kind::Chunk(u64::from_be_bytes(*section_hash), index))
-        }
-        // For compatibility with the first release, the manifest of the part `targets` is stored
-        // under the name `file` (`TARGETS_KEY`).
+        b'i' | b'I' => parse_notice_update(rest),
+        b'd' => parse_chunk(rest),
+        // The manifest of the `targets` part keeps the key that the first release gave it.
         b'm' if rest == TARGETS_KEY.as_bytes() => Some(Kind::Manifest(TARGETS.into())),
         b'm' => Some(Kind::Manifest(name()?)),
         b'n' => Some(Kind::Alerts(alerts::Key::of(key)?)),
         b'j' => Some(Kind::Journal(RecordId::from_bytes(rest)?)),
-        b'e' => {
-            let (section, name) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
-            let section = section.into();
-            let name = name.into();
-            Some(Kind::Item(ItemId { section, name }))
-        }
-        b'u' => {
-            let text = std::str::from_utf8(rest).ok()?;
-            let (node, target) = text.split_once('\0')?;
-            Some(Kind::Yield(node.into(), target.into()))
-        }
+        b'e' => parse_item(rest),
+        b'u' => parse_yield(rest),
         _ => None,
     }
+}
+
+/// Parses what follows the first byte in the key of a notice's update: the update's ID, and then
+/// the notice's ID.
+///
+/// The first byte is `I` instead of `i` if the notice is for named status pages, so that older
+/// releases do not show the notice.
+fn parse_notice_update(rest: &[u8]) -> Option<Kind> {
+    let (update_id, notice_id) = rest.split_first_chunk()?;
+    let notice_id = std::str::from_utf8(notice_id).ok()?;
+    Some(Kind::NoticeUpdate(
+        notice_id.into(),
+        u64::from_be_bytes(*update_id),
+    ))
+}
+
+/// Parses what follows the first byte in the key of a piece of a config section: the section's
+/// hash, and then the piece's index.
+fn parse_chunk(rest: &[u8]) -> Option<Kind> {
+    let (section_hash, index) = rest.split_first_chunk()?;
+    let index = u16::from_be_bytes(index.try_into().ok()?);
+    Some(Kind::Chunk(u64::from_be_bytes(*section_hash), index))
+}
+
+/// Parses what follows the first byte in the key of a config item: `section\0name`.
+fn parse_item(rest: &[u8]) -> Option<Kind> {
+    let (section, name) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
+    let section = section.into();
+    let name = name.into();
+    Some(Kind::Item(ItemId { section, name }))
+}
+
+/// Parses what follows the first byte in the key with which a node passes on (*yields*) a target:
+/// `node\0target`.
+fn parse_yield(rest: &[u8]) -> Option<Kind> {
+    let (node, target) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
+    Some(Kind::Yield(node.into(), target.into()))
 }
 
 fn node_of(bytes: &[u8]) -> Option<NodeId> {

@@ -196,15 +196,17 @@ impl Recorder {
             return;
         };
 
-        // A shop that was down during maintenance until 10:00 may still be shown as down at 10:01.
-        // That counts as downtime only once a new failure confirms it.
-        let shown_state = state_for_uptime(row.state(), row.is_outage());
-        let (state, is_outage_unconfirmed) = match Hold::after_result(result, node, slot) {
-            Hold::None => (shown_state, false),
-            Hold::Recovered => (State::Up, false),
-            Hold::AwaitsFailure => (shown_state, true),
+        // After maintenance, the view may still show an old outage. That outage counts as downtime
+        // only once a new failure confirms it.
+        let hold = Hold::after_result(result, node, slot);
+        let is_outage_unconfirmed = hold == Hold::AwaitsFailure;
+        let state = if hold == Hold::Recovered {
+            State::Up
+        } else {
+            state_for_uptime(row.state(), row.is_outage())
         };
 
+        // *Excused* time counts as neither up nor down.
         let is_excused =
             is_outage_unconfirmed || is_maintained(row) || row.awaits_first_heartbeat();
         let is_conclusive = matches!(result, CheckResult::Passed | CheckResult::Failed(_));
@@ -243,14 +245,13 @@ impl Recorder {
     /// Starts or stops recording uptime for the targets that this node has gained or lost. This cannot wait
     /// for their next check, which may be hours away.
     pub fn follow_owners(&mut self, node: &Node, now: Wall, is_maintained: impl Fn(&Row) -> bool) {
-        // Comparing all owners is expensive. The view gets a new list of members whenever targets
-        // have moved, so compare them only then.
+        // Search for moved targets only if the view has a new list of members. Every move causes a
+        // new list, and the search is expensive.
         if let Some(cluster_view) = node.view().cluster_view()
             && !Arc::ptr_eq(&cluster_view.members, &self.members)
         {
             self.members = Arc::clone(&cluster_view.members);
-            // The history must learn of any takeovers at once. It is not known yet if there are
-            // any.
+            // Pass the notes to the history at once, in case they include a takeover.
             self.is_urgent = true;
             for (slot, noted) in &self.noted_ownership {
                 if node.owns(*slot) != noted.is_owner {
@@ -264,9 +265,8 @@ impl Recorder {
         }
     }
 
-    /// Tells the history that this node has gained or lost a target, so that only the owner counts
-    /// the target's uptime. An owner also notes that it resumes the checks, after a takeover or
-    /// after the restart of a standalone node.
+    /// Tells the uptime history that this node has gained or lost a target, so that only the owner
+    /// counts the target's uptime.
     fn note_ownership_change(
         &mut self,
         node: &Node,
@@ -279,7 +279,7 @@ impl Recorder {
         };
         let is_owner = node.owns(slot);
 
-        // A standalone node has no entry, because it never gains or loses a target.
+        // Only the nodes of a cluster note ownership.
         if let Some(noted) = self.noted_ownership.get_mut(&slot) {
             if noted.is_owner == is_owner {
                 return;
@@ -292,19 +292,20 @@ impl Recorder {
                 let inherited_state = state_for_uptime(row.state(), row.is_outage());
                 Note::Trusted(slot, at, inherited_state, noted.trusted_for)
             } else {
-                // `Left` only stops the counting, so it also suits a target in maintenance.
+                // Stop counting: the target has another owner, or its time is excused by
+                // maintenance.
                 Note::Left(slot)
             });
         }
 
+        // The checks resume after a takeover, and also after the restart of a standalone node.
         if is_owner && was_being_checked(row) {
             self.note_resumed_checks(node, row, at, is_maintained);
         }
     }
 
-    /// Tells the history that this node has taken up the checks of a target, so that it can account
-    /// for the time since the previous check. Also tells it if the target goes unchecked because
-    /// one node after another yields it.
+    /// Tells the uptime history that this node has taken up the checks of a target, so that the
+    /// history can account for the time in which the target went unchecked.
     fn note_resumed_checks(
         &mut self,
         node: &Node,
@@ -323,8 +324,8 @@ impl Recorder {
             is_excused: is_excused_by_maintenance || row.awaits_first_heartbeat(),
         });
 
-        // If one node after another yields the target, no node owns it for long enough to notice
-        // that it is not being checked. Record that now instead, unless maintenance excuses it.
+        // A target that keeps being passed from node to node goes unchecked. Record that now,
+        // because no node owns the target for long enough to notice.
         if node.is_passed_around(row) && !is_excused_by_maintenance {
             self.notes.push(Note::Unchecked(slot));
         }

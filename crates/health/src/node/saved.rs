@@ -56,9 +56,8 @@ impl Saved {
             Key::Alert(key) => self.alerts.push((key, value)),
             // Only the agent uses this record.
             Key::Reset => {}
-            // The counter that numbers the events: the ID of this node's event log (its *origin*)
-            // and the last number. A flag says whether the ring buffer on disk has all recent
-            // events.
+            // The counter that numbers the events, and whether the ring buffer on disk has all
+            // recent events.
             Key::Origin => {
                 let (counter, is_ring_whole) = encoding::decode_version(&value).ok()?;
                 self.log.counter = Some(counter);
@@ -66,8 +65,8 @@ impl Saved {
             }
             Key::Event(_) => self.log.events.push(encoding::decode_event(&value).ok()?),
             Key::Status(name) => {
-                // The record begins with a status and the streak's counters. The streak's other
-                // fields follow, if the release that wrote the record had them.
+                // The record holds a status, followed by the run of results since then (the
+                // *streak*).
                 let (status, counters) = encoding::decode_status(&value).ok()?;
                 let streak = SavedStreak::decode(&value, counters);
                 self.statuses.insert(name, (status, streak));
@@ -93,20 +92,12 @@ impl Saved {
             .take()
             .unwrap_or_else(|| Known::nobody(config.fresh_id));
 
-        // This node runs standalone now, but may have been in a cluster.
         if config.is_alone {
-            // Keep the saved address, because a changed one would give the node a new ID below.
-            if let Some(saved_name_and_address) = &known.home {
-                config.address = saved_name_and_address.address;
-            }
-            // Contact no peers, but set the known ones aside in case the node rejoins them.
-            config.join.clear();
-            known = known.alone();
+            known = detach_from_cluster(known, &mut config);
         }
 
-        // Switch to the fresh ID if the saved name or address differs from the present one. The
-        // disk may then be a copy of another node's, and two nodes must not share an ID.
-        // `original_node` has the saved name and address in that case, and is otherwise `None`.
+        // If the saved name or address differs from the present one, the disk may be a copy of
+        // another node's. Switch to the fresh ID then, because two nodes must not share an ID.
         let (known, original_node) = known.at_home(&config.name, config.address, config.fresh_id);
         let copied_disk_event = original_node.map(|original| LogEvent::CopiedDisk {
             name: original.name,
@@ -131,4 +122,15 @@ impl Saved {
             .map(|(status, _)| status.since);
         in_store.chain(in_older_records).min()
     }
+}
+
+/// Keeps a standalone node from contacting a cluster that it may have been in. Returns `known` with
+/// its peers set aside, in case the node rejoins them.
+fn detach_from_cluster(known: Known, config: &mut ClusterConfig) -> Known {
+    // Keep the saved address, because a changed address would give the node a new ID.
+    if let Some(saved_node) = &known.home {
+        config.address = saved_node.address;
+    }
+    config.join.clear();
+    known.alone()
 }

@@ -104,8 +104,7 @@ impl Snapshot {
         self.needs_rebuild.then_some(self.rebuild_at)
     }
 
-    /// The store's writes that the next view includes, as a version vector. Those are the writes
-    /// that are on disk (`Store::claimed`).
+    /// Returns which of the store's writes the next view includes: those that are on disk.
     fn visible_writes(
         &mut self,
         store: &store::Store,
@@ -115,7 +114,7 @@ impl Snapshot {
             return Arc::new(wrong_vector);
         }
 
-        // `growths` counts the changes of `claimed`, so the cache is valid while it stays the same.
+        // `growths` rises whenever more writes are on disk, and `claimed` lists those writes.
         if self.growths_when_cached != store.growths() {
             self.growths_when_cached = store.growths();
             self.cached_writes = Arc::new(store.claimed());
@@ -123,11 +122,14 @@ impl Snapshot {
         Arc::clone(&self.cached_writes)
     }
 
-    /// Brings the cached members and watermarks up to date for the next [`ClusterView`].
+    /// Updates the cached members and *watermarks* for the next [`ClusterView`]. A watermark tells
+    /// readers how recently an owner has checked its targets.
     fn refresh_members_and_watermarks(&mut self, cx: &mut Context<'_>, config: &ConfigSync) {
         let cluster = &*cx.cluster;
         let freshness = &mut *cx.freshness;
 
+        // Collect the watermarks to cache: all after a change of members, or else only the new
+        // ones.
         let mut updates = Vec::new();
         let have_members_changed = std::mem::take(&mut self.are_members_old);
         if have_members_changed {
@@ -154,11 +156,11 @@ impl Snapshot {
         }
     }
 
-    /// Caches a watermark, unless another node ID with the same name has sent a later one. That can
-    /// happen when a node returns with a new ID.
+    /// Caches a *watermark*, which tells readers how recently `owner` has checked its targets.
     ///
-    /// The watermarks of one ID arrive in order, so each replaces the previous one, even if network
-    /// delays make it look older.
+    /// A node that returns with a new ID has watermarks from two IDs under one name, and the later
+    /// watermark wins. The watermarks of a single ID arrive in order, so their times are not
+    /// compared.
     fn cache_watermark(
         &mut self,
         name_index: u16,
@@ -195,9 +197,9 @@ impl Snapshot {
         own: Version,
     ) -> Option<Arc<ClusterView>> {
         let now = cx.now;
-        // Rebuild whenever another of the store's writes has reached the disk, even one that
-        // changes nothing because it was already superseded. A client may be waiting for a view
-        // that includes that write.
+
+        // Rebuild whenever more of the store's writes have reached the disk. A client may be
+        // waiting for a view that includes its write, even if the write has changed nothing.
         let growths = cx.cluster.store.growths();
         if growths != self.growths {
             self.growths = growths;
