@@ -16,7 +16,7 @@ pub(super) fn warnings(report: Option<&Report>, stored: &[Warning], now: Wall) -
 
     let crash = crash_warning(report, stored, now);
     let removal = report.watch.is_removed().then(|| {
-        // A stored warning keeps the time of the removal.
+        // Reuse the stored warning, so that the time of the removal stays the same.
         let earlier = stored
             .iter()
             .find(|warning| matches!(warning, Warning::Removed(_)));
@@ -25,19 +25,19 @@ pub(super) fn warnings(report: Option<&Report>, stored: &[Warning], now: Wall) -
     crash.into_iter().chain(removal).collect()
 }
 
-/// The warning about a crash that the check reports, or else the stored one while it is recent.
+/// Warns that a container has crashed, in this check's `report` or recently according to `stored`.
 /// Crashes in quick succession share one warning, and so cause one message.
 fn crash_warning(report: &Report, stored: &[Warning], now: Wall) -> Option<Warning> {
-    let open = stored.iter().find(|warning| match warning {
+    let recent_warning = stored.iter().find(|warning| match warning {
         Warning::Crashed { last, .. } => between(*last, now) < CRASH_WINDOW,
         _ => false,
     });
     let Some(cause) = report.crash else {
-        return open.cloned();
+        return recent_warning.cloned();
     };
 
     Some(Warning::Crashed {
-        first: open.map_or(now, |warning| warning.incident().began),
+        first: recent_warning.map_or(now, |warning| warning.incident().began),
         last: now,
         cause,
     })

@@ -63,9 +63,10 @@ impl Recurrences {
         self.0.remove(&(slot, Topic::Latency));
     }
 
-    /// Returns the warning that a target has after a check, and keeps one open that comes and goes.
+    /// Returns the warning that a target has after a check. That is the `found` warning, unless the
+    /// `stored` warning keeps coming back and must stay open.
     ///
-    /// For example, a shop that is slow, fast and soon slow again has a *recurring* warning. That
+    /// For example, a shop that is slow, fast and soon slow again has a *recurring* warning, which
     /// ends only after [`RECURRENCE_CHECKS`] fast checks in a row.
     pub(super) fn apply_check(
         &mut self,
@@ -76,13 +77,13 @@ impl Recurrences {
     ) -> TopicWarning {
         let key = (probed.slot, topic);
         let count = self.0.remove(&key);
-        let is_conclusive = !matches!(probed.result, CheckResult::Inconclusive(_));
+        let check = Check::of(probed, &found);
         let change = Change::between(stored.warning.as_ref(), found.warning.as_ref());
 
         let next = if stored.is_recurring {
-            Next::while_recurring(change, count, is_conclusive, found.is_clean)
+            Next::while_recurring(change, count, check)
         } else {
-            Next::while_not_recurring(change, count, is_conclusive, found.is_clean)
+            Next::while_not_recurring(change, count, check)
         };
         if let Some(count) = next.count() {
             self.0.insert(key, count);
@@ -94,6 +95,28 @@ impl Recurrences {
         TopicWarning {
             warning: found.warning,
             is_recurring: matches!(next, Next::Recurring { .. }),
+        }
+    }
+}
+
+/// How a check counts towards the end of a warning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Check {
+    /// The check has passed without the cause of the warning.
+    Clean,
+    /// The check has neither passed nor failed.
+    Inconclusive,
+    /// The check has failed, or has not shown that the cause of the warning is gone.
+    Unclean,
+}
+
+impl Check {
+    /// Classifies a check by its result and by what it has `found`.
+    const fn of(probed: &Probed, found: &Assessment) -> Self {
+        match probed.result {
+            CheckResult::Inconclusive(_) => Self::Inconclusive,
+            _ if found.is_clean => Self::Clean,
+            _ => Self::Unclean,
         }
     }
 }
@@ -116,26 +139,19 @@ impl Next {
     /// The next state of a warning that keeps coming back. It ends only after [`RECURRENCE_CHECKS`]
     /// clean checks in a row, which are passes without the cause of the warning.
     ///
-    /// `clean_before` is the number of such checks before this one. `None` counts as zero.
-    fn while_recurring(
-        change: Change,
-        clean_before: Option<u8>,
-        is_conclusive: bool,
-        is_clean: bool,
-    ) -> Self {
-        let has_found_problem = is_conclusive && !is_clean;
-        // An inconclusive check leaves the count as it is.
-        let clean_checks = clean_before.unwrap_or(0) + u8::from(is_conclusive && is_clean);
+    /// `clean_before` is the number of clean checks before this `check`.
+    fn while_recurring(change: Change, clean_before: Option<u8>, check: Check) -> Self {
+        let is_clean = check == Check::Clean;
+        let clean_checks = clean_before.unwrap_or(0) + u8::from(is_clean);
 
         match change {
-            // A changed setting has ended the warning, which takes effect at once.
+            // An end without a clean check comes from a changed setting, and applies at once.
             Change::Ends if !is_clean => Self::Ordinary,
             Change::Ends if clean_checks < RECURRENCE_CHECKS => Self::KeptOpen { clean_checks },
             Change::Ends => Self::RecentlyEnded { checks_since: 0 },
 
             Change::Begins => Self::Recurring { clean_checks: None },
-            Change::Neither if has_found_problem => Self::Recurring { clean_checks: None },
-            // For example, one fast check is clean, but it takes several to end a latency warning.
+            Change::Neither if check == Check::Unclean => Self::Recurring { clean_checks: None },
             Change::Neither => Self::Recurring {
                 // Stop counting at the limit, so that the count cannot overflow.
                 clean_checks: Some(clean_checks.min(RECURRENCE_CHECKS)),
@@ -143,20 +159,16 @@ impl Next {
         }
     }
 
-    /// The next state of a warning that is absent or not recurring. `checks_since_end` is set if it
-    /// has ended recently.
-    fn while_not_recurring(
-        change: Change,
-        checks_since_end: Option<u8>,
-        is_conclusive: bool,
-        is_clean: bool,
-    ) -> Self {
-        // Count this check, unless it was inconclusive.
+    /// The next state of a warning that is absent or not recurring. `checks_since_end` is set if
+    /// the warning has ended recently.
+    fn while_not_recurring(change: Change, checks_since_end: Option<u8>, check: Check) -> Self {
+        let is_conclusive = check != Check::Inconclusive;
         let checks_since_end = checks_since_end.map(|checks| checks + u8::from(is_conclusive));
         let has_ended_recently = checks_since_end.is_some();
+
         match change {
-            Change::Ends => Self::after_end(is_clean),
-            // It is back soon after its end, so it is recurring. It has had no clean check yet.
+            Change::Ends => Self::after_end(check),
+            // A warning that returns soon after its end becomes recurring.
             Change::Begins if has_ended_recently => Self::Recurring { clean_checks: None },
             Change::Begins => Self::Ordinary,
             // Keep counting until the end is no longer recent.
@@ -171,8 +183,8 @@ impl Next {
 
     /// The state of a warning that has just ended. It can recur only if a clean check has ended it,
     /// and not a change of its setting.
-    const fn after_end(is_clean: bool) -> Self {
-        if is_clean {
+    const fn after_end(check: Check) -> Self {
+        if matches!(check, Check::Clean) {
             Self::RecentlyEnded { checks_since: 0 }
         } else {
             Self::Ordinary
@@ -206,7 +218,8 @@ impl Change {
         // A warning is identified by its date: that of the expiry, or the time at which the target
         // became slow. Having no warning is like an expiry that never comes.
         const NEVER: Wall = Wall(i64::MAX);
-        let date = |warning: Option<&Warning>| warning.map_or(NEVER, |it| it.incident().began);
+        let date =
+            |warning: Option<&Warning>| warning.map_or(NEVER, |warning| warning.incident().began);
         match date(found).cmp(&date(stored)) {
             Ordering::Less => Self::Begins,
             Ordering::Greater => Self::Ends,

@@ -74,8 +74,10 @@ impl Streak {
         *self = Self { is_slow, length };
     }
 
-    /// Counts a check, and returns the warning after it. `found` is the warning that this check
-    /// alone calls for. It replaces the `stored` one once [`IN_A_ROW`] checks disagree with that.
+    /// Counts a check, and returns the latency warning that the target has afterwards.
+    ///
+    /// `found` is a warning if the check was slow, and `None` if it was fast. `found` replaces
+    /// `stored` once [`IN_A_ROW`] checks in a row have contradicted `stored`.
     fn count_check(&mut self, stored: Option<Warning>, found: Option<Warning>) -> Option<Warning> {
         let is_slow = found.is_some();
         let was_slow = stored.is_some();
@@ -109,7 +111,7 @@ impl Thresholds {
     }
 
     /// Forgets the thresholds of the target in `slot`, and records those of its new `definition`.
-    /// That is `None` if the target was removed.
+    /// `definition` is `None` if the target was removed.
     fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         let old = self.0.remove(&slot);
         let Some(new) = definition.and_then(|definition| definition.alerting.as_deref()) else {
@@ -119,7 +121,7 @@ impl Thresholds {
             return;
         }
 
-        // Checks that were counted against another limit say nothing about this one.
+        // The count of slow or fast checks restarts if the latency limit has changed.
         let streak = match old {
             Some(old) if old.latency == new.latency => old.streak,
             _ => Streak::default(),
@@ -186,9 +188,7 @@ fn warning_of_topic(
     let warning = stored.iter().find(|warning| match warning {
         Warning::Expiry(..) => topic == Topic::Expiry,
         Warning::Slow(..) => topic == Topic::Latency,
-        // This warning is left over from when the target was checked from each zone, so drop it.
-        Warning::Partial(_) => false,
-        Warning::Crashed { .. } | Warning::Removed(_) => false,
+        Warning::Partial(_) | Warning::Crashed { .. } | Warning::Removed(_) => false,
     });
     TopicWarning {
         warning: warning.cloned(),
@@ -199,9 +199,9 @@ fn warning_of_topic(
 /// Completes an expiry warning with the name of its certificate or domain. Returns any other
 /// warning unchanged.
 ///
-/// The name in the `stored` warning stays until the target's check or owner changes. Servers behind
-/// a load balancer can present different certificates with the same expiry, and the name would
-/// otherwise change after every check.
+/// If the `stored` warning is about the same expiry, its name stays until the target's check or
+/// owner changes. This keeps the name steady when the servers behind a load balancer present
+/// different certificates with the same expiry.
 fn with_asset_name(
     cx: &Context<'_>,
     probed: &Probed,
@@ -249,6 +249,20 @@ fn effective_expiry(cx: &Context<'_>, probed: &Probed, stored: Option<&Warning>)
     }
 }
 
+/// Whether to believe a check that has not found `warned_expiry`, the date in the stored warning.
+///
+/// A check that has passed is always believed. A failed check may not have reached the old
+/// certificate, so it is believed only if it has found a sooner date.
+fn overrides_warned_expiry(
+    probed: &Probed,
+    found_expiry: Option<Expiry>,
+    warned_expiry: Expiry,
+) -> bool {
+    let has_passed = probed.result == CheckResult::Passed;
+    let expires_sooner = found_expiry.is_some_and(|found| found.at < warned_expiry.at);
+    has_passed || expires_sooner
+}
+
 /// Selects the warnings about expiry and latency, in this order, from a target's `stored` ones.
 fn stored_topic_warnings(
     cx: &Context<'_>,
@@ -274,6 +288,9 @@ impl Incidents {
 
     /// Derives a target's warnings about expiry, latency and its container from the outcome of a
     /// check, and stores them if they have changed. Does nothing unless this node owns the target.
+    ///
+    /// Any other stored warning is dropped, such as a [`Warning::Partial`] that is left over from
+    /// when the target was checked from each zone.
     pub(crate) fn update_warnings(&mut self, cx: &mut Context<'_>, probed: &Probed) {
         let slot = probed.slot;
         let active = &cx.active[slot.index()];
@@ -306,7 +323,7 @@ impl Incidents {
             return;
         }
 
-        // Later checks, even on another node, need these two to know when the warnings end.
+        // The period and the recurring topics decide when the warnings end, so store them too.
         let warning_period = self.period_of_expiry_warning(probed, &warnings);
         let recurring = [
             expiry.is_recurring.then_some(Topic::Expiry),
@@ -347,9 +364,8 @@ impl Incidents {
     /// Stores a target's warnings with the warning period and the topics that are recurring.
     /// Deletes the entry if there are no warnings.
     ///
-    /// The period is stored for an owner that later finds the same expiry to be outside the warning
-    /// period. If the period has changed, that owner ends the warning. If not, its clock is only
-    /// behind the one that raised the warning, and the warning stays.
+    /// `warning_period` is how long before an expiry the warning begins. Storing the period lets
+    /// any later owner of the target notice that the user has changed the setting.
     fn write_warnings(
         &mut self,
         cx: &mut Context<'_>,
@@ -370,8 +386,8 @@ impl Incidents {
         self.write_entry(cx, Key::Warnings(cx.row(slot).shared_name()), value);
     }
 
-    /// Counts a check, and returns the target's expiry warning after it. That is the one that the
-    /// check calls for, except that a recurring warning stays until it has had enough clean checks.
+    /// Counts a check, and returns the expiry warning that the target has afterwards. A warning
+    /// that keeps coming back ends only after many *clean* checks, which show a renewal.
     fn next_expiry_warning(
         &mut self,
         cx: &Context<'_>,
@@ -432,18 +448,16 @@ impl Incidents {
         probed.result == CheckResult::Passed && is_fast
     }
 
-    /// The expiry warning that a target should have after a check, ignoring recurrence: the
-    /// `stored` one if the check gives no reason to change it, or else the one for the expiry that
-    /// the check has found. `None` means no warning.
+    /// Decides which warning about an expiring certificate or domain a check calls for, if any.
+    /// Whether the warning keeps coming back is not considered here.
     fn expiry_warning_by_check(
         &self,
         cx: &Context<'_>,
         probed: &Probed,
         stored: Option<Warning>,
     ) -> Option<Warning> {
-        // The asset has just expired, and the target is about to be marked as down. Leave the
-        // warning as it is until then, or most sinks would get an "expired" warning just before the
-        // outage alert that says the same.
+        // An outage alert is about to report the expiry. Keep the stored warning until then, so
+        // that sinks are not told twice.
         let has_expired = matches!(
             probed.result,
             CheckResult::Failed(Reason::CertExpired | Reason::DomainExpired)
@@ -492,13 +506,8 @@ impl Incidents {
             return false;
         }
 
-        // Another expiry, or none, counts if the check has passed or the new date is sooner. A
-        // failed check proves no renewal, because it may not have reached the old certificate.
         if found_expiry != Some(warned_expiry) {
-            let has_passed = probed.result == CheckResult::Passed;
-            let expires_sooner = found_expiry.is_some_and(|found| found.at < warned_expiry.at);
-            let is_replaced = has_passed || expires_sooner;
-            return !is_replaced;
+            return !overrides_warned_expiry(probed, found_expiry, warned_expiry);
         }
 
         // The warning is raised again in steps, such as 7 and 3 days before the expiry.
@@ -507,14 +516,14 @@ impl Incidents {
             return !has_reached_next_step;
         }
 
-        // The same expiry now seems too far off for a warning. Unless the user has changed the
-        // period, this node's clock is merely behind, so the warning stays.
+        // The expiry is unchanged, yet too far off for a warning. If the period is unchanged too,
+        // this node's clock is merely behind, so the warning stays.
         let period_when_raised = stored_warning_period(cx, probed.slot);
         period_when_raised == Some(micros(period))
     }
 
     /// The latency warning after this check. [`IN_A_ROW`] slow checks begin a warning, and as many
-    /// fast ones end it. Until then, the `stored` one stays as it is.
+    /// fast checks end it. A shorter streak leaves the `stored` warning unchanged.
     fn latency_warning_by_streak(
         &mut self,
         cx: &mut Context<'_>,
