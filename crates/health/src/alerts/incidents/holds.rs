@@ -211,16 +211,16 @@ impl Holds {
             mark_partial_warning_pending(&mut subject);
         }
 
-        // `resumed` is when the suppression ended: 10:00 in the example. This node may know that
-        // before the owner has written it to the status.
+        // Record when the reason for keeping quiet ended. This node may know that time before the
+        // target's owner has written it to the status.
         subject.resumed = subject.resumed.max(self.latest_applied_end(slot));
 
         let Some(hold) = self.holds.get(&slot).filter(|hold| hold.blocks_alert) else {
             return subject;
         };
         Subject {
-            // The alerts of other targets wait for a check, but not for a job's run, which may be
-            // hours away.
+            // This flag makes the alerts of other targets wait too. Leave it unset for a job, whose
+            // next run may be hours away.
             awaits_check: !hold.waits_for_job_run(),
             ..subject.pending()
         }
@@ -279,18 +279,9 @@ impl Holds {
         if has_suppression_ended {
             self.queue.extend(self.candidates.keys());
         }
+        self.queue_new_rechecks(cx, sources.verdicts);
 
-        // A recheck applies to the per-zone checks of a target too.
-        for name in std::mem::take(&mut self.with_new_recheck) {
-            if let Some(target) = cx.known(&name) {
-                self.queue.insert(target.slot);
-                self.queue
-                    .extend(sources.verdicts.overalls().zone_checks(target.slot));
-            }
-        }
-
-        // Limit the work, so that a turn stays short. `examine` adds to `work_done` too, for the
-        // suppressions that it matches the target against.
+        // Limit the work, so that a turn stays short. `examine` may add to `work_done` too.
         let budget = slice.saturating_mul(TARGET_COST);
         self.work_done = 0;
         while self.work_done < budget
@@ -299,6 +290,17 @@ impl Holds {
             self.work_done += TARGET_COST;
             if let Some(row) = row_with_stored_status(cx, slot) {
                 self.examine(cx, sources, &row.open(), probes);
+            }
+        }
+    }
+
+    /// Queues each target for which a recheck has just been scheduled, and its per-zone checks.
+    fn queue_new_rechecks(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
+        for name in std::mem::take(&mut self.with_new_recheck) {
+            if let Some(target) = cx.known(&name) {
+                self.queue.insert(target.slot);
+                self.queue
+                    .extend(verdicts.overalls().zone_checks(target.slot));
             }
         }
     }
@@ -369,15 +371,13 @@ impl Holds {
     ) {
         let slot = row.slot;
         let wall = cx.wall();
-        // The target is put back below if it is still a candidate.
         let previous = self.take_candidate(slot);
         let outage_began = row.is_outage().then_some(row.status.since);
         let gap_began = self.gap_starts.get(&slot).copied();
 
         let has_incident = outage_began.is_some() || gap_began.is_some();
         if !has_incident {
-            // If `previous` had an incident, the target's dependents must learn of its recovery.
-            self.record_end_of_incident(row, &previous, wall);
+            self.tell_dependents_if_recovered(row, &previous, wall);
         }
 
         let is_job = sources.jobs.is_push(slot);

@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Slot, Wall};
+use base::{Duration, Slot, Time, Wall};
 use model::between;
 
 use super::release::Hold;
@@ -21,6 +21,16 @@ use crate::alerts::{Kind, Subject, after};
 use crate::context::Context;
 use crate::targets::{OpenRow, Row};
 use crate::timing::BOOT_WAIT;
+
+impl Candidate {
+    /// Returns when the recheck that is `scheduled_at` this time is due on the monotonic clock. The
+    /// first call fixes the deadline, so that a change of the wall clock cannot postpone it.
+    fn fix_recheck_deadline(&mut self, cx: &Context<'_>, scheduled_at: Wall) -> Time {
+        // No recheck is scheduled more than `BOOT_WAIT` ahead, unless a clock is wrong.
+        let wait = between(cx.wall(), scheduled_at).min(BOOT_WAIT);
+        *self.recheck_deadline.get_or_insert(cx.now + wait)
+    }
+}
 
 impl Holds {
     /// Records that a target has recovered at `time`, if it had an outage or a gap `before`.
@@ -52,14 +62,14 @@ impl Holds {
             .map(|(_, slot)| *slot);
         self.queue.extend(dependents);
 
-        // Dependents skip the numbers that they have seen, so the recovery needs a new one.
+        // Give the recovery the next sequence number, which marks it as new to the dependents.
         recovery.end.number = self.suppressions.next_number();
         self.recoveries.insert(name, recovery);
     }
 
     /// Passes a target's recovery on to its dependents, if it had an outage or a gap at its
     /// `previous` examination.
-    pub(super) fn record_end_of_incident(
+    pub(super) fn tell_dependents_if_recovered(
         &mut self,
         row: &OpenRow,
         previous: &Candidate,
@@ -116,26 +126,41 @@ impl Holds {
 
         let mut ends =
             self.collect_ends_and_pass_on_recoveries(row, subject, candidate, incident_began);
-        while let Some(recheck_at) =
-            self.take_due_recheck(cx, sources, row.slot, subject, candidate)
-        {
-            if recheck_at > incident_began {
-                ends.push(End::of_recheck(recheck_at));
-            }
-        }
+        self.add_due_rechecks(cx, sources, row.slot, subject, candidate, &mut ends);
         let Some(latest) = ends.iter().max_by_key(|end| end.at) else {
             return;
         };
 
-        // The wait after a maintenance window is not downtime, even if another hold replaces it.
+        // The wait after a maintenance window is excused: it does not count as downtime. A new hold
+        // keeps the excuse of the hold that it replaces.
         let has_window_ended = ends.iter().any(|end| end.is_window);
         let is_excused = has_window_ended || self.is_excused(row.slot);
 
-        // The target's owner reports the new failure together with the time of this end, which it
-        // may have dated a little earlier than this node has.
+        // Nodes may date the same end differently, so accept a report with an earlier date too.
         let earliest_accepted = self.earliest_time_of_end(latest, incident_began);
         let hold = Hold::for_check(cx, row, latest, earliest_accepted, is_excused);
         self.begin_hold(row.slot, hold);
+    }
+
+    /// Marks a target's due rechecks as applied, and adds to `ends` each recheck that was scheduled
+    /// for after the start of the target's incident.
+    fn add_due_rechecks(
+        &mut self,
+        cx: &Context<'_>,
+        sources: &Sources<'_>,
+        slot: Slot,
+        subject: &Subject,
+        candidate: &mut Candidate,
+        ends: &mut Vec<End>,
+    ) {
+        while let Some(recheck_at) = self.take_due_recheck(cx, sources, slot, subject, candidate) {
+            if candidate
+                .incident_began()
+                .is_some_and(|began| recheck_at > began)
+            {
+                ends.push(End::of_recheck(recheck_at));
+            }
+        }
     }
 
     /// Returns the time of the target's next recheck if it is due, and marks it as applied. If it
@@ -151,11 +176,8 @@ impl Holds {
         let scheduled_at = sources
             .alerts
             .next_recheck(&subject.name, candidate.rechecked_at)?;
-        // A recheck is scheduled at most `BOOT_WAIT` ahead, so a longer wait means that a clock is
-        // wrong. Limit the wait, and fix the deadline on the monotonic clock at the first call, so
-        // that later calls cannot postpone it.
-        let wait = between(cx.wall(), scheduled_at).min(BOOT_WAIT);
-        let deadline = *candidate.recheck_deadline.get_or_insert(cx.now + wait);
+
+        let deadline = candidate.fix_recheck_deadline(cx, scheduled_at);
         if cx.now < deadline {
             self.rechecks.insert((deadline, slot));
             return None;
@@ -235,6 +257,8 @@ impl Holds {
     ) -> Vec<End> {
         let ended = self.suppressions.ended_after(since);
         let patterns = self.suppressions.quiet().patterns;
+
+        // Count the matching below against the work limit of this turn.
         self.work_done += ended.len();
 
         let mut ends = Vec::new();

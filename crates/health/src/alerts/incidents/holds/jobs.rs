@@ -31,10 +31,10 @@ impl Holds {
         candidate: &mut Candidate,
         runs: Runs,
     ) {
-        // For a healthy job, this is its next run, which is still ahead.
+        // When the job began to fail or, if it is healthy, when its next run is due.
         let fails_from = candidate.outage_began.unwrap_or(failed_or_due_at(&runs));
 
-        // Drop an old excuse first, because `ends_explaining_run` reads it.
+        // A job that is on schedule again loses the excuse for its earlier run.
         let is_on_schedule = fails_from > cx.wall();
         if is_on_schedule {
             candidate.is_excused = false;
@@ -53,17 +53,17 @@ impl Holds {
             candidate.is_excused = true;
         }
 
-        // A job gets only one such wait until it next succeeds, so save it for the end of the last
-        // suppression.
+        // A job gets only one wait until it next succeeds, so begin the wait only after the last
+        // suppression has ended.
         if !self.is_still_suppressed(subject, candidate) {
             self.hold_until_next_run(cx, sources, row, candidate, last_to_end);
         }
     }
 
-    /// Finds out whether something that has just ended explains a job's missed or failed run.
+    /// Returns the recoveries and ended suppressions that explain a job's missed or failed run.
     ///
     /// For example, a backup is due at 10:00 while its database is down, and the database recovers
-    /// at 10:05. That recovery is returned. So is the end of a suppression, such as maintenance.
+    /// at 10:05. That recovery explains the missed run, as would the end of a maintenance window.
     ///
     /// If the job has an incident, also passes the recoveries on to its dependents.
     fn ends_explaining_run(
@@ -75,7 +75,8 @@ impl Holds {
     ) -> Vec<End> {
         let run_at = failed_or_due_at(runs);
 
-        // A job is marked as down only some time after its run, and an end in between counts too.
+        // Search from the run or from the start of the outage, whichever is earlier. A job is
+        // marked as down only some time after its run.
         let trouble_began = match candidate.outage_began {
             Some(outage_began) => outage_began.min(run_at),
             None => run_at,
@@ -102,7 +103,8 @@ impl Holds {
     /// Keeps a job's alert back until its first run after `end` is overdue.
     ///
     /// A job gets only one such chance until it succeeds, or a nightly maintenance window could
-    /// hide a dead backup for ever. The chance is renewed if a dependency was down for that run.
+    /// hide a dead backup for ever. The job gets another chance if a dependency was down for the
+    /// awaited run.
     fn hold_until_next_run(
         &mut self,
         cx: &Context<'_>,

@@ -118,8 +118,8 @@ impl Hold {
     /// A hold that delays an alert until the target fails a check after `end`, such as the end of a
     /// silence. `is_excused` is set if the wait does not count as downtime.
     ///
-    /// The owner reports that failure by writing the time of the end to [`Status::resumed`]. A time
-    /// before `resumed_floor` belongs to an earlier end.
+    /// The target's owner reports the failure by writing its own time of the end to
+    /// [`Status::resumed`]. A time before `resumed_floor` is about an earlier end, and is ignored.
     pub(super) fn for_check(
         cx: &Context<'_>,
         row: &OpenRow,
@@ -128,8 +128,7 @@ impl Hold {
         is_excused: bool,
     ) -> Self {
         let resumed_min = lowest_confirming_resumed(cx, row, end, resumed_floor);
-        // Stop waiting once a working target would have been marked as up. One that is still down
-        // by then has really failed.
+        // Wait only as long as a working target needs to be marked as up.
         let until = cx.now + rise_time(row);
         Self {
             cause_ended: end.at,
@@ -234,8 +233,8 @@ impl Holds {
         }
     }
 
-    /// Applies what the owner has written to the target's status. A hold that waits for a check is
-    /// removed if the status has the answer. For a job, this node joins the owner's wait for a run.
+    /// Brings this node's hold on an alert in line with the status that the target's owner has
+    /// written. The status can end a wait for a check, or begin a wait for a job's next run.
     pub(super) fn follow_owner_status(
         &mut self,
         cx: &Context<'_>,
@@ -252,8 +251,6 @@ impl Holds {
                     self.end_hold(row.slot);
                 }
             }
-            // The target has no hold, or one that waits for a run. If it is a job, its owner may
-            // have begun a new wait.
             _ => self.adopt_owners_wait_if_job(cx, sources, row),
         }
     }
@@ -321,8 +318,7 @@ impl Holds {
     /// can check the target, or if a check has confirmed the outage. Otherwise, requests an early
     /// check where one is needed.
     ///
-    /// A check that fails on this node is not handled here, but in [`Self::check_failed`]. That is
-    /// where the owner of an ordinary target confirms the outage.
+    /// Checks that fail on this node are handled in [`Self::check_failed`] instead.
     fn await_check(
         &mut self,
         cx: &Context<'_>,
@@ -345,8 +341,8 @@ impl Holds {
             return;
         }
 
-        // An owner on an older release never confirms an outage. If it has checked the target again
-        // and still shows the outage, the hold has nothing left to wait for, so the alert goes out.
+        // An owner on an older release never confirms an outage. Let the alert go out once the
+        // owner has checked the target again and still shows the outage.
         if has_peer_seen_outage_continue(cx, verdicts, slot, held_since) {
             self.end_hold(slot);
         } else if needs_early_check(cx, slot, held_since) {
@@ -370,7 +366,7 @@ impl Holds {
             return false;
         }
 
-        // Without an outage, the held alert itself says that no node can check the target.
+        // Without an outage, the held alert is about a gap: no node can check the target.
         if !row.is_outage() {
             self.end_hold(slot);
             return true;
@@ -378,8 +374,8 @@ impl Holds {
 
         let is_uncheckable = verdicts.gap_cause(cx, slot).is_some();
         if is_uncheckable {
-            // Unlike `end_hold`, this keeps watching for a failure. Other nodes may see no gap, and
-            // still be waiting to hear of that failure.
+            // Let the alert go out, but keep the hold. Peers may still be waiting for this node to
+            // report a failed check.
             self.release(slot);
         }
         is_uncheckable

@@ -118,15 +118,16 @@ fn start_of(suppression: &Silence, active_since: &BTreeMap<Arc<str>, Wall>) -> W
 }
 
 impl Suppressions {
-    /// Finds out which suppressions are active now. Returns whether any has ended since the last
-    /// call.
+    /// Finds out which maintenance windows, silences and acknowledgements are active now. Returns
+    /// whether any of these *suppressions* has ended since the last call.
     pub(super) fn update(&mut self, alerts: &Alerts, now: Time, wall: Wall) -> bool {
         let quiet = alerts.quiet();
         if self.is_current(quiet, now, wall) {
             return false;
         }
 
-        // The result stays valid until the list changes, or the next suppression begins or ends.
+        // Remember the list of suppressions and the time of its next start or end, so that
+        // `is_current` can skip the work while nothing changes.
         self.quiet = Arc::clone(quiet);
         self.valid_from = wall;
         self.valid_until = quiet.next(wall);
@@ -162,7 +163,7 @@ impl Suppressions {
             self.add_end(end, suppression);
         }
 
-        // If it is deleted at 09:30, each node learns of that at its own time.
+        // A silence that is deleted early ends on each node when that node learns of the deletion.
         for suppression in cut_short {
             let began = start_of(&suppression, was_active_since);
             let end = End::new(began, EndTime::Local(wall));
