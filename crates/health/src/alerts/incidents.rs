@@ -149,6 +149,8 @@ pub(crate) struct Incidents {
 }
 
 impl Incidents {
+    /// Creates the component for the node `me`, with no incidents. `slice` is how many targets a
+    /// config revision changes per turn.
     pub(crate) fn new(
         me: Arc<str>,
         patterns: Patterns,
@@ -156,7 +158,7 @@ impl Incidents {
         slice: usize,
         defect: Option<Defect>,
     ) -> Self {
-        // A config revision changes `slice` targets per turn. Examine four times as many to avoid a backlog.
+        // Examine targets four times as fast as a revision changes them, to avoid a backlog.
         let slice = slice.max(1).saturating_mul(4);
         Self {
             alerts: Alerts::new(me, patterns, slice, defect),
@@ -313,8 +315,8 @@ impl Incidents {
             }
         }
 
-        // A target that is up may still have a stored warning, or be owed a recovery. So may a
-        // target that has been removed meanwhile. Other ids are those of nodes, zones and faults.
+        // A target that is up or has been removed may still have a stored warning, or be owed a
+        // recovery.
         for id in self.warnings.keys().chain(self.alerts.ids()) {
             if let Some(target) = cx.known(id) {
                 self.touched.push(target.slot);
@@ -345,8 +347,8 @@ impl Incidents {
         }
     }
 
-    /// Passes one slice of the touched targets to the alerts state machine, and then runs it. If
-    /// touched targets remain or the holds have work left, schedules another turn instead.
+    /// Tells the alerts state machine about one batch of the targets that are marked as `touched`,
+    /// and lets it decide what to send. If work remains, schedules another turn before it decides.
     ///
     /// `is_any_failing` returns whether any target is failing but has no verdict yet.
     pub(crate) fn turn(
@@ -357,7 +359,6 @@ impl Incidents {
         is_any_failing: &dyn Fn(&Context<'_>) -> bool,
     ) {
         self.update_subjects(cx, verdicts, pauses);
-        // The review of all targets, which `touch_all` begins, is over once none is left.
         if self.touched.is_empty() {
             self.is_reviewing_all = false;
         }
@@ -371,8 +372,8 @@ impl Incidents {
         }
 
         let wall = cx.wall();
-        // A config revision that is not applied yet may define a target that is unknown so far, so
-        // such a target must not get a recovery.
+        // While a config revision is pending, an unknown target may be new instead of removed, and
+        // must not get a recovery.
         self.alerts
             .set_revision_pending(cx.cluster.revision.is_pending);
 
@@ -387,8 +388,8 @@ impl Incidents {
         !self.alerts.outputs.is_empty()
     }
 
-    /// Executes the outputs of the alerts state machine. They must not wait for a backlog, because a node
-    /// that exits meanwhile would lose its delivery records.
+    /// Carries out what the alerts state machine has asked for: writes, messages and status
+    /// updates. Call it even during a backlog, or a node that exits would lose delivery records.
     pub(crate) fn execute_outputs(&mut self, cx: &mut Context<'_>) {
         while let Some(output) = self.alerts.poll() {
             match output {
@@ -432,13 +433,12 @@ impl Incidents {
         std::mem::take(&mut self.have_members_changed)
     }
 
-    /// Tells the alerts state machine which members can send to which sinks. From those, it chooses
+    /// Tells the alerts state machine which members can send to which sinks, so that it can choose
     /// the sender of each sink.
     pub(crate) fn update_senders(&mut self, cx: &mut Context<'_>) {
         let eligible = self.eligible_senders(cx.cluster);
 
-        // A candidate is an eligible member that has announced its sinks. The state machine takes
-        // the member records of `ownership`, which lack the incarnation.
+        // A candidate is an eligible member that has announced its sinks.
         let candidates = cx
             .cluster
             .ownership

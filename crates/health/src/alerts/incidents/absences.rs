@@ -95,8 +95,8 @@ impl Absence {
         let subject = Subject {
             // If the node's whole zone is lost, the alert about the zone suppresses this one.
             depends_on: lost_zone.into_iter().collect(),
-            // Nodes that were lost together may return up to a restart apart. A recovery waits up
-            // to this long for the others, so that they share one message.
+            // Nodes that were lost together may return a restart apart. Each recovery waits up to
+            // that long, so that the recoveries share one message.
             rises_in: RESTART,
             ..Subject::lost_node(name, self.since, description)
         };
@@ -139,8 +139,8 @@ impl Absences {
             .filter_map(|(name, absence)| Some((name, absence.since, absence.why.text.as_ref()?)))
     }
 
-    /// Replaces the absences with those in `absent`, and returns the id and the subject of each one
-    /// that is new, or that alerts differently now. Absences that have ended are not returned.
+    /// Records that exactly the nodes and zones in `absent` are missing now. Returns the id and the
+    /// subject of each absence that is new, or that has changed in a way that affects its alert.
     ///
     /// `restored_start` looks up, by subject id, the start of an absence that began before this
     /// node restarted.

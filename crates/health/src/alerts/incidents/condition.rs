@@ -178,10 +178,10 @@ fn wait_for_confirmation(
         None => return None,
     };
 
-    // After a passed check, also wait for the target to be marked as up. The extra time is not
-    // stored, so a failed check withdraws it. The watch keeps the result in case this node stops
-    // checking the target.
+    // If this node no longer checks the target, use the result that the watch has kept.
     let last_check_passed = outage.last_check_passed.unwrap_or(watch.last_check_passed);
+
+    // While checks pass, the target gets extra time to be marked as up.
     let extra_time = if last_check_passed {
         time_to_recover
     } else {
@@ -245,10 +245,11 @@ fn without_outage_or_lasting_gap(
     (condition, watch_to_close_gap(facts))
 }
 
-/// Decides whether a notified incident is over although the status has not changed.
+/// Decides whether to send the recovery for an incident that has left the status unchanged. Also
+/// returns a [`Watch`] if the target must be examined again at its next result.
 ///
-/// For example, a shop stays `up` while no node can check it. Only a new result or a pause shows
-/// that this gap is over. If the link loses packets, one result may be luck, so more must follow.
+/// For example, a shop stays `up` while no node can check it. Only a new result or a pause ends
+/// that gap. If the link loses packets, one result may be luck, so more results must follow.
 fn clear_once_results_are_steady(
     facts: &Facts,
     watch: Watch,
@@ -262,13 +263,13 @@ fn clear_once_results_are_steady(
         return (Condition::Clear, watch_to_close_gap(facts));
     }
 
-    // A young gap needs no watch, because its own timer has the target examined again.
+    // A gap that is not an incident yet has its own timer, so the target needs no watch.
     if facts.gap == Gap::Young {
         return (Condition::AwaitingResult, None);
     }
 
     let next_watch = Watch {
-        // A missing result restarts the wait for steady ones.
+        // Without a recent result, the wait for steady results starts again.
         steady_at: facts.is_confirmed.then_some(steady_at),
         ..Watch::default()
     };

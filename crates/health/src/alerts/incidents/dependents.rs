@@ -29,7 +29,7 @@ struct Dependent {
 
 impl Dependents {
     /// Forgets the dependencies of the target in `slot`, and records those of its new `definition`.
-    /// That is `None` if the target was removed.
+    /// `definition` is `None` if the target was removed.
     pub(super) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         if let Some(old) = self.targets.remove(&slot) {
             for dependency in old.depends_on {
@@ -60,8 +60,8 @@ impl Dependents {
         self.targets.insert(slot, dependent);
     }
 
-    /// How many targets depend, directly or not, on the targets with an outage in `message`,
-    /// without counting those themselves. Zero unless the message begins an incident.
+    /// Counts the further targets that the outages in `message` may affect: all direct and indirect
+    /// dependents of the failing targets. Zero unless the message begins an incident.
     pub(super) fn count(&self, message: &Message) -> usize {
         if message.act != Act::Begins || self.targets.is_empty() {
             return 0;
@@ -71,7 +71,7 @@ impl Dependents {
         let items = message.items.iter().chain(&message.others);
         let failing = items.filter(|item| item.kind == Kind::Outage && !item.subject.is_node);
         let mut seen: BTreeSet<&Arc<str>> = failing.map(|item| &item.subject.name).collect();
-        let listed = seen.len();
+        let failing_count = seen.len();
 
         // Follow the dependencies backwards, and visit each target once.
         let mut to_visit = Vec::from_iter(seen.iter().copied());
@@ -84,6 +84,6 @@ impl Dependents {
                 }
             }
         }
-        seen.len() - listed
+        seen.len() - failing_count
     }
 }

@@ -30,7 +30,8 @@ fn update_node_set(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, values: &[Ve
 
 impl Incidents {
     /// Writes a record of the alerts state machine to the store, or deletes it if `value` is
-    /// `None`. [`Self::write_confirmed`] later confirms the write to it by `write_number`.
+    /// `None`. `write_number` identifies the write when [`Self::write_confirmed`] later tells the
+    /// state machine that the record is safely stored.
     pub(super) fn write_record(
         &mut self,
         cx: &mut Context<'_>,
@@ -81,7 +82,7 @@ impl Incidents {
             return;
         }
 
-        // Otherwise, it has seen every entry that is on this node's disk.
+        // With no write pending, the state machine has seen every entry on this node's disk.
         let is_on_disk = |version: &Version| cx.cluster.store.claims(*version);
         let seen: Vec<Version> = peer_entries
             .iter()
@@ -135,13 +136,14 @@ impl Incidents {
         let key_bytes = key.to_bytes();
         let entries = cx.cluster.store.entries(&key_bytes);
 
-        // If this node's latest write of the key is among the entries, stop waiting for it. If that
-        // write is still pending, apply nothing yet: the older values would undo it in memory.
+        // Apply nothing while this node's latest write of the key is pending, because the older
+        // values would undo that write in memory.
         let are_own_writes_on_disk = self.awaiting_own_disk.settle(&key_bytes, &entries);
         if !are_own_writes_on_disk {
             return;
         }
-        // No write of this key is pending now, so forget which peer entries were seen before it.
+
+        // `seen_peer_entries` is needed only while a write of the key is pending.
         self.seen_peer_entries.remove(&key_bytes);
 
         let values = entries

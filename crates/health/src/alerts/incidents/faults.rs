@@ -34,8 +34,8 @@ impl Incidents {
             self.faults.disconnected(cx.now);
         }
 
-        // The new fault entry is derived from the previous one, which after a restart may exist
-        // only on a peer. Wait for the sync, or the earlier faults and their starts would be lost.
+        // After a restart, only a peer may have this node's earlier faults. Writing before the sync
+        // would lose those faults and their start times.
         let has_synced_with_peers = cx.members().is_ready();
         if has_synced_with_peers {
             self.write_faults(cx);

@@ -87,9 +87,9 @@ impl Findings {
 
     /// A gap as the journal should record it, or `None` if it is too early to tell.
     ///
-    /// If this node's own connection causes the gap, its peers probably checked the target while it
-    /// was cut off. Such a gap is therefore not reported until the node has reconnected and had
-    /// time to learn their results, and it counts only from the reconnection.
+    /// While this node is cut off, its peers probably check the target. A gap that this node's own
+    /// connection causes therefore starts no earlier than the reconnection, and is reported only
+    /// after this node has had time to learn the peers' results.
     fn gap_for_journal(&self, cx: &Context<'_>, gap: &FoundGap) -> Option<Observed> {
         let mut began = gap.observed.began;
         if gap.is_caused_by_own_connection
@@ -227,8 +227,7 @@ impl Incidents {
         if is_back {
             Some((cx.wall(), Ending::Recovered))
         } else if is_remembered_by_peer(cx, &absence_name) {
-            // A peer still knows the node, so it has not been removed from the cluster. Peers
-            // remember only nodes in this way, so a zone never gets here.
+            // A peer still knows the node, so the node has not been removed from the cluster.
             None
         } else {
             Some((cx.wall(), Ending::Deleted))
@@ -263,12 +262,11 @@ impl Incidents {
             ));
         }
 
-        // A recovery needs a result, and no sign that the gap goes on. A target in `watches` is
-        // still waiting for the results that settle its incident.
-        let may_last = self.gaps.is_open(slot)
+        // The gap may go on while it is open, awaits more results, or still has a cause.
+        let may_go_on = self.gaps.is_open(slot)
             || self.watches.contains_key(&slot)
             || verdicts.gap_cause(cx, slot).is_some();
-        let is_checked = !may_last && verdicts.has_result(cx, slot, None);
+        let is_checked = !may_go_on && verdicts.has_result(cx, slot, None);
         is_checked.then(|| (cx.wall(), Ending::Recovered))
     }
 }

@@ -149,30 +149,20 @@ struct Waits {
 }
 
 impl Waits {
-    /// The waits for a gap with this cause. A gap waits as long as the target's `fall` failed
-    /// checks would take, plus a grace period, but never less than `min_wait`.
+    /// Chooses how long a target may go unchecked because of `cause` before that gap becomes an
+    /// incident. Late jobs, domains and a lost network path each change the usual waits.
     fn of(definition: &Definition, cause: &Cause) -> Self {
-        // The first of the `fall` checks is the one at which the gap opens.
-        let fall_time = definition.interval * (u32::from(definition.rule.fall) - 1);
-        let grace = GAP_GRACE + definition.timeout;
-        let usual = Self {
-            grace,
-            normal_wait: fall_time + grace,
-            // A node that has just started needs this long to hear from its peers.
-            min_wait: STARTUP,
-            may_join_after: GAP_GRACE,
-        };
+        let usual = Self::usual(definition);
 
-        // A job with a gap has usually missed its heartbeat already. The exception is a node that
-        // is cut off from its peers, which has a gap for every job.
+        // A job's gap means that its heartbeat is late, unless this node is cut off from its peers.
         let is_job = definition.probe.is_push();
         let is_late_job = is_job && !is_cut_off_detail(cause.detail.as_deref());
         let is_domain = ProbeSpec::is_domain_tag(definition.probe.tag());
         if is_late_job {
-            // The job's own grace period has passed, so it gets a shorter one here.
+            // The job has used up its own grace period, so its gap gets only a short grace.
             Self {
                 grace: JOB_GAP_GRACE,
-                normal_wait: fall_time + JOB_GAP_GRACE,
+                normal_wait: fall_time(definition) + JOB_GAP_GRACE,
                 may_join_after: JOB_JOINS_AFTER,
                 ..usual
             }
@@ -184,14 +174,27 @@ impl Waits {
                 ..usual
             }
         } else if cause.is_lost_path() {
-            // This node has lost its uplink, or the way to the target's network. All targets behind
-            // it become reachable together, so their gaps may join each other sooner.
+            // All targets behind a lost network path return together, so their gaps may share an
+            // alert sooner.
             Self {
                 may_join_after: LOST_PATH_JOINS_AFTER,
                 ..usual
             }
         } else {
             usual
+        }
+    }
+
+    /// The waits for most gaps: as long as marking the target as down would take, plus a grace
+    /// period.
+    fn usual(definition: &Definition) -> Self {
+        let grace = GAP_GRACE + definition.timeout;
+        Self {
+            grace,
+            normal_wait: fall_time(definition) + grace,
+            // A node that has just started needs this long to hear from its peers.
+            min_wait: STARTUP,
+            may_join_after: GAP_GRACE,
         }
     }
 
@@ -214,6 +217,12 @@ impl Waits {
         let millis = after(since, whole).0.saturating_sub(wall.0);
         Duration::from_millis(u64::try_from(millis).unwrap_or(0)).max(self.min_wait)
     }
+}
+
+/// The time from a target's first failed check to the check that marks it as down. For example,
+/// three failed checks at an interval of 10 s span 20 s.
+fn fall_time(definition: &Definition) -> Duration {
+    definition.interval * (u32::from(definition.rule.fall) - 1)
 }
 
 /// The open gaps.
@@ -249,7 +258,8 @@ impl Gaps {
             let reason = cause.class();
             let start = self.start_of_new_gap(&reason, wall, earliest_start, waits);
 
-            // A restarted node finds the gap again at the next check. The grace is a margin.
+            // Add the gap to the stored summary, so that a restarted node can continue the gap.
+            // That node finds the gap again within one interval, plus a margin.
             let found_within = definition.interval + waits.grace;
             let summary = self.summaries.entry(reason.clone()).or_default();
             summary.add_gap(start, found_within);
@@ -266,7 +276,8 @@ impl Gaps {
         (gap.stage == Stage::Incident).then_some(gap.since)
     }
 
-    /// Opens a gap that began at `since` for a target that has none, and starts its timer.
+    /// Records that a target has gone unchecked from `since` on. The new gap is *young*: it becomes
+    /// an incident when its timer is due, or earlier by joining a due gap with the same `reason`.
     fn open_young_gap(
         &mut self,
         now: Time,
@@ -396,7 +407,7 @@ impl Gaps {
             .map(|(key, since)| (key, Summary::of_extra(since)))
             .collect();
 
-        // What this process knows replaces what it has inherited under the same key.
+        // Insert the summaries from before the restart first, so that current values replace them.
         let mut summaries: BTreeMap<Cow<'_, str>, &Summary> = BTreeMap::new();
         for (key, inherited) in &self.inherited {
             summaries.insert(Cow::Borrowed(key), &inherited.summary);
@@ -429,8 +440,8 @@ impl Gaps {
         (gap.stage == Stage::Incident).then_some(gap.since)
     }
 
-    /// Closes a target's gap, if it has one. If no other gap has its reason, also drops the current
-    /// and the inherited summary of that reason, so that a later gap starts afresh.
+    /// Closes a target's gap, if it has one. Closing the last gap with some reason also drops the
+    /// summaries of that reason, so that a later gap does not take over an old start time.
     pub(crate) fn close(&mut self, slot: Slot) {
         let Some(gap) = self.open.remove(&slot) else {
             return;
@@ -450,10 +461,9 @@ impl Gaps {
         }
     }
 
-    /// Turns the young gaps that are due into incidents, together with those that can join them.
-    /// Returns their targets.
+    /// Turns the gaps that have lasted long enough into incidents, and returns their targets.
+    /// Younger gaps with the same reason may *join* a due gap, so that one alert covers them all.
     pub(crate) fn promote_due(&mut self, now: Time) -> Vec<Slot> {
-        // Find the reasons of the gaps that are due. Other gaps with such a reason may join them.
         let due_timers = self.timers.iter().take_while(|(due_at, _)| *due_at <= now);
         let due_reasons: BTreeSet<_> = due_timers
             .map(|(_, slot)| self.open[slot].first_reason.clone())
@@ -462,7 +472,7 @@ impl Gaps {
             return Vec::new();
         }
 
-        // Remove the timers of the gaps that are due or join one.
+        // Remove the timers of the due gaps and of the joining gaps.
         let is_due_or_joins = |(due_at, slot): &(Time, Slot)| {
             let gap = &self.open[slot];
             let joins_due_gap = gap.joins_at <= now && due_reasons.contains(&gap.first_reason);
@@ -474,13 +484,13 @@ impl Gaps {
             .map(|(_, slot)| slot)
             .collect();
 
-        // Mark the summaries as well as the gaps. The summaries are stored, so a restarted node
-        // then continues these gaps however old they are.
+        // Mark the stored summaries, so that a restarted node continues these incidents.
         for reason in due_reasons {
             self.summaries
                 .entry(reason)
                 .and_modify(|summary| summary.has_incident = true);
         }
+
         for slot in &promoted {
             self.open
                 .entry(*slot)

@@ -69,25 +69,40 @@ impl Incidents {
         self.update_lossy_peers(cx, verdicts.uplink());
 
         let absent_now = self.find_absent(cx, verdicts, attendance);
-        // A node that has returned may have been on the other side of a partition. It may bring
-        // newer results and delivery records, so what this node was about to send may be outdated.
+        // A returning node may bring newer results, which can make the unsent alerts outdated.
         if self.absences.has_any_returned(&absent_now) {
             self.handle(cx, alerts::Input::Reconnected);
             self.schedule_early_checks(cx);
         }
 
-        // An absence that began before this node's restart keeps its start time. `gaps` has
-        // restored that time, because gaps and absences are saved in one store entry.
+        self.report_changed_absences(cx, absent_now);
+        self.report_ended_absences(cx, verdicts, attendance);
+    }
+
+    /// Records `absent_now`, and tells the alerts state machine of each new or changed absence.
+    fn report_changed_absences(
+        &mut self,
+        cx: &mut Context<'_>,
+        absent_now: BTreeMap<Arc<str>, Why>,
+    ) {
+        // The starts of absences from before this node's restart are stored along with the gaps.
         let restored_start = |id: &str| self.gaps.restored_time(id);
-        // Pass on the absences that are new or have changed.
         let changed = self
             .absences
             .update(cx.now, cx.wall(), absent_now, restored_start);
+
         for (id, subject) in changed {
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
         }
+    }
 
-        // End the incidents of the nodes and zones that are back or were removed.
+    /// Ends the incidents of the nodes and zones that are back or were removed.
+    fn report_ended_absences(
+        &mut self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        attendance: &Attendance,
+    ) {
         for id in self.alerts.nodes_with_incidents() {
             if let Some(subject) = self.subject_if_absence_ended(cx, verdicts, attendance, &id) {
                 self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
@@ -124,8 +139,8 @@ impl Incidents {
             None => cx.members().living(&name).is_some(),
         };
         if !is_back {
-            // A node that is neither absent nor back has been removed from the cluster, unless this
-            // node merely does not know it: it has only just started, or only a peer remembers it.
+            // Neither absent nor back usually means removed. But this node may not know all members
+            // just after its start, or if a peer remembers a member that this node has never seen.
             let may_be_member = has_just_started(cx) || is_remembered_by_peer(cx, &name);
             if may_be_member {
                 return None;
@@ -204,9 +219,8 @@ impl Incidents {
             absent.insert(alerts::zone_as_node(zone), confirmed_absence(text));
         }
 
-        // If this node is disconnected, its peers only seem absent. Raise no alerts about them if
-        // the alerts about unchecked targets report the problem already. Otherwise, the alerts
-        // about the peers may be the only sign of it.
+        // If this node is disconnected, its peers only seem absent. Raise no alerts about the peers
+        // if the alerts about unchecked targets report the disconnection already.
         if verdicts.uplink().is_disconnected() && gaps_report_disconnection(cx, verdicts) {
             absent.values_mut().for_each(Why::make_unconfirmed);
         }
@@ -282,37 +296,43 @@ impl Incidents {
     /// send to, and whether it is isolated. Peers need the first to choose who sends alerts, and
     /// the second to raise an alert about this node. Called once a second.
     pub(crate) fn publish_sinks_and_isolation(&mut self, cx: &mut Context<'_>, uplink: &Uplink) {
-        // Both entries are compared with their stored values, and a peer may have newer ones than
-        // this node's disk. So wait until the store has synced.
+        // Wait for the store to sync, because a peer may have newer values of both entries.
         if !cx.members().is_ready() {
             return;
         }
-        let me = Arc::clone(&cx.members().name);
 
-        // The incarnation grows with each restart, so peers can tell a list from an earlier
+        let me = Arc::clone(&cx.members().name);
+        self.publish_sinks(cx, &me);
+        self.publish_isolation(cx, me, uplink);
+    }
+
+    /// Tells the peers which sinks this node, `me`, can send to, unless the stored list is current.
+    fn publish_sinks(&mut self, cx: &mut Context<'_>, me: &Arc<str>) {
+        // The incarnation grows with each restart, so peers can recognize a list from an earlier
         // process.
         let incarnation = cx.members().membership.me().incarnation.0;
         let usable_sinks = UsableSinks::new(incarnation, self.alerts.sinks());
-        let is_outdated = match self.announced_sinks.get(&me) {
-            // The entry must list the same sinks, and have a recent incarnation.
+        let is_outdated = match self.announced_sinks.get(me) {
             Some(published) => !published.is_current(&usable_sinks),
-            // A node without sinks publishes nothing, unless it has an entry to correct.
+            // A node without sinks needs no entry.
             None => self.has_sinks,
         };
         if is_outdated {
             self.write_entry(
                 cx,
-                Key::UsableSinks(Arc::clone(&me)),
+                Key::UsableSinks(Arc::clone(me)),
                 Some(usable_sinks.encode()),
             );
         }
+    }
 
-        // This node is isolated if its peers contradict it: they keep reaching the targets, while
-        // none responds to this node.
+    /// Tells the peers when this node, `me`, becomes or stops being *isolated*: no target responds
+    /// to this node, although the peers keep reaching the targets.
+    fn publish_isolation(&mut self, cx: &mut Context<'_>, me: Arc<str>, uplink: &Uplink) {
         let is_isolated = uplink.is_contradicted();
-        // The entry is only a flag: it has an empty value while the node is isolated, and is
-        // deleted afterwards.
-        if is_isolated != self.isolated.contains(&me) {
+        let is_stored_as_isolated = self.isolated.contains(&me);
+        if is_isolated != is_stored_as_isolated {
+            // The entry is a flag: empty while the node is isolated, and deleted afterwards.
             self.write_entry(cx, Key::Isolation(me), is_isolated.then(Vec::new));
         }
     }
@@ -348,9 +368,8 @@ fn may_only_seem_back(cx: &Context<'_>, verdicts: &Verdicts, name: &str) -> bool
         return true;
     }
 
-    // The incident may be about a node that is alive but late. After a start, this node cannot tell
-    // that until it has evaluated a watermark of the node. Ending the incident now could send a
-    // false recovery.
+    // A live member may still be late with its checks. Just after a start, this node cannot rule
+    // that out until it has reviewed the member's progress report, its watermark.
     let member = cx.members().living(name);
     has_just_started(cx) && member.is_some_and(|node| lacks_watermark(cx, verdicts, node))
 }

@@ -102,9 +102,8 @@ impl AwaitedReport {
 }
 
 impl Incidents {
-    /// Passes the removed targets and one slice of the touched ones to the alerts state machine.
-    /// Examining a target also updates its gap, its watch and the *finding*, which is what the
-    /// journal is told of its gap.
+    /// Tells the alerts state machine about the removed targets, and about one batch of the
+    /// *touched* targets: those marked for examination. Also updates the gaps for the journal.
     pub(super) fn update_subjects(
         &mut self,
         cx: &mut Context<'_>,
@@ -147,7 +146,7 @@ impl Incidents {
     fn take_touched(&mut self, cx: &Context<'_>) -> Vec<Slot> {
         let left_over = self.touched.len().saturating_sub(self.slice);
         let touched = if left_over == 0 {
-            // Unlike `split_off(0)`, this copies nothing and does not keep a large buffer.
+            // Take the buffer too, so that a large allocation is not kept.
             std::mem::take(&mut self.touched)
         } else {
             self.touched.split_off(left_over)
@@ -163,19 +162,17 @@ impl Incidents {
         targets
     }
 
-    /// Returns the cause of a target's gap, or `None` if it has no gap. Also schedules another
-    /// examination for when an awaited report is overdue.
+    /// Returns why a target has no results (a *gap*), or `None` if it has no gap. If the target's
+    /// owner has yet to report a failure, also sets a timer for when that report is overdue.
     ///
-    /// A missing report can itself be a gap. For example, zone `us` sees a shop down, but the
-    /// shop's owner is behind a lossy link and never reports that. Without a gap, nobody would be
-    /// alerted.
+    /// An overdue report can be a gap too. For example, zone `us` sees a shop down, but the shop's
+    /// owner is behind a lossy link and never reports that. Without a gap, nobody would be alerted.
     fn find_gap_cause_and_set_report_timer(
         &mut self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
         slot: Slot,
     ) -> Option<Cause> {
-        // The timer is set again below if the report is still awaited.
         self.reports_due.remove(&slot);
 
         let known_cause = verdicts.gap_cause(cx, slot);
@@ -191,8 +188,8 @@ impl Incidents {
         known_cause.map(|cause| report.backdate_if_still_failing(cause))
     }
 
-    /// The report that this node awaits from a target's owner. `None` if there is nothing to
-    /// report, which is the usual case, or if the target has no owner.
+    /// Describes this node's wait for a target's owner to report a failure that a zone has seen.
+    /// Returns `None` if there is nothing to report, as is usual, or if the target has no owner.
     fn awaited_report(
         &self,
         cx: &Context<'_>,
@@ -222,10 +219,9 @@ impl Incidents {
         slot: Slot,
     ) -> Option<Subject> {
         let gap_cause = self.reportable_gap_cause(cx, verdicts, slot);
-        // The gap may be closed below. If the target has proved to be down, its outage takes over
-        // this start.
+
+        // Save the gap's start before the gap is updated. An outage that follows keeps this start.
         let previous_gap_start = self.gaps.incident_start(slot);
-        // `update_condition` inserts a new watch if one is still needed.
         let previous_watch = self.watches.remove(&slot).unwrap_or_default();
 
         let row = cx.unmasked_row(slot);
@@ -304,8 +300,8 @@ impl Incidents {
             Condition::Clear => subject,
             Condition::StillDown(began, reason) => subject.still_down(began, reason),
             Condition::Outage | Condition::PendingOutage => {
-                // If a gap or the loss of the zone preceded the outage, both form one incident with
-                // the earlier start. Otherwise, a sink's delay (`after`) would begin again.
+                // An outage that follows a gap or the loss of the zone keeps the earlier start, so
+                // that a sink's delay (`after`) does not begin again.
                 let earlier_start = previous_gap_start
                     .or(self.alerts.known_outage_start(row.name()))
                     .or(self.preceding_zone_loss(cx, slot, row));
@@ -315,8 +311,7 @@ impl Incidents {
                 let since = gap_start(&facts, opened);
                 self.with_gap_and_onset(cx, slot, row, subject, since, cause_to_show)
             }
-            // Sinks know of an incident that only a result may end. Keep it open as a gap, which is
-            // marked as pending below, so that they get no recovery yet.
+            // Until a result arrives, show the incident as a gap, so that sinks get no recovery.
             Condition::AwaitingResult => {
                 let no_lost_zones = &[];
                 with_gap_incident(subject, row, cx.wall(), cause_to_show, no_lost_zones)
@@ -360,7 +355,8 @@ impl Incidents {
         }
     }
 
-    /// Describes a target by its row, its warnings and its pause, regardless of its [`Condition`].
+    /// Describes a target for the alerts state machine: its status, its warnings, the titles of its
+    /// dependencies, and whether it has been paused for long.
     fn describe(&self, cx: &Context<'_>, pauses: &Pauses, row: &OpenRow) -> Subject {
         let wall = cx.wall();
         let warnings = self

@@ -64,13 +64,12 @@ impl Incidents {
         let notified_start = self.alerts.notified_outage_start(row.name());
         let lasting_failure = notified_start
             .and_then(|began| self.failure_that_prolongs_outage(cx, verdicts, slot, row, began));
-        // If a result or a pause has changed the state since, the notified alert is about an
-        // earlier incident.
+        // A result or a pause has changed the state after the notified incident began.
         let has_changed_since_notified =
             notified_start.is_some_and(|began| began < last_incident_boundary(row));
 
-        // After a gap that the uplink has caused, one result on a link that still loses packets may
-        // be luck, and must not end the gap's incident.
+        // The incident is about this node's uplink, which still loses packets. A single result may
+        // then be luck.
         let is_lossy =
             verdicts.uplink().loses_packets(cx.now) && self.alerts.lacks_uplink(row.name());
 
@@ -129,13 +128,12 @@ impl Incidents {
         let is_reconnected =
             gap_cause.is_some_and(Cause::is_lost_path) && !verdicts.uplink().is_lost();
 
-        // The state machine treats a gap as a kind of outage, so exclude that.
+        // `has_outage` is true for a gap too, but only a real outage counts here.
         let is_known_to_alerts =
             self.alerts.has_outage(row.name()) && !self.alerts.has_gap(row.name());
 
-        // The owner's checks keep the status up to date. If this node is the owner and was
-        // disconnected, the target may have recovered unnoticed, so even a known outage is as
-        // doubtful as a new one.
+        // If this node owns the target and was disconnected, the target may have recovered without
+        // the status showing it.
         let may_have_missed_recovery = is_reconnected && cx.owns(slot);
 
         let active = &cx.active[slot.index()];
@@ -196,8 +194,8 @@ impl Incidents {
         Gap::None
     }
 
-    /// When the lost uplink or zone that caused a target's gap returned, if it has. The gap keeps a
-    /// `cause` until the next check. That check may end the gap, so the alert waits for it.
+    /// When the lost uplink or zone that kept a target from being checked returned, if it has.
+    /// The alert about that gap then waits for the next check, which may end the gap.
     fn uplink_or_zone_returned_at(
         &self,
         cx: &Context<'_>,
@@ -210,7 +208,7 @@ impl Incidents {
             None
         };
         let zone_returned = self.gaps.zone_returned_at(slot);
-        // Take the later time if there are two, or else the one that there is.
+        // `None` is less than any `Some`, so this is the latest time that is known.
         uplink_returned.max(zone_returned)
     }
 
@@ -257,15 +255,14 @@ fn earliest_gap_start(cx: &Context<'_>, slot: Slot, boundary: Wall, wall: Wall) 
     if has_had_result_here { wall } else { boundary }
 }
 
-/// The time that separates a target's current gap from its earlier incidents. The gap cannot have
-/// begun before it, and an alert with an earlier start is about another incident.
+/// The time that separates a target's current incident from its earlier incidents. Usually that is
+/// the last change of state that a result or a pause caused.
 ///
-/// Usually that is the last change of state that a result or a pause caused. For a permanent gap,
-/// it is the last recovery. If the target is `unknown` and has no such change, there is no
-/// boundary, and this returns `Wall(i64::MIN)`.
+/// For example, if a shop recovered at 10:00, a gap that is found at 10:05 cannot be dated before
+/// 10:00, and an alert with a start of 09:50 is about an earlier incident.
 pub(super) fn last_incident_boundary(row: &OpenRow) -> Wall {
-    // A permanent gap has a cause that lasts until the config changes, such as a denied address. If
-    // it has interrupted an outage, nothing has recovered, so the two count as one incident.
+    // A permanent gap, such as a denied address, lasts until the config changes. Such a gap
+    // continues any outage that it has interrupted, so go back to the last recovery.
     if row.status.permanent_gap_cause().is_some() {
         return row.status.last_recovery();
     }

@@ -51,36 +51,13 @@ impl Incidents {
         self.zone_losses.retain(|_, (_, expiry)| *expiry > now);
     }
 
-    /// Writes this node's store entry with the start times of its gaps, if it has changed. The
-    /// entry also has *extras*: values about absences that a restarted node or a peer needs.
+    /// Saves what this node knows about gaps and absences, for its peers and for its own restart.
+    /// Gaps and absences share one store entry, which is written only if it has changed.
     fn store_gaps_entry(&mut self, cx: &mut Context<'_>) {
         let mut extras = Vec::new();
-
-        // Store when each absence began, but only if the live nodes are not a majority. In a
-        // majority, the other live nodes remember those times while this node restarts.
-        let cluster_size = cx.members().others() + 1;
-        let in_any_zone = None;
-        let live_nodes = cx.cluster.living_in(in_any_zone);
-        // Both numbers include this node.
-        let has_live_majority = live_nodes * 2 > cluster_size;
-        if !has_live_majority {
-            extras.extend(self.absences.starts());
-        }
-
-        // Store when each zone was lost, so that its nodes can read that when they return.
-        for (key, (lost_at, _expiry)) in &self.zone_losses {
-            extras.push((Arc::clone(key), *lost_at));
-        }
-
-        // Store the absent members that this node knows only from its disk. A node that has joined
-        // since has never heard of them, and would end their incidents as if they had been removed.
-        for (NodeId(id), name) in cx.members().unseen_members() {
-            let has_absence_incident = self.is_node_out(name);
-            if has_absence_incident {
-                // The entry can hold only times, so the member's id is stored as one.
-                extras.push((unseen_member_key(name), Wall(id.cast_signed())));
-            }
-        }
+        self.add_absence_starts(cx, &mut extras);
+        self.add_zone_losses(&mut extras);
+        self.add_unseen_members(cx, &mut extras);
 
         if let Some(encoded) = self.gaps.take_change(cx.now, extras) {
             let key = Key::Gaps(Arc::clone(&cx.members().name));
@@ -89,13 +66,48 @@ impl Incidents {
         }
     }
 
-    /// Goes through the targets whose incidents are pending. Touches those that wait for a
-    /// dependency's verdict. Of those with a watch, requests an early check where needed, and
-    /// touches the ones that have a result or have waited long enough.
+    /// Adds the start of each absence to `extras`, unless most nodes are alive. In that case, the
+    /// live peers remember the starts while this node restarts.
+    fn add_absence_starts(&self, cx: &Context<'_>, extras: &mut Vec<(Arc<str>, Wall)>) {
+        // Both counts include this node.
+        let cluster_size = cx.members().others() + 1;
+        let in_any_zone = None;
+        let live_nodes = cx.cluster.living_in(in_any_zone);
+
+        let has_live_majority = live_nodes * 2 > cluster_size;
+        if !has_live_majority {
+            extras.extend(self.absences.starts());
+        }
+    }
+
+    /// Adds the time of each recent loss of a zone to `extras`, so that the zone's nodes can read
+    /// the time when they return.
+    fn add_zone_losses(&self, extras: &mut Vec<(Arc<str>, Wall)>) {
+        for (key, (lost_at, _expiry)) in &self.zone_losses {
+            extras.push((Arc::clone(key), *lost_at));
+        }
+    }
+
+    /// Adds to `extras` each member that has an incident and is *unseen*: known to this node only
+    /// from its disk. Otherwise, a new peer that has never heard of the member would take it to be
+    /// removed, and end the incident.
+    fn add_unseen_members(&self, cx: &Context<'_>, extras: &mut Vec<(Arc<str>, Wall)>) {
+        for (NodeId(id), name) in cx.members().unseen_members() {
+            let has_incident = self.is_node_out(name);
+            if has_incident {
+                // An extra can hold only a time, so the id is stored in that form.
+                let id_as_time = Wall(id.cast_signed());
+                extras.push((unseen_member_key(name), id_as_time));
+            }
+        }
+    }
+
+    /// Follows up on the targets whose alerts or recoveries wait for evidence. Requests early
+    /// checks, and adds a target to `touched`, the list to examine, if its wait may be over.
+    ///
+    /// Nothing is added while `touched` has a backlog. No alert is sent during a backlog, and
+    /// adding the same targets every second could make the backlog endless.
     fn review_waiting_targets(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
-        // Touch nothing while there is a backlog, which may still contain the targets of the last
-        // review. If they were added again every second, the backlog might never end, and no alert
-        // is sent until it does.
         let has_backlog = self.has_backlog();
         if !has_backlog {
             let dependents = std::mem::take(&mut self.waiting_dependents);
@@ -108,7 +120,7 @@ impl Incidents {
                 continue;
             }
 
-            // If this is `None`, any recent check will do, and no early one is needed.
+            // A watch without a deadline accepts any recent check, and so needs no early check.
             let needs_check_since = watch.needs_check_since();
             if needs_check_since.is_some_and(|since| needs_early_check(cx, slot, since)) {
                 self.effects.push_back(Effect::CheckSoon(slot));
@@ -144,22 +156,21 @@ impl Incidents {
         }
     }
 
-    /// Schedules an early check of each down target that this node checks and that some sink has
-    /// not been told about. Call it when a node returns, which may be the end of a partition.
+    /// Schedules early checks of the down targets that this node checks, unless all sinks know of
+    /// the outage already. Call it when a node returns, which may be the end of a partition.
     ///
-    /// The status may be outdated then, so the alert waits for a check to confirm the outage. It
-    /// waits only [`CONFIRM_MAX`], and the next regular check may come later than that.
+    /// After a partition, an alert waits up to [`CONFIRM_MAX`] for a check to confirm the outage.
+    /// The next regular check may be too late for that.
     pub(in crate::alerts::incidents) fn schedule_early_checks(&mut self, cx: &Context<'_>) {
         for (slot, active) in cx.active.iter() {
-            // Include the targets that this node checks without owning them. Their new owner may
-            // have just rejoined, and passes them back to this node if it cannot check them.
+            // Any role counts, because an owner that has just rejoined may hand the target back.
             let is_checked_here = active.role != Role::None;
             let is_down = active.counters.state == State::Down;
             if !(is_checked_here && is_down) {
                 continue;
             }
 
-            // The alerts about a per-zone check are those of its target.
+            // A per-zone check has no alerts of its own, so look up its target.
             let (target, _) = split_zone(cx.row(slot).name());
             if !self.do_all_sinks_know_outage(target) {
                 self.early_checks.entry(slot).or_insert(cx.now);
