@@ -185,6 +185,8 @@ pub(crate) struct Alerts {
 }
 
 impl Alerts {
+    /// Creates the state machine of the node `me`, without any sinks or incidents. `slice_size`
+    /// limits how many targets and nodes one step of the search for due alerts visits.
     pub(crate) fn new(
         me: Arc<str>,
         patterns: Patterns,
@@ -226,18 +228,19 @@ impl Alerts {
         }
     }
 
-    /// Applies the two timeouts of flapping targets, and returns when the next one is due.
+    /// Applies the two timeouts of flapping targets, and returns when the next timeout is due.
     ///
     /// The short outages of a flapping shop share one alert. If the shop stays down, that outage
-    /// gets an alert of its own. If its state stays the same for long enough, the flapping ends.
+    /// gets an alert of its own. If the shop stays in one state long enough, the flapping ends.
     fn expire_flapping_subjects(&mut self, wall: Wall) -> Option<Wall> {
         let has_passed = |timeout: Wall| timeout <= wall;
+        let mut next_timeout = None;
         for (id, subject) in &mut self.subjects {
             let needs_own_alert = subject.continues_until.is_some_and(has_passed);
             if needs_own_alert {
                 Arc::make_mut(subject).continues_until = None;
-                // Drop the cached matches, because an acknowledgement of the earlier outages no
-                // longer covers this one.
+                // Match the silences afresh, because an acknowledgement of the earlier outages no
+                // longer covers the current outage.
                 self.silences.forget(id);
             }
 
@@ -245,13 +248,11 @@ impl Alerts {
             if has_become_stable {
                 end_flapping(Arc::make_mut(subject));
             }
-        }
 
-        self.subjects
-            .values()
-            .flat_map(|subject| [subject.continues_until, subject.look_at])
-            .flatten()
-            .min()
+            let timeouts = [next_timeout, subject.continues_until, subject.look_at];
+            next_timeout = timeouts.into_iter().flatten().min();
+        }
+        next_timeout
     }
 
     /// Drops subjects that have neither an incident nor a delivery record.
@@ -319,8 +320,8 @@ impl Alerts {
         self.next_dispatch = None;
         self.silences.renew_budget();
 
-        // Beginning the evaluations discards the silences' backlog, so a turn does either that or
-        // works on the backlog.
+        // The backlog is the incidents that have yet to be matched against the silences. New
+        // evaluations discard the backlog, so work on it only if none begin.
         if self.should_begin_evaluations(now) {
             self.begin_evaluations(now, wall);
         } else if self.silences.has_backlog() {
@@ -331,7 +332,7 @@ impl Alerts {
             self.continue_evaluations(now, wall, is_any_target_failing);
         }
         if self.silences.has_backlog() {
-            // Some backlog is left. Use the dispatch timer to get another turn, with a new budget.
+            // Request another turn for the rest of the backlog.
             self.dispatch_at(now + SLICE_EVERY);
         }
 
@@ -352,8 +353,8 @@ impl Alerts {
         self.needs_evaluation = true;
     }
 
-    /// Applies the expiry of flapping, silences and acknowledgements, and then begins an evaluation
-    /// for each sink. The first slice is due at once.
+    /// Begins each sink's evaluation, which is the search for its due alerts. Flapping, silences
+    /// and acknowledgements are brought up to date first, because they decide what is due.
     fn begin_evaluations(&mut self, now: Time, wall: Wall) {
         self.evaluated_at = now;
         self.needs_evaluation = false;

@@ -48,8 +48,9 @@ impl Evaluation<'_> {
                 {
                     self.add_to_group_summary(id, record, subject, &delivery.rechecks);
                 }
-                // A group gets an entry even if all of its incidents have ended.
-                delivery.open_kinds.entry(record.group).or_default();
+
+                // Every group that has a record gets an entry, even if its incidents have ended.
+                let open_kind = delivery.open_kinds.entry(record.group).or_default();
 
                 // A peer's record may arrive before its incident. Count that incident as open, so
                 // that no false recovery is sent.
@@ -63,7 +64,7 @@ impl Evaluation<'_> {
                 // An incident keeps its group open only if the sink is known to have its alert.
                 let was_ever_delivered = record.delivery_count > 0;
                 if was_ever_delivered {
-                    keep_group_open(&mut delivery.open_kinds, record);
+                    *open_kind = Some(most_severe(*open_kind, record.kind));
                     add_member(&mut delivery.members_by_group, id, record);
                 }
 
@@ -97,11 +98,11 @@ impl Evaluation<'_> {
         self.push(id, Act::Ends, record);
     }
 
-    /// Adds the record of an outage to the summary of its group. If the outage needs a recheck that
-    /// has just been scheduled, also queues the record for storing with that time.
+    /// Adds the record of an outage to the summary of its group.
     ///
-    /// For example, a shop's outage was only added to an earlier alert, so it has paged nobody.
-    /// The shop is checked again later, and gets an alert of its own if it still fails.
+    /// An outage that has joined an earlier alert has paged nobody, so its target is checked again
+    /// later. If that recheck has just been scheduled, the record gets the time of the recheck, and
+    /// is queued for storing.
     fn add_to_group_summary(
         &mut self,
         id: &Arc<str>,
@@ -135,8 +136,8 @@ impl Evaluation<'_> {
         record: &DeliveryRecord,
     ) -> bool {
         let Some(subject) = subject else {
-            // This process may have just started and not know the node or target yet. Keep the incident open
-            // if `id` is a node, or if a pending config revision may define the target.
+            // After a start, a node may still be unknown, and a target may be defined by a config
+            // revision that is waiting to be applied. Neither has recovered.
             return is_node(id) || self.awaits_targets;
         };
         let has_incident = subject
@@ -147,11 +148,12 @@ impl Evaluation<'_> {
             return true;
         }
 
-        // The subject no longer has the incident. That ends it, unless the target is flapping.
+        // The incident is gone, but the recovery of a flapping target waits until it is stable.
         match record.kind {
-            // A flapping incident lasts while the target is down or has not been stable long enough.
             Kind::Flapping => {
-                subject.incident(Kind::Outage).is_some() || self.stable_at.contains_key(id)
+                let has_outage = subject.incident(Kind::Outage).is_some();
+                let is_unstable = || self.stable_at.contains_key(id);
+                has_outage || is_unstable()
             }
             Kind::Outage => self.awaits_stability(id, subject, record),
             Kind::Certificate
@@ -175,22 +177,21 @@ impl Evaluation<'_> {
         if !is_confirmed {
             return false;
         }
-        // `floor` separates the outage that made the target flap, and all later ones, from those
-        // before.
+
+        // An outage that began before `flapping.floor` is older than the flapping.
         let is_part_of_flapping = subject
             .flapping
             .is_some_and(|flapping| record.began >= flapping.floor);
         if !is_part_of_flapping {
             return false;
         }
-        // The target is down again or cannot be checked. That has an alert of its own, but a
-        // recovery of the earlier outage would tell the sink that the target is up.
+
+        // A recovery would claim that the target is up, although it is down again or unchecked.
         if subject.state != State::Up {
             return true;
         }
 
-        // The target is up. If one of its last outages began during a silence or maintenance, the
-        // flapping was expected, and does not delay the recovery.
+        // Flapping during a silence or maintenance is expected, and does not delay the recovery.
         let Some(flapping) = self.unsilenced_flapping(id, subject) else {
             return false;
         };
@@ -200,10 +201,8 @@ impl Evaluation<'_> {
     }
 }
 
-/// Marks the group of `record` as open, with the most severe kind of incident seen in it so far.
-fn keep_group_open(open_kinds: &mut BTreeMap<u64, Option<Kind>>, record: &DeliveryRecord) {
-    let open_kind = open_kinds.entry(record.group).or_default();
+/// The more severe of two kinds of incident, or `kind` if there is none `so_far`.
+fn most_severe(so_far: Option<Kind>, kind: Kind) -> Kind {
     // The most severe `Kind` sorts first.
-    let most_severe = open_kind.map_or(record.kind, |kind| kind.min(record.kind));
-    *open_kind = Some(most_severe);
+    so_far.map_or(kind, |so_far| so_far.min(kind))
 }
