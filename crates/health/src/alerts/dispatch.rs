@@ -19,6 +19,7 @@
 //! - An *evaluation* is the search for due alerts, which fills the queue.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use base::{Time, Wall, hash64};
 
@@ -36,23 +37,34 @@ impl Alerts {
         self.time_out_attempts(sink, delivery, now, wall);
 
         if let Some(batch) = self.next_batch(sink, delivery, now) {
-            // If this node's tests of its network show that the sink is unreachable, fail the
-            // message without sending it. A request could hang until the network returns, and then
-            // deliver outdated alerts.
-            if let Some(error) = self.bad_links.error(sink) {
-                delivery.retries.record_start(&batch);
-                self.apply_answer(sink, delivery, now, wall, &batch, &Answer::Refused(error));
-                // Only an evaluation queues the retry, and no input will arrive to cause one.
-                self.needs_evaluation = true;
-            } else {
-                self.start_attempt(sink, delivery, now, wall, batch);
+            match self.bad_links.error(sink) {
+                Some(error) => self.fail_without_sending(sink, delivery, now, wall, &batch, error),
+                None => self.start_attempt(sink, delivery, now, wall, batch),
             }
 
-            // If no response has come by then, the next message may overtake this one.
+            // The next message waits at most `SLOW_SINK` for the response to this one.
             self.dispatch_at(now + SLOW_SINK);
         }
 
         self.send_ready_messages(sink, delivery, now);
+    }
+
+    /// Counts `batch` as failed, because this node's network tests show that the sink is
+    /// unreachable. A request could hang until the network returns, and then deliver stale alerts.
+    fn fail_without_sending(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        wall: Wall,
+        batch: &Batch,
+        error: Arc<str>,
+    ) {
+        delivery.retries.record_start(batch);
+        self.apply_answer(sink, delivery, now, wall, batch, &Answer::Refused(error));
+
+        // Request the evaluation that queues the retry.
+        self.needs_evaluation = true;
     }
 
     /// Counts the requests whose response is overdue as lost, but keeps them in case it still arrives.
@@ -85,51 +97,58 @@ impl Alerts {
     /// dispatch for then.
     fn next_batch(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> {
         let usable_since = *delivery.usable_since.get_or_insert(now);
-        // After a stall or a reconnection, first catch up with the writes of peers, because one of
-        // them may have sent these alerts already.
-        let must_not_send = now < self.catch_up_until || self.is_stopping;
+
+        // After a stall or a reconnection, wait to learn which alerts the peers have sent.
+        let is_catching_up = now < self.catch_up_until;
+        let must_not_send = is_catching_up || self.is_stopping;
         if delivery.queue.is_empty() || must_not_send || !self.is_sender(delivery) {
             return None;
         }
 
-        // Three things can delay the message. The previous request must be answered or count as
-        // slow. A pause that the sink has requested must end. And if the sink is new to this node,
-        // the peers must have had time to learn that, or two nodes would both act as the sender.
-        let last_is_slow_at = delivery
-            .attempts
-            .last()
-            .map(|last| last.started + SLOW_SINK);
-        let pause_ends_at = delivery.requested_pause.as_ref().map(|pause| pause.until);
-        let is_clustered = self.members.is_some();
-        let known_to_peers_at = is_clustered.then(|| usable_since + SPREAD);
-        let earliest_start = last_is_slow_at.max(pause_ends_at).max(known_to_peers_at);
-        if let Some(at) = earliest_start
+        if let Some(at) = self.earliest_start(delivery, usable_since)
             && at > now
         {
             self.dispatch_at(at);
             return None;
         }
 
-        // After a failure, retries pause until `not_before`, so dispatch again then. A first
-        // attempt may still be sent now.
+        // Dispatch again when the pause of the retries ends. First attempts need not wait for that.
         if delivery.retries.not_before > now {
             self.dispatch_at(delivery.retries.not_before);
         }
         take_batch(sink, delivery, now)
     }
 
+    /// The earliest time at which the sink's next message may start; `None` if there is no limit.
+    /// This node has been able to use the sink since `usable_since`.
+    fn earliest_start(&self, delivery: &Delivery, usable_since: Time) -> Option<Time> {
+        // Wait for the response to the previous request, until that request counts as slow.
+        let previous = delivery.attempts.last();
+        let previous_is_slow_at = previous.map(|attempt| attempt.started + SLOW_SINK);
+
+        let pause_ends_at = delivery.requested_pause.as_ref().map(|pause| pause.until);
+
+        // Let the peers learn that this node can use the sink, or two nodes would both send.
+        let is_clustered = self.members.is_some();
+        let known_to_peers_at = is_clustered.then(|| usable_since + SPREAD);
+
+        previous_is_slow_at
+            .max(pause_ends_at)
+            .max(known_to_peers_at)
+    }
+
     /// Resets the timer that limits how long alerts like those in `batch` wait to share a message.
     /// Call this when `batch` starts.
     ///
-    /// For example, outages have waited and are sent together at 10:00. Without a reset, an outage
-    /// at 10:01 would find its wait used up, and would be sent alone.
+    /// Without the reset, an outage that arrives before the next evaluation would inherit the timer
+    /// of the outages in `batch`, and would have less time to wait for others.
     fn reset_batching_timer(&self, delivery: &mut Delivery, batch: &Batch) {
         // Retries do not use the timer.
         if batch.is_retry() {
             return;
         }
 
-        // The alerts of a queued message have waited already, and must not wait twice.
+        // Keep the timer while similar alerts are queued, so that they do not wait a second time.
         let is_same_type_queued = delivery.queue.iter().any(|queued| {
             !queued.is_retry() && queued.act() == batch.act() && queued.kind() == batch.kind()
         });
@@ -168,8 +187,7 @@ impl Alerts {
         mut batch: Batch,
     ) {
         delivery.retries.record_start(&batch);
-        // Update each group's count of unsent recoveries before the message is built, because the
-        // recovery that leaves none closes the group.
+        // The count of unsent recoveries must be current, so that the last one closes its group.
         delivery.subtract_started_recoveries(&batch);
         self.reset_batching_timer(delivery, &batch);
 
@@ -211,45 +229,64 @@ impl Alerts {
     }
 }
 
-/// Removes the next message from the queue, without the alerts that are outdated or must wait for a
-/// response. Discards the messages that this leaves empty. The next evaluation finds the skipped
-/// alerts again if they are still due.
+/// Takes the next message from the queue, leaving out the alerts that are outdated or could
+/// overtake a request in flight. The next evaluation finds those alerts again if they are still
+/// due. A message with no alerts left is discarded.
 fn take_batch(sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> {
-    // Concurrent requests may arrive in any order, and a recovery must not overtake its alert.
-    let incidents_in_flight: BTreeSet<_> = delivery.in_flight().map(Alert::incident).collect();
-
-    // A keyed sink sees a whole group as one incident, so a group's recoveries also wait while its
-    // other alerts are in flight, and the reverse.
-    let mut groups_sending_recoveries = BTreeSet::new();
-    let mut groups_sending_other_alerts = BTreeSet::new();
-    if sink.is_keyed {
-        for alert in delivery.in_flight() {
-            if alert.act == Act::Ends {
-                groups_sending_recoveries.insert(alert.record.group);
-            } else {
-                groups_sending_other_alerts.insert(alert.record.group);
-            }
-        }
-    }
-
-    let must_wait = |alert: &Alert| {
-        let could_overtake_in_group = if alert.act == Act::Ends {
-            groups_sending_other_alerts.contains(&alert.record.group)
-        } else {
-            groups_sending_recoveries.contains(&alert.record.group)
-        };
-        incidents_in_flight.contains(&alert.incident()) || could_overtake_in_group
-    };
-
+    let in_flight = InFlight::new(sink, delivery);
     loop {
         let index = next_in_queue(delivery, now)?;
         let mut batch = delivery.queue.remove(index)?;
-        batch
-            .alerts
-            .retain(|alert| !delivery.outdated.contains(&alert.id) && !must_wait(alert));
+        batch.alerts.retain(|alert| {
+            !delivery.outdated.contains(&alert.id) && !in_flight.conflicts_with(alert)
+        });
         if !batch.alerts.is_empty() {
             return Some(batch);
         }
+    }
+}
+
+/// What a sink's unanswered requests are about. Concurrent requests may arrive in any order, so a
+/// related alert must wait. Otherwise, a recovery could arrive before the alert that it ends.
+#[derive(Default)]
+struct InFlight {
+    incidents: BTreeSet<(Arc<str>, Kind)>,
+    groups_with_recoveries: BTreeSet<u64>,
+    groups_with_other_alerts: BTreeSet<u64>,
+}
+
+impl InFlight {
+    /// Collects the incidents and groups of the requests to `sink` that are still unanswered.
+    fn new(sink: &Sink, delivery: &Delivery) -> Self {
+        let mut in_flight = Self {
+            incidents: delivery.in_flight().map(Alert::incident).collect(),
+            ..Self::default()
+        };
+
+        // Groups matter only to a keyed sink, such as PagerDuty, which sees each as one incident.
+        if sink.is_keyed {
+            for alert in delivery.in_flight() {
+                let group = alert.record.group;
+                if alert.act == Act::Ends {
+                    in_flight.groups_with_recoveries.insert(group);
+                } else {
+                    in_flight.groups_with_other_alerts.insert(group);
+                }
+            }
+        }
+        in_flight
+    }
+
+    /// Whether `alert` must wait, because it could overtake a related request. Within a group, a
+    /// recovery waits for the other types of alert, and those wait for a recovery.
+    fn conflicts_with(&self, alert: &Alert) -> bool {
+        let conflicting_groups = if alert.act == Act::Ends {
+            &self.groups_with_other_alerts
+        } else {
+            &self.groups_with_recoveries
+        };
+        conflicting_groups.contains(&alert.record.group)
+            || self.incidents.contains(&alert.incident())
     }
 }
 
