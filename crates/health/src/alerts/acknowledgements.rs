@@ -81,21 +81,19 @@ impl<'a> Acknowledgements<'a> {
 
     /// Whether the acknowledgement `silence`, whose scope is `scope`, suppresses `alert`.
     fn applies(&self, scope: &Scope, silence: &Silence, alert: &OpenAlert) -> bool {
-        // For a target's outage, `Silence::suppresses` does it all: it matches the target's name,
-        // and compares the acknowledged outage with the floor in the target's status.
+        // The acknowledgement of a target's own outage is matched like an ordinary silence.
         if scope.follows_status() {
             let incident_kind = alert.id.kind.incident();
             let patterns = self.alerts.quiet.patterns;
             return silence.suppresses(&alert.subject, incident_kind, self.wall, patterns);
         }
 
-        // The other two forms name exactly one alert.
         if scope.alert != alert.id {
             return false;
         }
 
-        // An inherited acknowledgement ends with that of its cause, so that a dependent which stays
-        // down is still notified.
+        // A target may inherit the acknowledgement of a dependency or zone, its cause. That applies
+        // only while the cause is acknowledged, so that a target that stays down gets an alert.
         if let Some(cause) = &scope.cause
             && !self.is_cause_acknowledged(cause)
         {
@@ -127,7 +125,7 @@ fn is_same_incident(scope: &Scope, acknowledged_at: Wall, alert: &OpenAlert) -> 
         return scope.began == alert.began;
     }
 
-    // Whatever began before the time that `floor` returns belongs to an earlier incident.
+    // The floor is the time that separates the current incident from earlier ones.
     let subject = &alert.subject;
     let was_for_earlier_incident = subject
         .incident(alert.id.kind.incident())
@@ -136,13 +134,13 @@ fn is_same_incident(scope: &Scope, acknowledged_at: Wall, alert: &OpenAlert) -> 
         return false;
     }
 
-    // That test suffices to tell a target's outages apart.
+    // The floor is enough to tell a target's outages apart.
     if alert.id.kind == AlertKind::Outage {
         return true;
     }
 
-    // Any other incident must also have begun before it was acknowledged. If clocks differ, the
-    // start that the acknowledgement names can be later than that, and is allowed too.
+    // Any other incident must have begun by the time of the acknowledgement. If clocks differ,
+    // `scope.began` may be after `acknowledged_at`, so allow the later of the two.
     let latest_allowed_start = scope.began.max(acknowledged_at);
     alert.earliest_start <= latest_allowed_start
 }
@@ -174,12 +172,12 @@ impl Alerts {
         let review = self.classify_acknowledgements(now, wall);
 
         self.silences.acknowledged = review.acknowledged;
-        // A new `Arc` causes a new status to be published, so keep an unchanged one.
+        // Replace the set only if it has changed, because a new `Arc` publishes a new status.
         if *self.lapsed != review.lapsed {
             self.lapsed = Arc::new(review.lapsed);
         }
 
-        // Apply each end here at once, so that the coming evaluation need not wait for the store.
+        // Update this node's copy directly, so that the evaluation need not wait for the store.
         for silence in review.ended {
             let key = Key::Silence(Arc::clone(&silence.id));
             self.apply_stored(now, wall, key.clone(), &[silence.encode()]);
@@ -187,12 +185,13 @@ impl Alerts {
         }
     }
 
-    /// Sorts the unexpired acknowledgements by their effect. Skips those of a target's own outage,
-    /// which are matched like ordinary silences.
+    /// Sorts the unexpired acknowledgements into three classes: those to end because their incident
+    /// is over, those that suppress an alert, and those without effect (lapsed).
     fn classify_acknowledgements(&self, now: Time, wall: Wall) -> Review {
         let acknowledgements = Acknowledgements::new(self, now, wall);
         let mut review = Review::default();
         for (scope, silence) in acknowledgements.by_name.values().flatten() {
+            // The acknowledgement of a target's own outage is matched like an ordinary silence.
             if scope.follows_status() {
                 continue;
             }
@@ -220,11 +219,11 @@ impl Alerts {
         review
     }
 
-    /// The acknowledgements to forward to a sink that supports them, such as a pager: one for each
-    /// member of a group that has not been sent to the sink yet.
+    /// The acknowledgements that have yet to be forwarded to a sink that supports them, such as a
+    /// pager.
     ///
-    /// The sink acknowledges a whole group at once. A group is therefore skipped unless operators
-    /// have acknowledged all of its members, and none is an [unmarked gap](is_unmarked_gap).
+    /// The sink acknowledges a whole group of alerts at once. A group is therefore skipped until
+    /// operators have acknowledged all of its members.
     pub(super) fn due_acknowledgements(
         &self,
         sink: &Sink,
@@ -246,6 +245,7 @@ impl Alerts {
             let Some(alert) = self.alert_of(id, record.kind, wall) else {
                 return false;
             };
+            // After a rollback, acknowledging an older release's gap could hide a later outage.
             !is_unmarked_gap(&alert, record) && acknowledgements.suppress(&alert)
         };
         for &group in delivery.members_by_group.keys() {
@@ -267,15 +267,14 @@ impl Alerts {
         alerts
     }
 
-    /// Whether this node must end the acknowledgement of the subject `id`'s incident of this kind.
-    /// That is so if the incident is over, but some sink still has its record, and either:
+    /// Whether this node must end an acknowledgement, so that it cannot suppress the next incident
+    /// of this `kind` of the target or node `id`.
     ///
-    /// - This node is that sink's sender, and the recovery is due.
-    /// - The sink was removed from the config. It then has no sender, but its record remains, and
-    ///   could make the acknowledgement apply to the next incident.
+    /// That is so if the incident is over, but a sink still has its delivery record. The node that
+    /// sends the sink's recovery ends the acknowledgement. If the sink was removed from the config,
+    /// any node does.
     fn must_end_acknowledgement(&self, id: &str, kind: Kind, now: Time) -> bool {
-        // An incident may be missing only because this node has not learned of it yet, so neither
-        // an unknown subject nor a node that is catching up ends an acknowledgement.
+        // A missing incident is over only if this node knows the subject and is up to date.
         let is_over = self
             .subjects
             .get(id)

@@ -59,7 +59,7 @@ impl Waiting {
         if self.holds(alert, has_failed_again) {
             None
         } else if has_failed_again && alert.act == Act::Ends {
-            // The alert about the new failure waits for this recovery, which makes it urgent.
+            // This recovery is urgent, because the alert about the new failure waits for it.
             Some(Priority::BlockingRecovery)
         } else {
             Some(usual_priority(alert))
@@ -165,7 +165,7 @@ impl Alerts {
         // A subject that has recovered and failed again must report its recovery first.
         let blocked = blocked_incidents(&problems, &recoveries);
 
-        // Only outages wait here, because `hold_back_warnings` has already held back the warnings.
+        // Warnings have a separate wait, in `hold_back_warnings`.
         let outages = only_outages(problems);
         let outage_recoveries = only_outages(recoveries);
 
@@ -211,7 +211,8 @@ impl Alerts {
             || self.has_just_seen_failing_checks(now, is_any_target_failing)
     }
 
-    /// Decides whether `recoveries` wait for further ones, and updates the timer of that wait.
+    /// Returns whether `recoveries` should wait, so that further recoveries can share their
+    /// message. Starts or clears the timer that limits the wait.
     fn decide_recoveries_wait(
         &self,
         delivery: &mut Delivery,
@@ -286,8 +287,7 @@ impl Alerts {
         let priority = waiting.priority_unless_held(alert, is_attempted)?;
 
         let failures_on_this_node = retry.map(|retry| retry.failures);
-        // An attempt that may have reached only some recipients counts as a failure too. Such
-        // attempts are stored in the record, and so include those of other nodes.
+        // An attempt by any node that may have missed some recipients counts as a failure too.
         let doubtful_attempts = alert.doubt().map(|doubt| doubt.attempts.into());
 
         Some(BatchKey {
@@ -399,7 +399,7 @@ fn are_more_alerts_imminent(sink: &Sink, due: &Due, waited: Duration, wall: Wall
         || due.next_due_at.is_some_and(is_soon)
 }
 
-/// Queues the messages, most urgent first. One with more than [`ITEMS_MAX`] alerts is split.
+/// Queues the messages, most urgent first. Splits any with more than [`ITEMS_MAX`] alerts.
 fn fill_queue(delivery: &mut Delivery, batches: BTreeMap<BatchKey, Vec<Alert>>) {
     for (key, alerts) in batches {
         delivery

@@ -158,6 +158,21 @@ struct Waiting {
     since: Time,
 }
 
+impl Waiting {
+    /// The wait for the bulletin `id`. The `previous` wait goes on, unless it was for another
+    /// bulletin, or some node has since recorded an attempt and so raised `serial`.
+    fn resume_or_start(previous: Option<Self>, id: u64, serial: u64, now: Time) -> Self {
+        match previous {
+            Some(waiting) if waiting.id == id && waiting.serial == serial => waiting,
+            _ => Self {
+                id,
+                serial,
+                since: now,
+            },
+        }
+    }
+}
+
 impl Subscription {
     /// Without a stored record, nothing from before `began` is sent.
     #[must_use]
@@ -225,7 +240,7 @@ impl Subscription {
             self.record = Some(Record::new(self.began, periods));
         }
 
-        // Of two concurrent writes the store keeps only one, so it may have lost this node's.
+        // The store keeps only one of two concurrent writes, so this node may have to write again.
         if self.record != snapshot.stored {
             self.store(now);
         }
@@ -262,7 +277,7 @@ impl Subscription {
 
     /// Sends the next bulletin if it is this node's turn, or else sets the deadline to that turn.
     fn send_if_due(&mut self, now: Time, snapshot: &Snapshot) {
-        // The wait is put back below only if there is a bulletin that this node could send.
+        // Clear the wait, so that it ends if this node has nothing that it can send.
         let previous_wait = self.waiting.take();
         if self.in_flight.is_some() {
             return;
@@ -275,27 +290,17 @@ impl Subscription {
             return;
         };
 
-        // The wait begins again if another bulletin is next, or if any node has recorded an
-        // attempt.
-        let serial = record.attempt.serial;
-        let waiting_since = match previous_wait {
-            Some(waiting) if waiting.id == id && waiting.serial == serial => waiting.since,
-            _ => now,
-        };
-        self.waiting = Some(Waiting {
-            id,
-            serial,
-            since: waiting_since,
-        });
+        let waiting = Waiting::resume_or_start(previous_wait, id, record.attempt.serial, now);
+        self.waiting = Some(waiting);
 
         let attempt = record.attempt.for_bulletin(id);
-        let own_turn = self.own_turn(news, &attempt, waiting_since, timeout);
+        let own_turn = self.own_turn(news, &attempt, waiting.since, timeout);
         if now < own_turn {
             self.deadline = Some(own_turn);
             return;
         }
-        // This node was interrupted. A peer may have sent the bulletin meanwhile, and its record
-        // may still be on its way, so leave the decision to a later snapshot.
+
+        // After an interruption of this node, wait to learn whether a peer has sent the bulletin.
         if snapshot.is_unsettled {
             return;
         }
@@ -345,9 +350,10 @@ fn next_bulletin(record: &Record, snapshot: &Snapshot) -> Option<(u64, News)> {
         .or_else(|| next_withdrawal(record, shown, snapshot.wall))
 }
 
-/// The bulletin, with its ID, that announces the first of the `shown` periods that needs one.
+/// The next announcement of maintenance, with its ID. `shown` lists the periods of maintenance on
+/// the status page, and `record` what subscribers have been told.
 fn next_announcement(record: &Record, shown: &[Planned], wall: Wall) -> Option<(u64, News)> {
-    // A full record could not remember the announcement, which would then be sent again and again.
+    // Announce nothing that the record has no room to remember, or it would be sent repeatedly.
     let is_record_full = record.unended_periods(wall).count() >= record::PERIODS_MAX;
     if is_record_full {
         return None;
@@ -411,9 +417,8 @@ enum Outcome {
     Retry(Arc<str>),
 }
 
-/// Records the sink's `answer` to an attempt to send the bulletin `id`. The bulletin is marked as
-/// sent if it was delivered or is given up. Otherwise, the record says when to try again.
-/// Also updates the sink's latest error and the time of its last delivery, which operators see.
+/// Records the sink's `answer` to the bulletin `id`. Operators see the time of the delivery or the
+/// error. Unless the bulletin needs a retry, it is marked as sent.
 fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer) {
     let mut attempt = next_attempt_assuming_failure(&record.attempt, id);
     let outcome = apply_answer(&mut attempt, answer);
@@ -456,9 +461,9 @@ fn next_attempt_assuming_failure(latest: &Attempt, id: u64) -> Attempt {
 fn apply_answer(attempt: &mut Attempt, answer: Answer) -> Outcome {
     match answer {
         Answer::Delivered => Outcome::Delivered,
-        // A rejected bulletin is skipped, because it would delay all later ones.
+        // Retrying a rejected bulletin would delay all later bulletins.
         Answer::Rejected(why) => Outcome::GivenUp(why),
-        // Some recipients have the bulletin, so it is given up after a few attempts.
+        // Some recipients have the bulletin, so try only a few times to reach the rest.
         Answer::Partial(reached, why) | Answer::Doubtful(reached, why) => {
             attempt.reached = reached;
             if attempt.failures >= PARTIAL_ATTEMPTS {
@@ -481,7 +486,8 @@ fn back_off(failures: u32) -> Duration {
     Duration::from_secs(1 << failures.min(16)).min(BULLETIN_RETRY_MAX)
 }
 
-/// Records that a bulletin needs no further attempt, and advances `record.since`.
+/// Records that a bulletin needs no further attempt. Also advances the time before which updates
+/// are too old to be sent.
 fn mark_sent(record: &mut Record, news: News, wall: Wall) {
     match news {
         News::Post(post) => {

@@ -75,9 +75,8 @@ impl Alert {
 }
 
 impl Alerts {
-    /// Handles a doubtful attempt. The user must learn that recipients may be missing alerts, so
-    /// the sink is marked as failing. But its server has responded, so neither a pause of all
-    /// retries nor another sender would help.
+    /// Handles an attempt that may have missed some recipients. Shows the sink as failing, so that
+    /// operators learn of the missing alerts.
     pub(super) fn apply_doubtful(
         &mut self,
         sink: &Sink,
@@ -87,8 +86,8 @@ impl Alerts {
         batch: &Batch,
         why: &Arc<str>,
     ) {
-        // Take the alerts out of the ordinary, fast retries. The `Doubt` in their records schedules
-        // the repeats instead.
+        // Count the attempt as a success to stop the fast retries, which would flood the recipients
+        // that have the message. The alerts are repeated on the slower schedule of `Doubt`.
         delivery.retries.record_success(&batch.alerts);
 
         // Show the sink as failing.
@@ -100,9 +99,9 @@ impl Alerts {
         self.clear_own_failure(sink, delivery, now);
     }
 
-    /// Stores the [`FAILING_MARK`] again if it is missing while one of the due `alerts` is in
-    /// doubt. The mark expires, and the delivery of another message clears it too. The sink would
-    /// then look healthy, although some recipients may still lack an alert.
+    /// Keeps showing the sink as failing while one of the due `alerts` may have missed some
+    /// recipients. That takes storing the [`FAILING_MARK`] again whenever the mark has expired, or
+    /// the delivery of another message has cleared it.
     pub(super) fn keep_failing_while_in_doubt(
         &mut self,
         sink: &Sink,

@@ -133,8 +133,7 @@ impl Evaluation<'_> {
         self.find_recoveries_and_repeats(delivery, slice_size)
     }
 
-    /// Finds the due alerts about the open incidents of the next `slice_size` subjects. For an
-    /// alert that is due but silenced, notes the silence in [`Delivery::silenced_by`]. Returns
+    /// Finds the due alerts about the open incidents of the next `slice_size` subjects. Returns
     /// whether all subjects have now been visited.
     fn find_problems(&mut self, delivery: &mut Delivery, slice_size: usize) -> bool {
         let mut subjects = following(self.subjects, self.due.last_subject.as_deref());
@@ -149,7 +148,7 @@ impl Evaluation<'_> {
                 }
             }
 
-            // Collect what the later steps need to know about all subjects.
+            // Note whether any alert may have to wait for a dependency or for a check.
             self.due.has_dependents |= !subject.depends_on.is_empty();
             self.due.awaits_checks |= subject.awaits_check;
             self.due.awaits_rechecks |= self.awaits_recheck(subject, records);
@@ -157,7 +156,7 @@ impl Evaluation<'_> {
         }
 
         self.due.last_subject = last.cloned();
-        // `record_to_send` has collected these, because it cannot change `delivery`.
+        // Keep the titles of the silences that suppressed alerts, for later messages to name.
         delivery.silenced_by.extend(self.due.silenced_by.drain(..));
         subjects.next().is_none()
     }
@@ -262,8 +261,8 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        // A pending incident is not sent yet. Note it even if `is_for_sink` would reject it now,
-        // because the sink may subscribe to the level that it gets once it is confirmed.
+        // A pending incident waits for a check to confirm it. Its final level is unknown, so it is
+        // too early to tell whether the sink subscribes to it.
         if incident.level == PENDING {
             self.note_pending(records, subject, incident);
             return None;
@@ -285,8 +284,7 @@ impl Evaluation<'_> {
                 self.due.silenced_by.push((Arc::clone(id), title));
                 None
             }
-            // The sink has received an earlier alert, so this one, such as a reminder, names no
-            // silence.
+            // A further alert, such as a reminder, does not name the silence.
             Suppression::Silenced(_) => None,
             // The silences have not been matched yet. A later evaluation decides.
             Suppression::Unknown => None,
@@ -315,18 +313,10 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        // Find the record that covers the incident, ignoring those that it has outgrown. After a
-        // partition, there may be one from each side. Prefer a delivered record, then the most
-        // severe, then the latest.
-        let sent = records
-            .iter()
-            .filter(|record| record.suffices_for(subject, incident) && !record.is_replaced(records))
-            .max_by_key(|record| (record.is_delivered, record.level, record.sent_at));
-        if let Some(sent) = sent {
+        if let Some(sent) = best_record(records, subject, incident) {
             return self.record_to_resend(delivery, id, sent, incident);
         }
 
-        // The incident needs a first alert, or one with a new key.
         let record = self.new_record(records, subject, incident);
         let is_due = self.do_hours_allow(delivery, id, &record)
             && self.has_delay_passed(id, subject, incident);
@@ -390,13 +380,13 @@ impl Evaluation<'_> {
     ) -> DeliveryRecord {
         let mut record = DeliveryRecord::new(incident, self.wall);
 
-        // Mark an unchecked target, so that it gets a new alert if it proves to be down. A sink
-        // with `repeat` (Alertmanager) has no keys, and sees one alert for both.
+        // Mark an unchecked target, so that it gets a new alert if it proves to be down.
         let is_only_unchecked = incident.kind == Kind::Outage && subject.is_unchecked;
-        record.is_gap = is_only_unchecked && self.sink.repeat.is_none();
+        let sink_tells_alerts_apart = self.sink.repeat.is_none();
+        record.is_gap = is_only_unchecked && sink_tells_alerts_apart;
 
-        // The sink tells alerts apart by a key that is derived from `began`, so a later alert about
-        // the same incident needs a different start.
+        // An alert's key at the sink is derived from `began`, so a later alert about the same
+        // incident needs a different start.
         if let Some(start) = unused_start(records, subject, incident) {
             record.began = start;
         }
@@ -430,8 +420,8 @@ impl Evaluation<'_> {
             return true;
         }
 
-        // An alert that is almost due already suppresses those of the target's dependents.
-        // Otherwise, a shop that failed just before its gateway would be reported before its cause.
+        // Note an outage that is almost due, so that the alerts of its dependents are held back.
+        // Otherwise, a shop that failed just before its gateway would be reported first.
         let due_at = after(outage.began, delay);
         let is_due_soon = due_at <= after(self.wall, DEPENDENCY_WAIT);
         if is_due_soon && !subject.is_node {
@@ -504,13 +494,13 @@ impl Evaluation<'_> {
         if self.due.is_outside_hours {
             return false;
         }
-        // The sink may have received a recovery after the backup was made, and would then believe
-        // that all is well.
+
+        // Resend a restored alert, because the sink may have received a recovery since the backup.
         if sent.is_restored && self.has_lasted(sent.sent_at, RESTORED_AFTER) {
             return true;
         }
 
-        // Ignore `remind` for certificates and domains: their warnings repeat on the days listed in `STEPS`.
+        // Warnings about the expiry of a certificate or domain repeat on their own schedule.
         let is_expiry = incident.kind.asset().is_some();
         !is_expiry
             && self
@@ -532,7 +522,7 @@ impl Evaluation<'_> {
         subject: &Subject,
     ) -> bool {
         let Some(outage) = subject.incident(Kind::Outage) else {
-            // A target that stays up, such as one whose domain is merely unpaid, needs the warning.
+            // Withhold the warning only until the target's state is known.
             let may_still_go_down = subject.state == State::Unknown;
             return may_still_go_down;
         };
@@ -553,7 +543,7 @@ impl Evaluation<'_> {
             return true;
         }
 
-        // An unsent outage replaces the warning only if it will be sent.
+        // Withhold the warning only if the sink will get the alert about the outage.
         self.is_for_sink(subject, outage)
             && self.suppression(id, subject, Kind::Outage) == Suppression::Clear
     }
@@ -593,6 +583,21 @@ impl Evaluation<'_> {
     }
 }
 
+/// The record of what the sink was sent about `incident`; `None` if the incident needs a new alert.
+///
+/// After a network partition, there may be a record from each side. A delivered record is
+/// preferred, then the most severe, then the latest.
+fn best_record<'a>(
+    records: &'a [DeliveryRecord],
+    subject: &Subject,
+    incident: &Incident,
+) -> Option<&'a DeliveryRecord> {
+    records
+        .iter()
+        .filter(|record| record.suffices_for(subject, incident) && !record.is_replaced(records))
+        .max_by_key(|record| (record.is_delivered, record.level, record.sent_at))
+}
+
 /// A start, and so a key, that none of the `records` of `incident` has used; `None` if it has no
 /// record yet. This reads no clock, so that every node derives the same key.
 fn unused_start(
@@ -618,10 +623,11 @@ fn delayed_warning(expiry: Wall, delay: Duration) -> Wall {
     after(first, delay).min(latest)
 }
 
-/// The record for a further alert about `incident` to all recipients, after the one of `sent`.
+/// The delivery record for a further alert about `incident` to all recipients. `sent` is the record
+/// of the previous alert.
 fn record_for_new_message(sent: &DeliveryRecord, incident: &Incident) -> DeliveryRecord {
-    // `delivery_count` counts the earlier deliveries. Reset it when an unconfirmed outage is
-    // confirmed, so that the message reads as a new alert and not as a reminder.
+    // Restart the count for an outage that has just been confirmed, so that the message reads as a
+    // new alert and not as a reminder.
     let is_newly_confirmed = incident.level > sent.level && incident.kind == Kind::Outage;
     let delivery_count = if is_newly_confirmed {
         0
@@ -634,8 +640,7 @@ fn record_for_new_message(sent: &DeliveryRecord, incident: &Incident) -> Deliver
         // This is a new message, which has reached nobody yet.
         reached: Vec::new(),
         reached_is_for_recovery: false,
-        // A record from a backup is resent once, because the sink may have received the recovery
-        // since the backup. This message is that resend.
+        // A record that was restored from a backup needs one resend, which this message provides.
         is_restored: false,
         ..*sent
     }

@@ -50,13 +50,8 @@ const LONG_FAILURE: Duration = SETTLE;
 const SWITCH_SUSPENSION: Duration = BACKLOG;
 
 impl Alerts {
-    /// Updates a sink's timers and stored failures, and starts the search for due alerts if this
-    /// node is its sender.
-    ///
-    /// Every node first discards the sink's queue and updates its timers. If it knows all
-    /// incidents, it then updates the stored failures, which decide who the sender is. Only the
-    /// sender goes on to schedule the periodic repeats and to start the search, which
-    /// [`Self::continue_evaluation`] runs.
+    /// Starts the search for a sink's due alerts, if this node is the one that sends to the sink.
+    /// The other nodes only update their timers and the choice of the sender.
     pub(super) fn begin_evaluation(
         &mut self,
         sink: &Sink,
@@ -65,15 +60,14 @@ impl Alerts {
         wall: Wall,
     ) {
         self.discard_previous_evaluation(delivery);
-        // Stop waiting for incidents that a peer's record has announced, but that have not come.
         self.expire_awaited_incidents(sink, delivery, now);
-        // Both calls act only when a long failure has just ended: the first for this node's link,
-        // the second for the sink itself. Alerts have piled up meanwhile. Until they are sent, the
-        // calls to dead man's switches must not claim that alerting works.
+
+        // A call to a dead man's switch claims that alerting works. Suspend those calls after a
+        // long failure, so that the piled-up alerts are sent first.
         self.suspend_switch_after_bad_link(sink, delivery, now);
         self.suspend_all_switches_after_failure(delivery, now, wall);
 
-        // A missing incident would be mistaken for a recovery. Try again later.
+        // Wait until this node knows all incidents, because a missing one looks like a recovery.
         if !self.knows_all_incidents(now) {
             self.evaluate_at(self.catch_up_until.max(now + POLL_EVERY));
             return;
@@ -159,10 +153,9 @@ impl Alerts {
         lacks_fault_report || may_alert_be_unsent
     }
 
-    /// Tracks how long this node's link to `sink` is down or lossy. When the link works again after
-    /// [`LONG_FAILURE`] or more, alerts may have piled up. A call to a dead man's switch would then
-    /// wrongly claim that alerting works, so such calls to this sink are suspended for
-    /// [`SWITCH_SUSPENSION`]. The time is set for every sink, but affects only those calls.
+    /// Suspends the calls to `sink`, if it is a dead man's switch, when this node's link to it
+    /// works again after [`LONG_FAILURE`] or more. Those calls claim that alerting works, so the
+    /// piled-up alerts must go first.
     fn suspend_switch_after_bad_link(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         let is_link_bad = self.bad_links.error(sink).is_some() || self.bad_links.is_lossy(sink);
         if is_link_bad {
@@ -246,19 +239,23 @@ impl Alerts {
         };
         let is_finished = evaluation.search_slice(delivery, self.slice_size);
 
-        // This slice has set the time of the recheck in some records, so store them. An alert that
-        // was found earlier has the old record, and is therefore outdated.
-        for (id, record) in due.records_to_store.drain(..) {
-            delivery.outdated.insert(Arc::clone(&id));
-            delivery.put_record(&id, record);
-            self.write_records(sink, delivery, &id);
-        }
+        self.store_recheck_times(sink, delivery, &mut due);
 
         if is_finished {
             self.finish_evaluation(sink, delivery, due, now, wall, is_any_target_failing);
         } else {
             delivery.due_so_far = Some(due);
             self.next_slice_at = Some(now + SLICE_EVERY);
+        }
+    }
+
+    /// Stores the delivery records in which the search has noted when to check a target again.
+    fn store_recheck_times(&mut self, sink: &Sink, delivery: &mut Delivery, due: &mut Due) {
+        for (id, record) in due.records_to_store.drain(..) {
+            // An alert that the search has already found for `id` carries the old record.
+            delivery.outdated.insert(Arc::clone(&id));
+            delivery.put_record(&id, record);
+            self.write_records(sink, delivery, &id);
         }
     }
 
@@ -280,13 +277,15 @@ impl Alerts {
 
         self.arrange_groups(sink, delivery, &mut due, now, wall);
         self.hold_back_warnings(sink, delivery, &mut due.alerts, now);
-        // It takes another evaluation to store the times of new rechecks in the records.
+
+        // If `arrange_groups` has scheduled rechecks, another evaluation must store their times.
         self.needs_evaluation |= !delivery.rechecks.is_empty();
+
         self.enqueue(sink, delivery, due, now, wall, is_any_target_failing);
     }
 
-    /// Drops the alerts in `due` that must not be sent, and adds those about whole groups. Also
-    /// schedules an evaluation for when the next alert becomes due.
+    /// Settles which alerts the sink gets: drops from `due` those that must not be sent, and adds
+    /// those that close or acknowledge a group. Schedules an evaluation for the next due alert.
     fn select_alerts_to_send(
         &mut self,
         sink: &Sink,
@@ -295,14 +294,13 @@ impl Alerts {
         now: Time,
         wall: Wall,
     ) {
-        // Count first, because a recovery that is dropped now still keeps its group open.
+        // Count before dropping, because an unreliable recovery must still keep its group open.
         delivery.recount_unsent_recoveries(&due.alerts);
         self.drop_unreliable_alerts(sink, delivery, due, now, wall);
         if let Some(next) = due.next_due_at {
             self.evaluate_at_wall(now, wall, next);
         }
 
-        // A failed first attempt may have deleted the record, and with it the alert's group.
         restore_groups_of_retries(delivery, &mut due.alerts);
 
         due.alerts.extend(closing_recoveries(delivery));
@@ -311,8 +309,9 @@ impl Alerts {
         self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
     }
 
-    /// Lets new outages join groups, holds back the alerts that wait for more changes of their
-    /// group, and schedules rechecks in [`Delivery::rechecks`].
+    /// Puts related outages into one group, so that a pager rings once for them. Holds back the
+    /// alerts that wait for more changes of their group, and notes in [`Delivery::rechecks`] which
+    /// groups to check again.
     fn arrange_groups(
         &mut self,
         sink: &Sink,
@@ -338,7 +337,7 @@ impl Alerts {
         now: Time,
         wall: Wall,
     ) {
-        // Drop the alerts of targets and nodes that have changed since the search for due alerts began.
+        // Drop the alerts of the targets and nodes that have changed during the search.
         due.alerts
             .retain(|alert| !delivery.outdated.contains(&alert.id));
 
@@ -348,17 +347,17 @@ impl Alerts {
             self.drop_silenced_alerts(due);
         }
 
-        // While its link is lossy, this node does not report the gaps that its own loss of the
-        // network has caused. Other nodes may be checking those targets without any trouble.
+        // Do not report a target as unchecked merely because this node has lost its uplink. While
+        // the link is lossy, other nodes may be checking the target without this node knowing.
         if self.bad_links.is_lossy(sink) {
-            let is_own_gap =
+            let is_caused_by_uplink =
                 |alert: &Alert| alert.act == Act::Begins && self.lacks_uplink(&alert.id);
-            due.alerts.retain(|alert| !is_own_gap(alert));
+            due.alerts.retain(|alert| !is_caused_by_uplink(alert));
         }
     }
 
-    /// Drops the alerts about open incidents that a silence suppresses. Also drops those that could
-    /// not be matched within this turn's budget, and then marks `due` as incomplete.
+    /// Drops the alerts about open incidents that a silence suppresses. If there is no time left to
+    /// match an alert against the silences, drops that alert too, and marks `due` as incomplete.
     fn drop_silenced_alerts(&mut self, due: &mut Due) {
         due.alerts.retain(|alert| {
             if alert.act != Act::Begins {
@@ -376,7 +375,8 @@ impl Alerts {
         });
     }
 
-    /// Forgets the retries of alerts that are no longer due, and the sink's failures if nothing is left to send.
+    /// Forgets the retries of alerts that are no longer due. If nothing is left to send, also
+    /// forgets the sink's failures.
     fn forget_obsolete_failures(
         &mut self,
         sink: &Sink,
@@ -384,7 +384,7 @@ impl Alerts {
         due: &Due,
         now: Time,
     ) {
-        // If `due` lacks some alerts, their absence does not show that they are no longer due.
+        // An alert may be missing from `due` only because the search was incomplete or is outdated.
         let knows_all_alerts = !due.is_incomplete && delivery.outdated.is_empty();
         if !knows_all_alerts {
             return;
@@ -418,11 +418,11 @@ impl Alerts {
         own_failure.is_some_and(|failure| failure.spares_sink) && self.bad_links.is_lossy(sink)
     }
 
-    /// Stops nodes that run older releases from becoming the sender, by storing a [`Failure`] in
-    /// the name of each. Those releases do not know gaps, or targets that only some zones check,
-    /// and would send false recoveries for both. They do know to give way after a failure.
+    /// Keeps nodes that run older releases from sending to the sink. Such a node would send false
+    /// recoveries for targets that cannot be checked (gaps), or that only some zones check.
     ///
-    /// One writer is enough, so only the first up-to-date node in `delivery.senders` does this.
+    /// Every release lets another node send after a failure, so this stores a [`Failure`] in the
+    /// name of each older node.
     fn exclude_older_releases(
         &mut self,
         sink: &Sink,
@@ -442,6 +442,8 @@ impl Alerts {
             .filter(|(member, published)| is_too_old(member, published))
             .map(|(member, _)| Arc::clone(&member.name))
             .collect();
+
+        // One writer is enough.
         let first_up_to_date = delivery.senders.iter().find(|node| !older.contains(node));
         if first_up_to_date != Some(&self.me) {
             return;
@@ -472,19 +474,16 @@ impl Alerts {
         }
     }
 
-    /// Resets the retries, and deletes this node's failure and the marks, when nothing is left to
-    /// send. Normally, a successful delivery does that. But if the failed alerts are no longer due,
-    /// there may be no delivery for days, and the sink would be shown as failing meanwhile.
-    ///
-    /// This node's failure stays while it leaves the sending to peers because of a lossy link.
+    /// Stops showing a sink as failing when nothing is left to send. Otherwise, only the next
+    /// delivery would clear the failures, and there may be none for days.
     fn clear_failures_when_idle(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         delivery.retries = Retries::default();
         if let Some(pause) = &mut delivery.requested_pause {
-            // The pause that the sink has requested still applies, but no longer shows it as
-            // failing.
+            // Keep the pause, but stop counting it as a failure of the sink.
             pause.failure.spares_sink = true;
         }
 
+        // A node with a lossy link keeps its failure, so that a peer remains the sender.
         if !self.is_deferring_to_peers(sink, delivery) {
             self.clear_own_failure(sink, delivery, now);
         }

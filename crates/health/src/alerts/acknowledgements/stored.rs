@@ -163,7 +163,8 @@ impl Scope {
         let Quieting::Acknowledgement(began) = silence.kind else {
             return None;
         };
-        // The first matcher has the name. Without further ones, the alert is a target's outage.
+
+        // The first matcher names the target, node or zone. The kind defaults to an outage.
         let (target, further) = silence.of.split_first()?;
         let mut alert = AlertId {
             kind: AlertKind::Outage,
@@ -231,8 +232,8 @@ impl OpenAlert {
             return latest_end;
         };
 
-        // The warning is repeated 14, 7, 3 and 1 days (`STEPS`) before the expiry. End at the next
-        // repeat, or one acknowledgement could hide all remaining warnings.
+        // The warning is repeated 14, 7, 3 and 1 days (`STEPS`) before the expiry. Stopping at the
+        // next repeat keeps one acknowledgement from hiding all remaining warnings.
         let days_before_expiry =
             |days: u64| Wall(expiry.0.saturating_sub_unsigned(days * 86_400_000));
         let repeats = STEPS.map(days_before_expiry);

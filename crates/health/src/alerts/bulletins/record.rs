@@ -199,8 +199,8 @@ impl Record {
         }
     }
 
-    /// The stored form. Each part is a numbered field, which an older release skips if it does not
-    /// know it.
+    /// Encodes the record for the store. Each part is a numbered field, so that an older release
+    /// can skip unknown parts.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
@@ -244,7 +244,7 @@ impl Record {
         w.finish()
     }
 
-    /// The inverse of [`Self::encode`].
+    /// Reads a record that [`Self::encode`] has written. Skips any fields of newer releases.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let mut record = Self::default();

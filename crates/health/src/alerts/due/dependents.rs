@@ -66,8 +66,7 @@ impl Evaluation<'_> {
             .collect();
 
         self.outages_with_notified_cause(&outages, |outage| {
-            // If an alert waits for a check, its dependents wait too. The result decides whether
-            // they need alerts of their own.
+            // An alert that waits for a check may still be sent, so its dependents wait too.
             let may_be_sent_soon = outage.subject.awaits_check
                 || due_now.contains(outage.id)
                 || self.due.outages_due_soon.contains(outage.id);
@@ -88,11 +87,11 @@ impl Evaluation<'_> {
         let mut covers_dependents = vec![false; outages.len()];
         let mut covered = BTreeSet::new();
 
-        // Dependencies come before their dependents. A component is one target or a whole cycle.
-        // It is decided as a unit, so that the targets of a cycle do not cover each other.
+        // A component is one target, or a whole cycle so that its targets cannot cover each other.
+        // The loop visits each dependency before its dependents.
         for component in graph.components() {
-            let mut parents = component.iter().flat_map(|index| graph.parents(*index));
-            let mut is_covered = parents.any(|parent| covers_dependents[*parent]);
+            let mut causes = component.iter().flat_map(|index| graph.parents(*index));
+            let mut is_covered = causes.any(|cause| covers_dependents[*cause]);
             if Defect::CyclesSuppress.is_in(self.defect) {
                 is_covered |= component.len() > 1;
             }
