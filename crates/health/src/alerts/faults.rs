@@ -27,6 +27,10 @@ const TEXT_MAX: usize = 2_000;
 /// that its node has joined, and this is the longest wait for such news.
 const ORPHAN_GRACE: Duration = NEWS_MAX;
 
+/// How long it takes to notice that a fault is over: the time in which the nodes report. This only
+/// describes the subject. `warning_wait` decides how long a fault's recovery waits.
+const RECOVERY_NOTICED_WITHIN: Duration = GATHER;
+
 /// The tag of the field that holds one fault in a stored entry.
 const FAULT_TAG: u64 = 1;
 
@@ -66,13 +70,13 @@ impl Faults {
 
         let was_present = report.text.is_some();
         let is_present = text.is_some();
+
+        // A fault that has cleared only briefly, as on a nearly full disk, keeps its start time.
+        let has_appeared = is_present && !was_present;
+        if has_appeared && (report.first_failure.is_none() || report.is_over(now)) {
+            report.first_failure = Some(now);
+        }
         if is_present != was_present {
-            // A fault that clears only briefly, as on a nearly full disk, keeps its start time.
-            let is_new_fault =
-                is_present && (report.first_failure.is_none() || report.is_over(now));
-            if is_new_fault {
-                report.first_failure = Some(now);
-            }
             report.changed = now;
         }
         report.text = text.map(|text| text[..text.floor_char_boundary(TEXT_MAX)].into());
@@ -110,8 +114,7 @@ impl Faults {
 
             let lasted = now.since(report.first_failure.unwrap_or(now));
             if lasted >= FAULT_GRACE && !self.is_published_by_peer(*fault, text) {
-                let millis = i64::try_from(lasted.as_millis()).unwrap_or(i64::MAX);
-                let began = Wall(wall.0.saturating_sub(millis));
+                let began = earlier_by(wall, lasted);
                 entry.insert(*fault, (began, Arc::clone(text)));
             }
         }
@@ -126,11 +129,12 @@ impl Faults {
         fault == Fault::Discovery && published.any(|(_, other)| other == text)
     }
 
-    /// Replaces the known entry of `node` with its `values` in the store. There are several after
-    /// concurrent writes, and none if the entry was deleted because the node was removed.
+    /// Applies the faults that `node` has published, such as a full disk, so that their warnings
+    /// begin or end. `values` holds the node's entry in the store: several versions after
+    /// concurrent writes, and none if the node was removed.
     ///
-    /// Returns the id and the new subject of each fault that has changed. The subject is `None` if
-    /// the node was removed.
+    /// Returns the id of each changed fault, and the new subject that its alerts are about. The
+    /// subject is `None` if the node was removed.
     pub(crate) fn apply_stored(
         &mut self,
         node: &Arc<str>,
@@ -140,25 +144,27 @@ impl Faults {
         if values.is_empty() {
             return self.forget_node(node);
         }
-        let entry = decode_entry(values);
-        let before = self.entries.get(node);
 
-        let mut subjects = Vec::new();
+        let old_entry = self.entries.get(node);
+        let new_entry = decode_entry(values);
+
+        let mut changes = Vec::new();
         for &fault in Fault::ALL {
-            if before.and_then(|before| before.get(&fault)) == entry.get(&fault) {
+            let old = old_entry.and_then(|entry| entry.get(&fault));
+            let new = new_entry.get(&fault);
+            if new == old {
                 continue;
             }
-            let mut subject = match entry.get(&fault) {
+
+            let subject = match new {
                 Some((began, text)) => subject_with_fault(node, fault, *began, text),
                 None => subject_without_fault(node, wall),
             };
-            // A recovery shows once the nodes have reported. This is only descriptive: the wait of
-            // a fault's recovery is set by `warning_wait`.
-            subject.rises_in = GATHER;
-            subjects.push((fault_id(node, fault), Some(Arc::new(subject))));
+            changes.push((fault_id(node, fault), Some(Arc::new(subject))));
         }
-        self.entries.insert(Arc::clone(node), entry);
-        subjects
+
+        self.entries.insert(Arc::clone(node), new_entry);
+        changes
     }
 
     /// Forgets a removed node's entry. Returns the id of each of its faults, without a subject.
@@ -176,8 +182,9 @@ impl Faults {
         self.entries.contains_key(node)
     }
 
-    /// Returns the nodes whose published faults should be deleted, because they have not been
-    /// members for [`ORPHAN_GRACE`]. This happens after a rename, for example.
+    /// Notes since when each node with published faults has been an *orphan*: not a member of the
+    /// cluster, for example after a rename. Returns the nodes that have been orphans for
+    /// [`ORPHAN_GRACE`], whose faults should be deleted.
     pub(crate) fn track_orphans(
         &mut self,
         now: Time,
@@ -209,6 +216,7 @@ fn subject_with_fault(node: &Arc<str>, fault: Fault, began: Wall, text: &Arc<str
         state: State::Up,
         detail: Some(Arc::clone(text)),
         incidents: [Incident::warning(Kind::Fault(fault), began)].into(),
+        rises_in: RECOVERY_NOTICED_WITHIN,
         ..Subject::lost_node(node, began, "")
     }
 }
@@ -216,7 +224,16 @@ fn subject_with_fault(node: &Arc<str>, fault: Fault, began: Wall, text: &Arc<str
 /// The subject for a node whose fault is over. It is up and has no incident, which ends the
 /// warning.
 fn subject_without_fault(node: &Arc<str>, wall: Wall) -> Subject {
-    Subject::returned_node(node, wall)
+    Subject {
+        rises_in: RECOVERY_NOTICED_WITHIN,
+        ..Subject::returned_node(node, wall)
+    }
+}
+
+/// The time that is `duration` before `wall`.
+fn earlier_by(wall: Wall, duration: Duration) -> Wall {
+    let millis = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+    Wall(wall.0.saturating_sub(millis))
 }
 
 fn encode(entry: &Entry) -> Vec<u8> {

@@ -23,7 +23,7 @@ use base::{Duration, Time, Wall};
 use model::State;
 use ownership::Member;
 
-use super::delivery::Alert;
+use super::delivery::{Alert, Delivery};
 use super::retry::Retries;
 use super::{
     Alerts, DeliveryRecord, FLAPS_FOR, Failure, Input, Key, Kind, Plan, SLICE_EVERY, Silence,
@@ -46,18 +46,23 @@ impl Alerts {
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::Avoid(servers) => self.avoid(servers),
             Input::Restored => self.mark_restored(),
-            Input::Stopping => {
-                self.is_stopping = true;
-                self.withdraw_unsent(wall);
-            }
-            Input::StoodStill => {
-                // Another node may have taken over during the stall. Send nothing until its writes
-                // can have arrived.
-                self.catch_up_until = now + CATCH_UP;
-                self.withdraw_unsent(wall);
-            }
+            Input::Stopping => self.begin_shutdown(wall),
+            Input::StoodStill => self.catch_up_after_stall(now, wall),
             Input::Reconnected => self.catch_up_after_reconnection(now),
         }
+    }
+
+    /// Notes that this node is stopping, and cancels the messages that it has not begun to send.
+    fn begin_shutdown(&mut self, wall: Wall) {
+        self.is_stopping = true;
+        self.withdraw_unsent(wall);
+    }
+
+    /// Pauses sending after this process has stalled, and cancels the unsent messages. A peer may
+    /// have sent the same alerts during the stall, and the pause lets the peer's writes arrive.
+    fn catch_up_after_stall(&mut self, now: Time, wall: Wall) {
+        self.catch_up_until = now + CATCH_UP;
+        self.withdraw_unsent(wall);
     }
 
     /// Replaces the live members, and chooses each sink's senders among them.
@@ -80,25 +85,37 @@ impl Alerts {
         }
     }
 
-    /// Applies the sinks and maintenance windows of a config. Discards all queued messages and
-    /// running evaluations, which used the old settings, and chooses the senders again.
+    /// Applies the sinks and maintenance windows of a config, and chooses again which node sends to
+    /// each sink.
     fn apply_plan(&mut self, plan: &Plan, wall: Wall) {
+        self.discard_sink_settings();
+        self.configure_sinks(plan);
+
+        let windows = plan.windows.iter().cloned().map(Arc::new).collect();
+        Arc::make_mut(&mut self.quiet).windows = windows;
+
+        self.order_senders(wall);
+    }
+
+    /// Discards every sink's settings, and the queued messages and running evaluations that are
+    /// based on those settings. The delivery records stay, because they must match the store.
+    fn discard_sink_settings(&mut self) {
         for delivery in self.deliveries.values_mut() {
-            // Keep the `Delivery` even if the new config no longer has its sink, because its delivery records
-            // must keep matching the store. Reset only the sink's config and the pending work.
             delivery.sink = None;
             delivery.is_elsewhere = false;
             delivery.queue.clear();
             delivery.due_so_far = None;
         }
+    }
 
-        // These sinks are left to other nodes, because this one lacks a secret or a file for them.
+    /// Gives each sink its settings from `plan`. A sink for which this node lacks a secret or a
+    /// file is only marked as served elsewhere.
+    fn configure_sinks(&mut self, plan: &Plan) {
         for name in &plan.elsewhere {
-            self.deliveries
-                .entry(Arc::clone(name))
-                .or_default()
-                .is_elsewhere = true;
+            let delivery = self.deliveries.entry(Arc::clone(name)).or_default();
+            delivery.is_elsewhere = true;
         }
+
         for sink in &plan.sinks {
             let delivery = self.deliveries.entry(Arc::clone(&sink.name)).or_default();
             delivery.sink = Some(Arc::new(sink.clone()));
@@ -109,10 +126,6 @@ impl Alerts {
                 delivery.requested_pause = None;
             }
         }
-
-        let windows = plan.windows.iter().cloned().map(Arc::new).collect();
-        Arc::make_mut(&mut self.quiet).windows = windows;
-        self.order_senders(wall);
     }
 
     /// Replaces the servers to avoid. A sink that has become reachable again is retried without back-off.
@@ -128,16 +141,16 @@ impl Alerts {
         }
     }
 
-    /// Decides for each sink which nodes can send to it, and in which order they take over. If a
-    /// sink is left to other nodes and none can send to it, sets the error that users see
-    /// (`unserved`).
+    /// Decides for each sink which nodes can send to it, and in which order they take over. If no
+    /// node has the secrets and files for a sink, sets an error for users to see.
     fn order_senders(&mut self, wall: Wall) {
         // Take the map out, so that the loop can borrow `self`.
         let mut deliveries = std::mem::take(&mut self.deliveries);
         for (name, delivery) in &mut deliveries {
             delivery.senders = self.rank_nodes(name, |able| able.has_sink(name));
-            // This node lacks a secret or a file for the sink. Its published list of sinks may be
-            // older and still include the sink, so remove this node explicitly.
+
+            // `is_elsewhere` means that this node cannot send to the sink. The ranking may still
+            // include this node, if its published list of usable sinks is out of date.
             if delivery.is_elsewhere {
                 delivery.senders.retain(|node| *node != self.me);
             }
@@ -183,12 +196,13 @@ impl Alerts {
             None => subject,
         };
 
-        // The queued alerts describe the old state, so they wait for the next evaluation.
+        // The queued alerts describe the old state, so they must not be sent.
         self.hold_back_alerts_about(&id);
-        self.stop_awaiting_if_arrived(&id, subject.as_deref());
+
+        self.end_wait_for_arrived_incidents(&id, subject.as_deref());
         self.track_stability(now, &id, before.as_deref(), subject.as_deref());
         if before != subject {
-            // Other silences may match the subject now.
+            // Drop the cached matches, because different silences may match the changed subject.
             self.silences.forget(&id);
         }
 
@@ -223,7 +237,7 @@ impl Alerts {
 
     /// If a peer's delivery record has arrived before its incident, the sink has been waiting for
     /// that incident (`awaited_incidents`). Ends that wait once each record has its incident.
-    fn stop_awaiting_if_arrived(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
+    fn end_wait_for_arrived_incidents(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
         let has_incident = |record: &DeliveryRecord| {
             subject.is_some_and(|subject| subject.incident(record.kind).is_some())
         };
@@ -234,8 +248,9 @@ impl Alerts {
         }
     }
 
-    /// Updates `stable_at`, the time at which a flapping target counts as stable again. Each change
-    /// of its state restarts that timer. Removes the timer if the subject is not flapping.
+    /// Updates the time at which a *flapping* target, one that keeps going down and up, counts as
+    /// stable again: [`FLAPS_FOR`] after its last change of state. Forgets that time if the target
+    /// is not flapping.
     fn track_stability(
         &mut self,
         now: Time,
@@ -308,11 +323,8 @@ impl Alerts {
         delivery.failures.set(node, failure, now);
     }
 
-    /// Replaces a sink's delivery records about the target or node `id` with the stored ones, and
-    /// holds back the queued alerts about `id`.
-    ///
-    /// A peer's record of "the shop is down" may arrive before the outage itself, which looks as if
-    /// the outage had ended. The recovery then waits, so that the outage can arrive.
+    /// Applies the stored delivery records, which say what `sink` has been sent about the target or
+    /// node `id`. Holds back the queued alerts about `id`, which are based on the old records.
     fn apply_records(
         &mut self,
         now: Time,
@@ -324,22 +336,20 @@ impl Alerts {
         let records = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
         let delivery = self.deliveries.entry(sink).or_default();
         delivery.hold_back_queued_alerts(&id);
+
         if records.is_empty() {
             delivery.awaited_incidents.remove(&id);
             delivery.records.remove(&id);
             return;
         }
 
-        let subject = self.subjects.get(&id);
-        let is_ahead_of_incident = |record: &&DeliveryRecord| {
-            let has_incident =
-                subject.is_some_and(|subject| subject.incident(record.kind).is_some());
-            let is_same =
-                |old: &DeliveryRecord| old.kind == record.kind && old.began == record.began;
-            let was_known = delivery.records(&id).iter().any(is_same);
-            !has_incident && !was_known
-        };
-        if let Some(record) = records.iter().find(is_ahead_of_incident) {
+        // A peer's record of an outage may arrive before the outage itself. Wait for the outage, or
+        // this node would take it for ended and send a recovery.
+        let subject = self.subjects.get(&id).map(Arc::as_ref);
+        let early_record = records
+            .iter()
+            .find(|record| is_ahead_of_incident(record, &id, subject, delivery));
+        if let Some(record) = early_record {
             let deadline = now + wait_for_incident(record, wall);
             delivery.awaited_incidents.insert(Arc::clone(&id), deadline);
         }
@@ -347,32 +357,45 @@ impl Alerts {
         delivery.records.insert(id, records);
     }
 
-    /// Adds, replaces or removes a silence, which suppresses the alerts that it matches, and
-    /// discards all queued messages. Of concurrent values, the one that was updated last wins.
+    /// Applies a silence that was added, changed or deleted in the store. `entries` is empty after
+    /// a deletion, and has several versions after concurrent writes, of which the latest wins.
     fn apply_silence(&mut self, now: Time, id: Arc<str>, entries: &[Vec<u8>]) {
         let latest = entries
             .iter()
             .filter_map(|bytes| Silence::decode(Arc::clone(&id), bytes).ok())
             .max_by_key(|silence| (silence.updated, silence.until));
+        self.set_silence(now, id, latest);
+
+        self.require_new_silence_check();
+
+        // Wake up soon, to publish the change to the API and the web UI.
+        self.dispatch_at(now + SLICE_EVERY);
+    }
+
+    /// Keeps `silence` under `id`, or forgets the silence `id` if given `None`. Also notes when the
+    /// silence was received, so that its age can be measured without the wall clock.
+    fn set_silence(&mut self, now: Time, id: Arc<str>, silence: Option<Silence>) {
         let silences = &mut Arc::make_mut(&mut self.quiet).silences;
-        if let Some(silence) = latest {
+        if let Some(silence) = silence {
             self.silences_received.insert(Arc::clone(&id), now);
             silences.insert(id, Arc::new(silence));
         } else {
             self.silences_received.remove(&id);
             silences.remove(&id);
         }
+    }
 
-        // The changed silence may suppress some of the queued alerts. The next evaluation queues
-        // the others again. One that is in progress matches its alerts again when it finishes.
+    /// Ensures that the alerts that wait to be sent are checked against the changed silences.
+    fn require_new_silence_check(&mut self) {
         for delivery in self.deliveries.values_mut() {
+            // The next search for due alerts refills the queue, without the silenced alerts.
             delivery.queue.clear();
-            if let Some(due) = &mut delivery.due_so_far {
-                due.have_silences_changed = true;
+
+            // Tell an unfinished search to check the alerts that it has already found.
+            if let Some(unfinished_search) = &mut delivery.due_so_far {
+                unfinished_search.have_silences_changed = true;
             }
         }
-        // Ensure a turn soon, which publishes the changed silences.
-        self.dispatch_at(now + SLICE_EVERY);
     }
 
     /// Records that the write with this number is durable. A message waits a limited time for
@@ -392,8 +415,8 @@ impl Alerts {
     }
 }
 
-/// Completes a subject's new state with the facts from `before` that its recovery still needs.
-/// `subject` is `None` if it was removed.
+/// Returns the new state of a target or node, plus the facts from its state `before` that are
+/// needed until its recovery is sent. `subject` is `None` if the target or node was removed.
 fn with_facts_for_recovery(
     subject: Option<Arc<Subject>>,
     before: &Subject,
@@ -404,10 +427,32 @@ fn with_facts_for_recovery(
         return Arc::new(before.clone().gone(wall));
     };
     if subject.state == State::Up {
-        // Keep when and where it failed, to find later outages with the same cause.
+        // The onset is when and where the target began to fail. Later outages are compared with
+        // the onset, to see whether they have the same cause.
         Arc::make_mut(&mut subject).onset = before.onset;
     }
     subject
+}
+
+/// Whether `record`, which is about the subject `id`, has reached this node before the incident
+/// that it describes.
+fn is_ahead_of_incident(
+    record: &DeliveryRecord,
+    id: &str,
+    subject: Option<&Subject>,
+    delivery: &Delivery,
+) -> bool {
+    let has_incident = subject.is_some_and(|subject| subject.incident(record.kind).is_some());
+    if has_incident {
+        return false;
+    }
+
+    // An update of a known record is no sign that an incident is on its way.
+    let was_known = delivery
+        .records(id)
+        .iter()
+        .any(|old| old.kind == record.kind && old.began == record.began);
+    !was_known
 }
 
 /// How long to wait for the incident that a peer's `record` describes: until [`LOSSY_DELAY`] after

@@ -32,8 +32,8 @@ fn is_too_long(pause: &Pause, wall: Wall) -> bool {
     pause.until.is_none() && after(pause.since, PAUSE_TOO_LONG) <= wall
 }
 
-/// If the target has an overly long pause, adds a warning about the oldest to `subject`, and
-/// replaces the subject's detail with who has paused the target, and why.
+/// Adds a warning to `subject` if its target has been paused for too long. The warning is about the
+/// oldest such pause, and the subject's detail then says who paused the target, and why.
 pub(crate) fn add_long_pause(subject: &mut Subject, pauses: &Pauses, row: &Row, wall: Wall) {
     let oldest = pauses
         .of(row)
