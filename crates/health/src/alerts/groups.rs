@@ -132,15 +132,9 @@ impl Groups {
             group.first_failed_at = earlier(group.first_failed_at, Some(onset.failed_at));
             group.last_passed_at = group.last_passed_at.max(Some(onset.passed_at));
         }
-        // An unconfirmed outage may still be confirmed, which would cause another alert.
-        let may_still_be_confirmed = subject.incident(Kind::Outage).is_some_and(|outage| {
-            let is_confirmed_now = outage.level >= CERTAIN;
-            let was_sent_as_confirmed = record.level >= CERTAIN;
-            !is_confirmed_now && !was_sent_as_confirmed
-        });
-        group.has_unconfirmed_member |= may_still_be_confirmed;
+        group.has_unconfirmed_member |= awaits_confirmation(record, subject);
 
-        // Save the work if no outage will search the index.
+        // Only new outages search this index.
         if self.has_new_outages {
             self.by_cause.add(record, subject);
         }
@@ -171,18 +165,17 @@ impl Groups {
 
         self.index_joinable_groups(delivery, alerts, wall);
 
-        // Each alert that updates a group can extend that group's wait. So take them all out first,
-        // and only then decide which waits are over.
-        let taken = self.join_groups_and_take_changes(sink, delivery, subjects, alerts, wall);
+        // Take out all changes of the groups, because each change can extend its group's wait.
+        let changes = self.join_groups_and_take_changes(sink, delivery, subjects, alerts, wall);
         let next_recheck = self.schedule_rechecks(delivery, wall);
-        let next_wait_end = self.put_back_ready_changes(taken, delivery, alerts, wall);
+        let next_wait_end = self.put_back_ready_changes(changes, delivery, alerts, wall);
         earlier(next_recheck, next_wait_end)
     }
 
-    /// Moves the alerts and recoveries whose group has finished waiting from `changes` to `alerts`.
+    /// Moves each change whose group has finished waiting to `alerts`, so that it is sent. Returns
+    /// the earliest time at which another change becomes ready.
     ///
-    /// The others are dropped, and a later evaluation finds them again. Returns when the first of
-    /// them becomes ready.
+    /// A change that must still wait is dropped, and the next search for due alerts finds it again.
     fn put_back_ready_changes(
         &self,
         changes: Vec<Alert>,
@@ -202,10 +195,9 @@ impl Groups {
         next_ready_at
     }
 
-    /// Removes and returns the alerts that update an existing group, such as a member's recovery.
-    /// These wait for further updates, so that one message can report them all.
-    ///
-    /// A new outage first joins a group if it can, and may then be such an update itself.
+    /// Lets each new outage join a group with the same cause. Then removes from `alerts`, and
+    /// returns, the *changes* of existing groups, such as a member that joins or recovers. Changes
+    /// wait for each other, so that one message can report them all.
     fn join_groups_and_take_changes(
         &mut self,
         sink: &Sink,
@@ -215,32 +207,27 @@ impl Groups {
         wall: Wall,
     ) -> Vec<Alert> {
         let mut subject_cursor = Cursor::new(subjects);
-        let mut waiting = Vec::new();
-        for mut alert in std::mem::take(alerts) {
-            let must_wait = match subject_cursor.find(&alert.id) {
-                // Only outages are grouped by cause.
-                Some(subject) if alert.record.kind == Kind::Outage => {
-                    let is_new_outage = !alert.record.has_group();
-                    if is_new_outage {
-                        self.try_join(&mut alert, subject, subjects, delivery, wall);
-                    }
-                    self.add_to_wait_if_change(sink, delivery, &alert, subject, wall)
-                }
-                _ => false,
+        let changes = alerts.extract_if(.., |alert| {
+            let Some(subject) = subject_cursor.find(&alert.id) else {
+                return false;
             };
-
-            if must_wait {
-                waiting.push(alert);
-            } else {
-                alerts.push(alert);
+            // Only outages are grouped by cause.
+            if alert.record.kind != Kind::Outage {
+                return false;
             }
-        }
-        waiting
+
+            let is_new_outage = !alert.record.has_group();
+            if is_new_outage {
+                self.try_join(alert, subject, subjects, delivery, wall);
+            }
+            self.add_to_wait_if_change(sink, delivery, alert, subject, wall)
+        });
+        changes.collect()
     }
 
-    /// If `alert` is a change of an existing group, extends that group's wait and returns true.
-    /// Returns false for an alert that is sent without waiting, such as a retry or the first
-    /// message of a new group.
+    /// Lets `alert` wait for more news about its group, if it is a *change* of an existing group,
+    /// such as a member that joins or recovers. Returns whether the alert was added to the group's
+    /// wait.
     fn add_to_wait_if_change(
         &mut self,
         sink: &Sink,
@@ -254,7 +241,7 @@ impl Groups {
             return false;
         }
         let Some(group) = self.by_key.get_mut(&alert.record.group) else {
-            // The group has no delivery records, as for its first message.
+            // The first message of a new group does not wait.
             return false;
         };
         let sink_delay = sink.after;
@@ -312,7 +299,7 @@ impl Groups {
             let record = &mut alert.record;
             record.group = key;
             record.ring = ring;
-            record.is_acknowledged = is_gap_joining_acknowledged_group(record, group);
+            record.is_acknowledged = inherits_acknowledgement(record, group);
         }
     }
 
@@ -369,6 +356,14 @@ impl Groups {
     }
 }
 
+/// Whether `subject` has an outage that is not confirmed yet, either now or in the `record` of what
+/// was sent. A confirmation would cause another alert.
+fn awaits_confirmation(record: &DeliveryRecord, subject: &Subject) -> bool {
+    subject
+        .incident(Kind::Outage)
+        .is_some_and(|outage| outage.level < CERTAIN && record.level < CERTAIN)
+}
+
 /// The groups that are no longer open, and of which a recovery has been attempted or is in flight.
 /// The sink may have closed their keys already. A key is never opened twice, so no outage may join.
 fn closing_groups(delivery: &Delivery, alerts: &[Alert]) -> BTreeSet<u64> {
@@ -387,7 +382,7 @@ fn closing_groups(delivery: &Delivery, alerts: &[Alert]) -> BTreeSet<u64> {
 /// Only a gap needs that. After a rollback, an older release would reuse the gap's key if the
 /// target then went down, and an acknowledged key wakes nobody. With a spare key, it uses that one
 /// instead. Any other record is marked only when its own acknowledgement is delivered.
-const fn is_gap_joining_acknowledged_group(joiner: &DeliveryRecord, group: &Group) -> bool {
+const fn inherits_acknowledgement(joiner: &DeliveryRecord, group: &Group) -> bool {
     joiner.is_gap && group.is_acknowledged
 }
 
@@ -477,9 +472,9 @@ impl Group {
         } else {
             Duration::ZERO
         };
-        // If a gap from 10:00 is confirmed as an outage at 10:05, that alert is due at 10:05.
-        let became_due = after(alert.record.began, delay).max(subject.since);
+        let became_due = became_due_at(alert, subject, delay);
         let cause_began = self.cause_began_at(first_failed_at);
+
         Some(Wait {
             last_change: became_due,
             quiet_at: after(became_due, GROUP_QUIET),
@@ -526,6 +521,17 @@ impl Group {
     }
 }
 
+/// When `alert` could first have been sent: `delay` after its incident began, but not before the
+/// target's last change of state.
+///
+/// For example, a target cannot be checked from 10:00, and is found down at 10:05. The incident
+/// began at 10:00, but the alert that the target is down is due only at 10:05.
+fn became_due_at(alert: &Alert, subject: &Subject, delay: Duration) -> Wall {
+    let delay_ends_at = after(alert.record.began, delay);
+    let state_changed_at = subject.since;
+    delay_ends_at.max(state_changed_at)
+}
+
 /// Until when an alert waits for those of other targets that broke at `cause_began`, so that one
 /// message covers them all. The others are assumed to have the settings of `subject`.
 ///
@@ -561,7 +567,7 @@ fn others_expected_by(
         return usually_due_by;
     }
 
-    // This alert is late, so the others may be late too.
+    // This alert is late, so allow the other targets one more check.
     let time_for_one_more_check = subject.falls_in;
     after(became_due, time_for_one_more_check.min(BATCH_WAIT_MAX))
 }

@@ -113,22 +113,23 @@ impl OpenAlert {
         !self.keys.is_empty()
     }
 
-    /// Notes that a sink was notified of this alert, and when the sender says that it began.
+    /// Notes that a sink was notified of this alert, with the key and the start time in `record`.
     ///
-    /// Nodes can disagree on the start: this node may date a gap at 10:00, and the sender at 10:02.
-    /// An acknowledgement must work on both nodes, so both times are kept.
+    /// Nodes can disagree on when an incident began, and an acknowledgement must work on all of
+    /// them. The alert therefore keeps both the earliest and the latest start.
     fn add_record(&mut self, record: &DeliveryRecord) {
         self.keys.push(record.group);
-        // An existing acknowledgement from 10:01 must apply, so it is compared with 10:00.
+
+        // Existing acknowledgements are compared with the earliest start.
         self.earliest_start = self.earliest_start.min(record.began);
 
-        let is_dated_by_each_node = matches!(
+        // A new acknowledgement names `began`. If that were before the sender's start, the sender
+        // would take the acknowledgement to be about an earlier incident.
+        let can_nodes_disagree = matches!(
             self.id.kind,
             AlertKind::Gap | AlertKind::Node | AlertKind::Zone
         );
-        if is_dated_by_each_node {
-            // A new acknowledgement must name 10:02, or the sender would take it for that of an
-            // earlier incident.
+        if can_nodes_disagree {
             self.began = self.began.max(record.began);
         }
     }
@@ -211,8 +212,6 @@ impl Alerts {
     /// configured sinks know it. Returns `None` if no such alert is open.
     pub(super) fn alert_of(&self, id: &str, kind: Kind, wall: Wall) -> Option<OpenAlert> {
         let subject = self.subjects.get(id)?;
-        // This node may see no incident although a peer has sent an alert, because each node
-        // detects gaps and lost nodes by itself.
         let mut alert = OpenAlert::of(subject, kind, wall)
             .or_else(|| self.alert_sent_by_peer(id, subject, kind))?;
 
@@ -227,8 +226,7 @@ impl Alerts {
             }
         }
 
-        // The outage of a node is `PENDING` while it is undecided. It then has an open alert only
-        // if some sink was notified of it.
+        // A node that is only suspected to be lost has no open alert, unless a sink was notified.
         let is_undecided_node = subject.is_node
             && subject
                 .incident(kind)
@@ -250,11 +248,11 @@ impl Alerts {
         dependents
     }
 
-    /// The alert that another node has sent about a gap or a lost node that this one does not see.
+    /// The alert that a peer has sent about a lost node or a *gap* (a time in which a target cannot
+    /// be checked), although this node sees no such incident in `subject`.
     ///
-    /// Each node detects these by itself, so they can disagree, but an operator must be able to
-    /// acknowledge the alert on any node. Call this only if `subject` has no incident of this
-    /// `kind`.
+    /// Each node detects lost nodes and gaps by itself, so nodes can disagree. An operator must
+    /// still be able to acknowledge the alert on any node.
     fn alert_sent_by_peer(
         &self,
         id: &str,
@@ -278,14 +276,12 @@ impl Alerts {
             return Some(OpenAlert::new(subject, alert_kind, record.began));
         }
 
-        // A gap is never confirmed, and leaves the target's state as it is. Any other record is
-        // left over from an outage that has ended.
-        let was_confirmed = record.level >= CERTAIN;
-        let has_state_changed_since = subject.since > record.began;
-        if was_confirmed || has_state_changed_since {
-            return None;
-        }
-        Some(OpenAlert::new(subject, AlertKind::Gap, record.began))
+        // The record may instead be left over from an outage that has ended. Unlike an outage, a
+        // gap is never confirmed and does not change the target's state.
+        let is_unconfirmed = record.level < CERTAIN;
+        let is_state_unchanged = subject.since <= record.began;
+        let is_gap = is_unconfirmed && is_state_unchanged;
+        is_gap.then(|| OpenAlert::new(subject, AlertKind::Gap, record.began))
     }
 
     /// Whether another node currently sends to the sink.
@@ -370,16 +366,19 @@ impl Search<'_> {
         }
     }
 
-    /// Adds the open alerts that were sent with a key that `is_wanted`.
+    /// Adds the open alerts of the wanted groups. `is_wanted` is given the key under which a sink
+    /// knows a group.
     fn add_groups(&mut self, is_wanted: impl Fn(u64) -> bool) {
         let alerts = self.alerts;
-        for (id, records) in alerts
+        let records_by_subject = alerts
             .deliveries
             .values()
-            .flat_map(|delivery| &delivery.records)
-        {
+            .flat_map(|delivery| &delivery.records);
+
+        for (id, records) in records_by_subject {
             for record in records.iter().filter(|record| is_wanted(record.group)) {
-                // The record may be about an earlier incident than the one that is open now.
+                // Check the key, because the open alert may be about a later incident than the
+                // record, and so be in another group.
                 if let Some(alert) = alerts.alert_of(id, record.kind, self.wall)
                     && alert.keys.contains(&record.group)
                 {
@@ -392,12 +391,11 @@ impl Search<'_> {
         }
     }
 
-    /// Adds the unsent alerts of the targets that depend on the outages found so far, directly or
-    /// not, each with that outage as its `cause`.
+    /// Adds the unsent alerts of the targets that depend, directly or not, on an outage found so
+    /// far. That outage becomes the `cause` of each such alert.
     ///
-    /// They must be acknowledged too. Suppose that a router's outage is acknowledged before a sink
-    /// has received it. The sink then never receives it, and would be notified of every server
-    /// behind the router instead.
+    /// For example, an operator acknowledges a router's outage before its alert is sent. Unless the
+    /// servers behind the router are acknowledged too, their alerts would be sent instead.
     fn add_dependents(&mut self) {
         let mut to_visit = self.ongoing_outages();
         if to_visit.is_empty() || self.found.has_more {
@@ -408,10 +406,11 @@ impl Search<'_> {
         let mut dependents = alerts.dependents_by_parent();
         while let Some((parent, cause)) = to_visit.pop() {
             // Removing the entry ensures that a dependency cycle is followed only once.
-            for id in dependents.remove(&*parent).unwrap_or_default() {
-                if !is_explained_by_parent(alerts, id, &parent) {
-                    continue;
-                }
+            let Some(children) = dependents.remove(&*parent) else {
+                continue;
+            };
+
+            for id in explained_by_parent(alerts, &parent, children) {
                 to_visit.push((Arc::clone(id), cause.clone()));
                 self.add_unsent_outage(id, &cause);
                 if self.found.has_more {
@@ -452,10 +451,17 @@ fn outage_alert_covers(subject: &Subject, warning: Kind) -> bool {
     is_down || warning == Kind::Flapping
 }
 
-/// Whether `dependent` has an outage or a gap that the problem of `parent` explains. A parent that
-/// cannot be checked may be healthy, so it explains only a gap.
-fn is_explained_by_parent(alerts: &Alerts, dependent: &str, parent: &str) -> bool {
-    let has_outage_or_gap = alerts.has_outage(dependent);
+/// The `children` whose outage or gap is explained by the problem of `parent`, on which they
+/// depend. A parent that is down explains both. A parent with a gap (it cannot be checked) may be
+/// healthy, so it explains only a gap.
+fn explained_by_parent<'a>(
+    alerts: &Alerts,
+    parent: &str,
+    children: Vec<&'a Arc<str>>,
+) -> impl Iterator<Item = &'a Arc<str>> {
     let is_parent_down = !alerts.has_gap(parent);
-    has_outage_or_gap && (is_parent_down || alerts.has_gap(dependent))
+    children.into_iter().filter(move |child| {
+        let has_outage_or_gap = alerts.has_outage(child);
+        has_outage_or_gap && (is_parent_down || alerts.has_gap(child))
+    })
 }

@@ -38,14 +38,14 @@ impl Alerts {
             return;
         }
 
-        // Forget the start of each wait that has no alerts left, so that the next one begins
-        // afresh.
         let waits = self.shortest_waits(delivery, alerts);
+
+        // Forget the start of each wait that is no longer needed, so that a later one starts anew.
         delivery
             .warnings_waiting_since
             .retain(|collection, _| waits.contains_key(collection));
 
-        let still_waiting = self.collections_still_waiting(delivery, &waits, now);
+        let still_waiting = self.run_wait_timers(delivery, &waits, now);
         alerts.retain(|alert| {
             let is_waiting = self
                 .collection(delivery, alert)
@@ -54,9 +54,9 @@ impl Alerts {
         });
     }
 
-    /// Starts the wait of each collection in `waits` that has not begun to wait, and returns those
-    /// whose wait is not over. Schedules an evaluation for the end of each.
-    fn collections_still_waiting(
+    /// Runs a timer for each collection of warnings in `waits`: starts the timer if it is new, and
+    /// schedules an evaluation for its end. Returns the collections that must still wait.
+    fn run_wait_timers(
         &mut self,
         delivery: &mut Delivery,
         waits: &BTreeMap<Collection, Duration>,

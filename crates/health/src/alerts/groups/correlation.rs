@@ -64,8 +64,10 @@ pub(super) fn correlation_keys(subject: &Subject) -> Vec<CorrelationKey> {
         return vec![gap_key(subject)];
     }
 
-    // The target itself is a key, so that it matches the targets that depend on it.
+    // Leave room for the dependencies, the target, its address and its domain.
     let mut keys = Vec::with_capacity(subject.depends_on.len() + 3);
+
+    // The target itself is a key, so that it matches the targets that depend on it.
     keys.push(CorrelationKey::Target(Arc::clone(&subject.name)));
     let dependencies = subject.depends_on.iter().cloned();
     keys.extend(dependencies.map(CorrelationKey::Target));
@@ -110,8 +112,9 @@ fn address_key(subject: &Subject) -> Option<CorrelationKey> {
         return Some(CorrelationKey::Subnet(Network::of(address), zones));
     }
 
-    // An address with neither a scheme nor a port may name a plugin that checks many hosts.
     let host = subject.host()?;
+    // Use the host only if the address has a scheme or a port. A bare name may instead be a plugin
+    // that checks many hosts.
     let has_scheme_or_port = subject.address.contains(':');
     has_scheme_or_port.then(|| CorrelationKey::Host(host.into(), subject.zones.clone()))
 }

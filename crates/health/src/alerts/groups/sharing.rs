@@ -114,17 +114,18 @@ impl Sharing {
         self.has_joiner_without_recheck
     }
 
-    /// Until when the group's first message covers the outages that join it, as far as is known at
-    /// the current time `wall`. Those that still fail afterwards get a recheck, and may ring by
-    /// themselves.
+    /// Until when later outages *share* the group's ring: they are reported without ringing the
+    /// pager again. `wall` is the current time.
     ///
-    /// If a gateway's outage rang at 10:00 and the gateway recovers at 10:05, that is 10:05. While
-    /// the gateway stays down, it is [`SHARING_MAX`] after 10:00.
+    /// If a gateway's outage rang at 10:00 and the gateway recovers at 10:05, the sharing ends at
+    /// 10:05. If the gateway stays down, the sharing ends [`SHARING_MAX`] after 10:00.
     pub(super) fn ends_at(&self, wall: Wall) -> Wall {
         let Some(rang_at) = self.rang_at else {
+            // No target of the first message is left, so the sharing ends now.
             return wall;
         };
-        // A wrong clock must not prolong the sharing without limit.
+        // A ring in the future comes from a wrong clock. End the sharing now, or it could last
+        // without limit.
         let is_in_future = rang_at > after(wall, CLOCK_TOLERANCE);
         if is_in_future {
             return wall;
@@ -211,10 +212,11 @@ impl OutagesByCause {
         }
     }
 
-    /// The keys of the groups that `subject` may join, at most one for each of its possible causes.
+    /// The keys of the groups that `subject` may join, at most one for each of its possible causes,
+    /// such as its subnet.
     ///
-    /// Such a group has an outage with the same possible cause, which may have begun at the same
-    /// moment as that of `subject`.
+    /// A group qualifies if one of its outages has the same possible cause, and the two outages may
+    /// have begun at the same moment.
     pub(super) fn groups_with_same_cause<'a>(
         &'a self,
         subject: &Subject,
@@ -225,7 +227,7 @@ impl OutagesByCause {
         correlation_keys(subject)
             .into_iter()
             .filter_map(move |cause| {
-                // A target whose onset is not known joins no group.
+                // A target joins no group unless it is known when the target began to fail.
                 let onset = onset?;
                 let outages = self.0.get(&cause)?;
                 // A dependency that the targets share can be the cause only while it is down.
