@@ -32,9 +32,7 @@ use super::{Act, Alerts, End, Item, Kind, Message, Sink, Subject};
 const OTHERS_MAX: usize = 1_000;
 
 impl Alerts {
-    /// Builds the message for `batch`, with a new id and the other members of the batch's groups.
-    /// If a silence has delayed an alert, the silence's title moves from [`Delivery::silenced_by`]
-    /// to the item's `held_by`.
+    /// Builds the message that reports the alerts of `batch` to `sink`, and gives it a new id.
     pub(super) fn message(
         &mut self,
         sink: &Sink,
@@ -42,6 +40,25 @@ impl Alerts {
         batch: &Batch,
         wall: Wall,
     ) -> Message {
+        let items = self.describe_batch(delivery, batch, wall);
+        let first = &batch.alerts[0];
+        self.last_number += 1;
+        let mut message = Message::new(self.last_number, Arc::clone(&sink.name), first.act, items);
+
+        // Skip the recipients that earlier attempts have reached. All alerts of a batch agree on
+        // those recipients.
+        message.reached.clone_from(&first.record.reached);
+
+        // A sink with `repeat` (Alertmanager) keeps each alert by itself, and needs no groups.
+        if sink.repeat.is_none() {
+            self.add_other_group_members(&mut message, delivery, batch, wall);
+        }
+        message
+    }
+
+    /// Describes the alerts of `batch`, the oldest incident first. If a silence has delayed an
+    /// alert, moves the silence's title from `delivery` into the description.
+    fn describe_batch(&self, delivery: &mut Delivery, batch: &Batch, wall: Wall) -> Vec<Item> {
         let mut items = Vec::with_capacity(batch.alerts.len());
         for alert in &batch.alerts {
             let mut item = self.describe_alert(delivery, alert, wall);
@@ -50,18 +67,9 @@ impl Alerts {
             }
             items.push(item);
         }
-        items.sort_by_key(|item| item.began);
 
-        self.last_number += 1;
-        let first = &batch.alerts[0];
-        let mut message = Message::new(self.last_number, Arc::clone(&sink.name), first.act, items);
-        // All alerts of a batch have reached the same recipients so far, which this message skips.
-        message.reached.clone_from(&first.record.reached);
-        // A sink with `repeat` (Alertmanager) keeps each alert by itself, and needs no groups.
-        if sink.repeat.is_none() {
-            self.add_other_group_members(&mut message, delivery, batch, wall);
-        }
-        message
+        items.sort_by_key(|item| item.began);
+        items
     }
 
     /// Adds the other open alerts of the batch's groups, so that the message shows the whole
@@ -86,8 +94,8 @@ impl Alerts {
         message.other_count = message.others.len() + unlisted_count;
     }
 
-    /// Describes a member of `group` as an incident that is still open. Returns `None` if its
-    /// recovery was delivered since the last evaluation.
+    /// Describes the target or node `id`, a member of `group`, as still failing. Returns `None` if
+    /// the member's recovery has been delivered meanwhile.
     fn describe_member(
         &self,
         delivery: &Delivery,
@@ -96,6 +104,8 @@ impl Alerts {
         wall: Wall,
     ) -> Option<Item> {
         let record = delivery.record_in(group, id)?;
+
+        // Describe the member as a repeat, which reports neither a start nor an end.
         let alert = Alert {
             id: Arc::clone(id),
             act: Act::Repeats,
@@ -109,7 +119,7 @@ impl Alerts {
     /// its group.
     fn describe_alert(&self, delivery: &Delivery, alert: &Alert, wall: Wall) -> Item {
         let Alert { id, record, .. } = alert;
-        // A deleted target may still need its recovery, for which a placeholder stands in.
+        // Use a placeholder for a deleted target, whose recovery may still have to be sent.
         let tracked = self.subjects.get(id).cloned();
         let subject = tracked.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
 
@@ -128,8 +138,6 @@ impl Alerts {
             (at.unwrap_or(wall), how_it_ended(&subject))
         });
 
-        // For example, a shop's outage was added to the gateway's alert without ringing the pager.
-        // The shop still fails when it is checked again later, so the pager now rings for it.
         let rings_again = alert.is_first
             && is_outage_or_gap
             && has_outlasted_shared_ring(delivery, alert, &subject);
@@ -147,7 +155,7 @@ impl Alerts {
             rings_again,
             closes_group: is_recovery && closes_group(delivery, record),
             ended,
-            // `Self::message` fills this in.
+            // `Self::describe_batch` fills this in.
             held_by: None,
             subject,
         }
@@ -162,8 +170,9 @@ fn other_group_members<'a>(
 ) -> (Vec<(&'a Arc<str>, u64)>, usize) {
     let alerts = &batch.alerts;
     let groups: BTreeSet<u64> = alerts.iter().map(|alert| alert.record.group).collect();
-    // The subject of a first alert is not a member yet. Leaving it out of the set saves thousands
-    // of insertions in a mass outage.
+
+    // Collect the members that the message already reports. The subject of a first alert is not a
+    // member yet, and skipping those subjects saves thousands of insertions in a mass outage.
     let members_in_batch = alerts.iter().filter(|alert| !alert.is_first);
     let mut in_message: BTreeSet<&Arc<str>> = members_in_batch.map(|alert| &alert.id).collect();
 
@@ -187,6 +196,9 @@ fn other_group_members<'a>(
 
 /// Whether an earlier alert about this target has shared the ring of another outage, and the target
 /// has then failed its recheck.
+///
+/// For example, a shop's outage was added to the gateway's alert without ringing the pager. The
+/// shop still fails when it is checked again later, so the pager now rings for the shop.
 fn has_outlasted_shared_ring(delivery: &Delivery, alert: &Alert, subject: &Subject) -> bool {
     delivery
         .records(&alert.id)

@@ -25,7 +25,7 @@
 
 use std::sync::Arc;
 
-use base::{Time, Wall};
+use base::{Duration, Time, Wall};
 
 use super::delivery::{Alert, Attempt, Batch, Delivery, RequestedPause, add_member};
 use super::record::DeliveryRecord;
@@ -51,6 +51,17 @@ impl Failed<'_> {
     /// Whether the message was only for the recipients that an earlier attempt has missed.
     fn is_resend(&self) -> bool {
         !self.reached_before().is_empty()
+    }
+
+    /// The pause that the sink has asked for, if any.
+    ///
+    /// The request is ignored if the message went only to recipients that an earlier attempt has
+    /// missed. One throttled mailbox must not hold up the alerts to all other recipients.
+    fn pause_to_honour(&self) -> Option<Duration> {
+        match self.answer {
+            Answer::Later(pause, _) if !self.is_resend() => Some(*pause),
+            _ => None,
+        }
     }
 
     /// Whether a partial delivery has reached someone whom no earlier attempt has reached.
@@ -132,7 +143,7 @@ impl Alerts {
         });
     }
 
-    /// Updates the delivery records, the retries and the stored failures with the result of a message.
+    /// Applies the result of a message to the delivery records, retries and stored failures.
     pub(super) fn apply_answer(
         &mut self,
         sink: &Sink,
@@ -142,20 +153,10 @@ impl Alerts {
         batch: &Batch,
         answer: &Answer,
     ) {
-        // A rejected acknowledgement counts as delivered. A service that imitates PagerDuty may not
-        // know acknowledgements, but it still receives alerts, so it must not be marked as failing.
-        let is_optional = batch.act() == Act::Acknowledges;
-        let answer = match answer {
-            Answer::Rejected(_) if is_optional => &Answer::Delivered,
-            other => other,
-        };
+        let answer = ignore_rejected_acknowledgement(batch, answer);
 
         self.update_records(sink, delivery, wall, batch, answer);
-        if delivery.retries.failures_in_a_row > 0 || *answer != Answer::Delivered {
-            // Both a failure and the first success after a failure change which alerts are retried together.
-            // Drop the queued retries, so that they are batched again.
-            delivery.queue.retain(|batch| !batch.is_retry());
-        }
+        drop_outdated_retries(delivery, answer);
         self.end_throttling_if_over(sink, delivery, now, batch, answer);
 
         match answer {
@@ -188,8 +189,8 @@ impl Alerts {
             return;
         }
 
-        // This assumes that the batch's own alerts are among the retries. After a first attempt
-        // they are not, so the mark may be cleared while a few retries remain.
+        // Keep the mark while more alerts wait for a retry than this batch holds. If the batch was
+        // a first attempt, a few retries may thus remain when the mark is cleared.
         let has_other_retries = delivery.retries.count() > batch.alerts.len();
         if !has_other_retries {
             self.clear_failure(sink, delivery, now, THROTTLED_MARK.into());
@@ -209,9 +210,8 @@ impl Alerts {
         delivery.delivered_at = Some(wall);
         delivery.retries.record_success(&batch.alerts);
 
-        // The `FAILING_MARK` tells all nodes not to report to external monitors that alerting
-        // works. It stays while earlier alerts wait for a retry, unless those are unlikely ever to
-        // be delivered.
+        // The sink stays marked as failing while earlier alerts still wait for a retry that is
+        // likely to succeed.
         let has_more_to_retry = delivery.retries.has_promising_retry();
         if !has_more_to_retry {
             self.clear_failure(sink, delivery, now, FAILING_MARK.into());
@@ -221,8 +221,8 @@ impl Alerts {
         self.clear_own_failure(sink, delivery, now);
     }
 
-    /// Schedules the retries of a failed message, and stores the failure for the peers. A request
-    /// for a pause is stored as a mark. Any other failure usually makes another node take over.
+    /// Schedules the retries of a failed message, and stores the failure so that a peer can take
+    /// over the sending. If the sink has asked for a pause, starts that pause instead.
     fn apply_failed(
         &mut self,
         sink: &Sink,
@@ -234,12 +234,8 @@ impl Alerts {
         let diagnosis = self.schedule_retries(delivery, now, &failed);
         let failure = describe_failure(delivery, wall, failed.why);
 
-        // Honour a request for a pause, unless the message went only to the recipients that an
-        // earlier attempt has missed. They must not hold up the alerts for the others.
-        if let Answer::Later(wait, _) = failed.answer
-            && !failed.is_resend()
-        {
-            self.start_requested_pause(sink, delivery, now, now + *wait, failure);
+        if let Some(pause) = failed.pause_to_honour() {
+            self.start_requested_pause(sink, delivery, now, now + pause, failure);
             return;
         }
 
@@ -249,9 +245,8 @@ impl Alerts {
             self.set_failure(sink, delivery, now, REJECTED_MARK.into(), rejection);
         }
 
-        // Let another node take over, even after a rejection: it may have different secrets or
-        // routes. The exception is a message that is being split, which another node would send
-        // whole again.
+        // Let a peer take over, because its secrets or routes may work. Stay the sender while the
+        // message is being split in halves, because a peer would send it whole again.
         if diagnosis != Diagnosis::Splitting {
             self.set_own_failure(sink, delivery, now, failure);
         }
@@ -274,10 +269,9 @@ impl Alerts {
             failure: failure.clone(),
         });
 
-        // Tell the peers that alerts are not getting through. Under this node's own name, the
-        // failure would make a peer take over, and the sink would throttle that peer too.
-        let placeholder_node = THROTTLED_MARK.into();
-        self.set_failure(sink, delivery, now, placeholder_node, failure);
+        // Tell the peers that alerts are not getting through. Use a mark in place of this node's
+        // name, so that no peer takes over only to be throttled too.
+        self.set_failure(sink, delivery, now, THROTTLED_MARK.into(), failure);
     }
 
     /// Schedules the retries of a failed message, and returns the likely cause of the failure.
@@ -310,9 +304,8 @@ impl Alerts {
         }
     }
 
-    /// Updates the delivery records of a message's alerts, given the sink's `answer`, and holds
-    /// back other queued alerts about the same subjects. After a recovery to a keyed sink, also
-    /// stores whether its group still has to be closed.
+    /// Records what the sink has received of `batch`, according to its `answer`. For a *keyed*
+    /// sink, such as PagerDuty, also records whether the batch's group still has to be closed.
     fn update_records(
         &mut self,
         sink: &Sink,
@@ -322,7 +315,7 @@ impl Alerts {
         answer: &Answer,
     ) {
         for alert in &batch.alerts {
-            // The queued alerts were computed from the old record.
+            // Queued alerts about the same subject are based on the old record, so they must wait.
             delivery.hold_back_queued_alerts(&alert.id);
             self.update_record(sink, delivery, wall, alert, answer);
         }
@@ -332,19 +325,19 @@ impl Alerts {
         }
     }
 
-    /// Keeps a copy of a delivered recovery until its group is closed at the sink.
+    /// Keeps a copy of a delivered recovery until its group is closed at the sink, so that the copy
+    /// can be sent again to close the group.
     ///
-    /// Only a group's last recovery closes it. During a partition, two nodes may each send one of
-    /// the last two, and each believe that another will follow. The copy is then sent again to
-    /// close the group.
+    /// Normally a group's last recovery closes the group. During a partition, two nodes may each
+    /// send one of the last two recoveries, and neither knows that its own is the last.
     fn track_group_closure(&mut self, sink: &Sink, delivery: &mut Delivery, batch: &Batch) {
-        // Each message to a keyed sink is about one group, so any of its alerts names that group.
+        // All alerts of the batch are in one group, so one recovery stands for all.
         let Some(recovery) = batch.alerts.last().filter(|alert| alert.act == Act::Ends) else {
             return;
         };
         let group = recovery.record.group;
 
-        // Another alert of the group may have been delivered while this message was in flight.
+        // The group stays open if it has gained an alert while this message was in flight.
         let is_group_closed = batch.closes_group && !delivery.awaits_recovery(group);
         if is_group_closed {
             self.forget_closing_recovery(sink, delivery, group);
@@ -382,7 +375,7 @@ impl Alerts {
         let mut has_changed = updated.as_ref() != stored;
         let is_delivered = *answer == Answer::Delivered;
 
-        // This needs the old record, to tell whether the subject is a member of the group already.
+        // Mark the group first, because `mark_group_open` reads the old record.
         if is_delivered && alert.act == Act::Begins {
             mark_group_open(delivery, alert);
         }
@@ -392,33 +385,34 @@ impl Alerts {
         }
 
         if is_delivered {
-            has_changed |= self.after_delivery(sink, delivery, alert);
+            let have_other_records_changed = self.after_delivery(sink, delivery, alert);
+            has_changed |= have_other_records_changed;
         }
         if has_changed {
             self.write_records(sink, delivery, &alert.id);
         }
     }
 
-    /// Whether the message has certainly not arrived, so that the `stored` record stays as it is.
+    /// Whether the `stored` record of `alert` stays as it is, because sending has certainly failed.
     ///
-    /// The exception is a record that was created just for this attempt. It must be deleted, or
-    /// the sink would get a recovery for an alert that it never saw.
+    /// Returns false for a record that was created just for this attempt. Such a record must be
+    /// deleted, or the sink would get a recovery for an alert that it never saw.
     fn leaves_record_unchanged(
         &self,
         alert: &Alert,
         stored: Option<&DeliveryRecord>,
         answer: &Answer,
     ) -> bool {
-        let has_not_arrived = matches!(
+        let has_certainly_failed = matches!(
             answer,
             Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..)
         );
         if Defect::UnsentAlertsRecover.is_in(self.defect) {
-            return has_not_arrived;
+            return has_certainly_failed;
         }
 
         let was_created_for_attempt = alert.is_first && stored == Some(&alert.record);
-        has_not_arrived && !was_created_for_attempt
+        has_certainly_failed && !was_created_for_attempt
     }
 
     /// Applies the side effects of a delivered `alert`, and returns whether a record has changed.
@@ -466,8 +460,8 @@ impl Alerts {
         has_marked
     }
 
-    /// Marks all delivery records as restored from a backup, so that open incidents are sent again. A sink
-    /// may have received a recovery for such an incident after the backup was made.
+    /// Marks all delivery records as restored from a backup, so that open incidents are sent again.
+    /// A sink may have received a recovery for such an incident after the backup was made.
     pub(super) fn mark_restored(&mut self) {
         let mut writes = Vec::new();
         for (sink, delivery) in &mut self.deliveries {
@@ -484,8 +478,8 @@ impl Alerts {
         }
     }
 
-    /// Stores a failure to reach the sink, under a node's name or as a mark. Writes nothing if it
-    /// is unchanged.
+    /// Stores a failure to reach the sink, if the failure has changed. `node_or_mark` is the node
+    /// that has failed, or a *mark* such as [`FAILING_MARK`], which belongs to no node.
     pub(super) fn set_failure(
         &mut self,
         sink: &Sink,
@@ -520,7 +514,8 @@ impl Alerts {
         self.clear_failure(sink, delivery, now, Arc::clone(&self.me));
     }
 
-    /// Deletes what [`Self::set_failure`] has stored under this name, if anything.
+    /// Deletes a stored failure to reach the sink, if there is one. `node_or_mark` is the node that
+    /// had failed, or a *mark* such as [`FAILING_MARK`], which belongs to no node.
     pub(super) fn clear_failure(
         &mut self,
         sink: &Sink,
@@ -556,6 +551,28 @@ impl Alerts {
             .map(|all| DeliveryRecord::encode_all(all));
         let key = Key::Delivery(Arc::clone(&sink.name), Arc::clone(id));
         self.write(key, record)
+    }
+}
+
+/// Returns `answer`, except that a rejected acknowledgement counts as delivered.
+///
+/// A service that imitates PagerDuty may not support acknowledgements. Such a service still
+/// receives alerts, so it must not be marked as failing.
+fn ignore_rejected_acknowledgement<'a>(batch: &Batch, answer: &'a Answer) -> &'a Answer {
+    let is_acknowledgement = batch.act() == Act::Acknowledges;
+    match answer {
+        Answer::Rejected(_) if is_acknowledgement => &Answer::Delivered,
+        other => other,
+    }
+}
+
+/// Drops the queued retries if `answer` may change which alerts are retried together, so that they
+/// are batched again. A failure may split a message, and the next success may merge messages.
+fn drop_outdated_retries(delivery: &mut Delivery, answer: &Answer) {
+    let follows_failure = delivery.retries.failures_in_a_row > 0;
+    let is_failure = *answer != Answer::Delivered;
+    if follows_failure || is_failure {
+        delivery.queue.retain(|batch| !batch.is_retry());
     }
 }
 
@@ -611,7 +628,7 @@ fn record_after_answer(
         }
     };
 
-    // Count a doubtful attempt, so that its repeats slow down.
+    // If the sink cannot tell whom it has reached, count the attempt, so that resending slows down.
     if matches!(answer, Answer::Doubtful(..)) {
         record.doubt = Some(alert.next_doubt(wall));
     }
@@ -652,18 +669,21 @@ fn record_after_delivery(
         }),
         // Leave the record unchanged, so that periodic repeats cause no store writes.
         Act::Repeats if stored.is_some() => stored.cloned(),
-        // Record the delivery. This also recreates a record that another node has deleted after
-        // sending the recovery: the sink got this alert last, so it needs the recovery again.
-        Act::Begins | Act::Repeats => {
-            // Resending to the recipients that a message missed does not postpone the next reminder.
-            let is_resend = sent.is_partly_delivered();
-            Some(DeliveryRecord {
-                is_delivered: true,
-                sent_at: if is_resend { sent.sent_at } else { wall },
-                delivery_count: sent.delivery_count.saturating_add(1),
-                ..with_recipients(sent, reach)
-            })
-        }
+        // The sink now shows the incident as open, so a record is needed even if a peer has just
+        // deleted the stored one.
+        Act::Begins | Act::Repeats => Some(with_delivery_counted(sent, reach, wall)),
+    }
+}
+
+/// A copy of `sent` that counts one more delivery, made at the time `wall`.
+fn with_delivery_counted(sent: &DeliveryRecord, reach: Reach<'_>, wall: Wall) -> DeliveryRecord {
+    // A resend to missed recipients keeps the old time, so that the next reminder is not postponed.
+    let is_resend = sent.is_partly_delivered();
+    DeliveryRecord {
+        is_delivered: true,
+        sent_at: if is_resend { sent.sent_at } else { wall },
+        delivery_count: sent.delivery_count.saturating_add(1),
+        ..with_recipients(sent, reach)
     }
 }
 

@@ -238,8 +238,8 @@ impl DeliveryRecord {
         })
     }
 
-    /// Writes the record's main field, whose values are identified by their position. The ring and
-    /// the flags go into a field of their own.
+    /// Writes the record's main values, in a fixed order. [`Self::encode_ring_and_flags`] writes
+    /// the rest.
     fn encode(&self, w: &mut Writer) {
         w.number(self.kind.number());
         w.signed(self.began.0);
@@ -254,15 +254,14 @@ impl DeliveryRecord {
         w.number(u64::from(self.delivery_count));
         w.number(self.group);
 
-        // The remaining values are optional. They come last, because a release ignores trailing
-        // values that it does not know. `doubt` follows the recipients, so those must be written
-        // before it even if there are none.
+        // The recipients and the doubt are optional. A reader finds the doubt by its position, so a
+        // doubt needs the list of recipients before it, even if that list is empty.
         if self.is_partly_delivered() || self.doubt.is_some() {
             w.number(u64::from(self.reached_is_for_recovery));
             w.number(self.reached.len() as u64);
-            self.reached
-                .iter()
-                .for_each(|recipient| w.number(*recipient));
+            for recipient in &self.reached {
+                w.number(*recipient);
+            }
         }
         if let Some(doubt) = self.doubt {
             w.signed(doubt.at.0);
@@ -345,8 +344,8 @@ impl DeliveryRecord {
             reached_is_for_recovery,
             reached,
             doubt,
-            // `decode_ring_and_flags` replaces these three, unless an older release wrote the
-            // record. Its outage then counts as having rung by itself, so it does not ring again.
+            // These three are defaults for records from older releases, which do not store them.
+            // `Ring::Own` means that the pager has already rung, so it does not ring again.
             ring: Ring::Own(began),
             is_gap: false,
             is_acknowledged: false,
@@ -360,10 +359,8 @@ impl DeliveryRecord {
         std::iter::from_fn(move || Self::decode_next(&mut fields))
     }
 
-    /// Takes the next record from `fields`, and skips those that are damaged, unknown or spare.
-    ///
-    /// The field after a record either marks it as a spare, which is a copy for older releases, or
-    /// tells whether the pager has rung for it. Older releases write neither.
+    /// Takes the next record from `fields`. Skips damaged records, unknown kinds of incident, and
+    /// *spares*, which are copies that only older releases read.
     fn decode_next<'a>(
         fields: &mut Peekable<impl Iterator<Item = (u64, Reader<'a>)>>,
     ) -> Option<Self> {
@@ -372,6 +369,8 @@ impl DeliveryRecord {
             let Ok(Some(mut record)) = Self::decode(record_field) else {
                 continue;
             };
+
+            // The next field may mark the record as a spare, or hold the record's ring and flags.
             match fields.next_if(|(tag, _)| *tag == SPARE_TAG || *tag == RING_TAG) {
                 Some((SPARE_TAG, _)) => continue,
                 Some((_, ring_field)) => record.set_ring_and_flags(ring_field),
@@ -397,7 +396,7 @@ impl DeliveryRecord {
         self.doubt = self.doubt.max(other.doubt);
         self.sent_at = self.sent_at.max(other.sent_at);
         self.delivery_count = self.delivery_count.max(other.delivery_count);
-        // `Recheck` wins over `Shared`, and that over `Own`. Within a variant, the later time wins.
+        // Rings are ordered as `Own` < `Shared` < `Recheck`, and then by their time.
         self.ring = self.ring.max(other.ring);
         self.is_gap |= other.is_gap;
         self.is_acknowledged |= other.is_acknowledged;
@@ -429,7 +428,7 @@ impl DeliveryRecord {
             {
                 Some(record) => record.merge_concurrent(&decoded),
                 None => {
-                    // Every node keeps this list for each open incident, and it rarely grows.
+                    // Allocate no spare capacity, because a node keeps many of these lists.
                     all.reserve_exact(1);
                     all.push(decoded);
                 }

@@ -34,23 +34,15 @@ impl Alerts {
     /// Returns the store keys to delete for the sinks that no node has used for `retention`, at
     /// most [`DELETIONS_MAX`] in one call. Forgets such a sink once it has no keys left.
     ///
-    /// `is_announced` returns whether any node can use a sink. `retention` is `None` while this
-    /// node's knowledge may be incomplete. Nothing expires then, but the time without use still
-    /// counts.
+    /// `is_announced` returns whether any node can use a sink. Pass `None` as `retention` while
+    /// this node's knowledge may be incomplete, so that nothing expires.
     pub(super) fn expire_sinks(
         &mut self,
         now: Time,
         retention: Option<Duration>,
         is_announced: impl Fn(&str) -> bool,
     ) -> Vec<Key> {
-        for (name, delivery) in &mut self.deliveries {
-            let is_in_use = delivery.is_configured() || is_announced(name);
-            if is_in_use {
-                delivery.removed_since = None;
-            } else {
-                delivery.removed_since.get_or_insert(now);
-            }
-        }
+        self.track_unused_sinks(now, is_announced);
         let Some(retention) = retention else {
             return Vec::new();
         };
@@ -73,17 +65,26 @@ impl Alerts {
         keys_to_delete
     }
 
+    /// Notes since when each sink has been unused: neither configured here nor announced by a node.
+    fn track_unused_sinks(&mut self, now: Time, is_announced: impl Fn(&str) -> bool) {
+        for (name, delivery) in &mut self.deliveries {
+            let is_in_use = delivery.is_configured() || is_announced(name);
+            if is_in_use {
+                delivery.removed_since = None;
+            } else {
+                delivery.removed_since.get_or_insert(now);
+            }
+        }
+    }
+
     /// Updates which silences are active, and schedules an evaluation for when the next one ends.
-    ///
-    /// A wall clock that is behind must not prolong a silence. If one was written at 10:00 to last
-    /// until 11:00, it ends at the latest one hour after this node has received it.
     pub(super) fn refresh_silences(&mut self, now: Time, wall: Wall) {
         // This is `None` for a maintenance window, which ends only by the wall clock.
         let millis_left = |silence: &Silence| {
-            let received_at = *self.silences_received.get(&silence.id)?;
-            let true_time_at_least = after(silence.updated, now.since(received_at));
-            Some(silence.until.0.saturating_sub(true_time_at_least.0))
+            let received_at = self.silences_received.get(&silence.id)?;
+            Some(most_millis_left(silence, now.since(*received_at)))
         };
+
         let has_run_out =
             |silence: &Silence| millis_left(silence).is_some_and(|millis| millis <= 0);
         self.silences.refresh(&self.quiet, wall, has_run_out);
@@ -177,6 +178,15 @@ impl Alerts {
         written.sort_unstable();
         written.iter().nth_back(LATER_SILENCES - 1).copied()
     }
+}
+
+/// The most milliseconds that `silence` may still last, given how long this node has known it.
+///
+/// This ignores the wall clock, which would prolong the silence if it were behind. A silence that
+/// was written at 10:00 to last until 11:00 ends at most one hour after this node has received it.
+fn most_millis_left(silence: &Silence, known_for: Duration) -> i64 {
+    let earliest_possible_now = after(silence.updated, known_for);
+    silence.until.0.saturating_sub(earliest_possible_now.0)
 }
 
 /// The keys of everything that the store holds about a sink.

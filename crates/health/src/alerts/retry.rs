@@ -217,16 +217,16 @@ impl Retries {
         }
     }
 
-    /// Retries the failed alerts at once and in one message, since the sink may have been down.
+    /// Retries the failed alerts at once and in one message, now that the sink works again.
     ///
-    /// Each alert gets this chance only once. After that it is *suspect*: if it fails although the
-    /// sink works, the alert itself may be at fault.
+    /// Each alert gets this chance only once, and is then marked as *suspect*: if the alert fails
+    /// again, the alert itself may be at fault.
     fn retry_failed_alerts_now(&mut self) {
         self.last_batch_number += 1;
         let merged_batch = self.last_batch_number;
 
         for retry in self.alerts.values_mut() {
-            // The sink works, so no earlier failure may show it as failing.
+            // Stop showing the sink as failing because of this alert.
             retry.counts_against_sink = false;
             if retry.is_suspect {
                 continue;
@@ -238,13 +238,8 @@ impl Retries {
         }
     }
 
-    /// Schedules the retries of a failed message, and returns the likely cause of the failure.
-    ///
-    /// Counts the failure, and makes three separate decisions:
-    ///
-    /// - Whether it counts towards showing the sink as failing.
-    /// - The [`Diagnosis`], which sets the back-off and whether this node remains the sender.
-    /// - Whether the message is retried whole or in two halves, and with a delay of its own.
+    /// Counts a failed message, pauses the retries to the sink, and schedules the message's own
+    /// retry, whole or in two halves. Returns the likely cause of the failure.
     pub(super) fn record_failure(
         &mut self,
         batch: &Batch,
@@ -260,8 +255,9 @@ impl Retries {
             should_split(batch, answer, &retry) && !Defect::FailedBatchesStayWhole.is_in(defect);
         let diagnosis = self.diagnose(message_fault, will_split, &retry);
         self.back_off(diagnosis, retry.failures, now);
-        // Outage alerts go first in the queue. If they keep failing, they must not use up every
-        // retry, so let one other message skip the back-off.
+
+        // Let one other message skip the back-off after a failed outage alert. Outage alerts go
+        // first in the queue, and would otherwise use up every retry.
         self.may_skip_back_off |= batch.priority == Priority::Outage;
 
         self.schedule_retry(batch, retry, message_fault, will_split, now);
@@ -279,9 +275,7 @@ impl Retries {
     }
 
     /// Schedules the alerts of `batch` for a retry, in one message or in two halves.
-    ///
-    /// `message_fault` is `Some` if the message seems to be to blame, and not the sink. Otherwise
-    /// `retry` keeps its count of failures, so that the sink's back-off keeps growing.
+    /// `message_fault` is `Some` if the message seems to be to blame, and `None` if the sink does.
     fn schedule_retry(
         &mut self,
         batch: &Batch,
@@ -292,7 +286,7 @@ impl Retries {
     ) {
         if let Some(fault) = message_fault {
             if will_split {
-                // Either half may be fine, so each starts afresh.
+                // Either half may be fine, so each half starts with no failures.
                 retry.mark_untried();
             } else {
                 // Delay only this message, so that others can go ahead.
@@ -350,10 +344,8 @@ impl Retries {
             Diagnosis::Sink => delay(RETRY_TEMPORARY, failures),
         };
 
-        // Some messages, such as first attempts, are sent during a back-off. Their failure must not
-        // extend it, or new alerts could put off the retries for ever. It does shorten the back-off
-        // if its own pause ends sooner, so that the halves of a message, for example, are sent at
-        // once.
+        // A running back-off may be shortened, but never extended. First attempts are sent during a
+        // back-off, and their failures could otherwise put off the retries for ever.
         let is_backing_off = self.not_before > now;
         self.not_before = if is_backing_off {
             self.not_before.min(now + pause)

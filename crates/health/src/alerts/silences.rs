@@ -115,6 +115,13 @@ impl Rule {
 /// Maps a substring of a label's value to the ascending numbers of the rules that require it.
 type ByText = BTreeMap<Box<[u8]>, Vec<u64>>;
 
+/// A place in the index: a substring that a silence requires in the value of a label.
+struct IndexKey<'a> {
+    /// The label's name, and the length of `text`, which tells a search what substrings to look up.
+    label_and_length: (Box<str>, usize),
+    text: &'a [u8],
+}
+
 /// The answer to an earlier [`Query`].
 #[derive(Clone, Copy, Debug)]
 enum Cached {
@@ -160,19 +167,20 @@ impl Silences {
         self.spent = 0;
     }
 
-    /// Rebuilds the rules from the silences and maintenance windows that are active or have
-    /// recently ended, and the index if they have changed. `has_elapsed` returns whether a silence
-    /// has ended on the monotonic clock.
-    ///
-    /// Also drops the backlog, because the next search for due alerts repeats those queries.
+    /// Updates the rules that incidents are matched against: one for each silence or maintenance
+    /// window that is active or has recently ended. `has_elapsed` returns whether a silence has
+    /// ended on the monotonic clock.
     pub(super) fn refresh(
         &mut self,
         quiet: &Quiet,
         wall: Wall,
         has_elapsed: impl Fn(&Silence) -> bool,
     ) {
+        // The next search for due alerts repeats the unanswered queries.
         self.backlog.clear();
+
         let before = std::mem::take(&mut self.rules);
+        // The occurrences of a maintenance window share an id, so the key includes the start.
         let old_numbers: BTreeMap<_, _> = before
             .iter()
             .map(|(number, rule)| ((&rule.silence.id, rule.silence.from), *number))
@@ -190,8 +198,7 @@ impl Silences {
                 is_active,
             };
 
-            // An unchanged rule keeps its number, so that the cached results remain valid. The
-            // occurrences of a window share an ID, and differ in `from`.
+            // An unchanged rule keeps its number, so that the cached results remain valid.
             let number = match old_numbers.get(&(&silence.id, silence.from)) {
                 Some(number) if before[number] == rule => *number,
                 _ => {
@@ -214,21 +221,11 @@ impl Silences {
         self.unindexed.clear();
 
         for (number, rule) in &self.rules {
-            // All matchers must hold, so the rule can be listed under any one that requires a
-            // substring.
-            let possible_keys = rule.silence.of.iter().filter_map(|matcher| {
-                let text = matcher.required_text().as_bytes();
-                // The length tells a search how long the substrings to look up are.
-                let label_and_length = (matcher.name.clone(), text.len());
-                (!text.is_empty()).then_some((label_and_length, text))
-            });
-            // Choose the key with the fewest other rules. A common matcher such as
-            // `env="production"` would not narrow the search.
-            let least_used_key = possible_keys.min_by_key(|(label_and_length, text)| {
-                self.rule_count_under(label_and_length, text)
-            });
-            match least_used_key {
-                Some((label_and_length, text)) => {
+            match self.least_used_key(&rule.silence) {
+                Some(IndexKey {
+                    label_and_length,
+                    text,
+                }) => {
                     let by_text = self.indexed.entry(label_and_length).or_default();
                     by_text.entry(text.into()).or_default().push(*number);
                 }
@@ -237,11 +234,27 @@ impl Silences {
         }
     }
 
-    /// How many rules the index lists under this substring of a label.
-    fn rule_count_under(&self, label_and_length: &(Box<str>, usize), text: &[u8]) -> usize {
+    /// Chooses where the index lists `silence`; `None` if no matcher requires a substring.
+    ///
+    /// All matchers must hold, so any required substring would do. The one with the fewest rules is
+    /// best, because a common matcher such as `env="production"` would not narrow a search.
+    fn least_used_key<'a>(&self, silence: &'a Silence) -> Option<IndexKey<'a>> {
+        let keys = silence.of.iter().map(|matcher| {
+            let text = matcher.required_text().as_bytes();
+            IndexKey {
+                label_and_length: (matcher.name.clone(), text.len()),
+                text,
+            }
+        });
+        keys.filter(|key| !key.text.is_empty())
+            .min_by_key(|key| self.rule_count_under(key))
+    }
+
+    /// How many rules the index lists under `key`.
+    fn rule_count_under(&self, key: &IndexKey<'_>) -> usize {
         self.indexed
-            .get(label_and_length)
-            .and_then(|by_text| by_text.get(text))
+            .get(&key.label_and_length)
+            .and_then(|by_text| by_text.get(key.text))
             .map_or(0, Vec::len)
     }
 
@@ -282,7 +295,8 @@ impl Silences {
 
         let silenced = |rule: &Rule| Suppression::Silenced(Arc::clone(rule.silence.title()));
 
-        // Use the cached answer, or else find up to which number the rules are known not to match.
+        // Rules are numbered in the order in which they were added. Use the cached answer, or else
+        // find the number of the last rule that needs no new check.
         let checked_up_to = match self.cached(id, query) {
             Some(Cached::ClearUpTo(last)) if last == self.last_number => return Suppression::Clear,
             Some(Cached::ClearUpTo(last)) => last,
@@ -324,7 +338,7 @@ impl Silences {
     }
 
     /// Returns the title of an acknowledgement that suppresses the `kind` incident of the subject
-    /// `id` at a sink. It looks only at those that [`Self::suppression`] cannot match.
+    /// `id` at a sink. Acknowledgements of a target's own outage are left to [`Self::suppression`].
     ///
     /// Acknowledging a database also suppresses the alert about the shop that depends on it, but
     /// only at a sink that `receives` the database's alert. Any other sink may belong to a team
@@ -336,27 +350,41 @@ impl Silences {
         kind: Kind,
         receives: impl Fn(&str) -> bool,
     ) -> Option<&Arc<str>> {
-        let acknowledgements_of = |id: &Arc<str>| self.acknowledged.get(&(Arc::clone(id), kind));
         let applies_at_sink =
             |acknowledged: &&Acknowledged| acknowledged.cause.as_deref().is_none_or(&receives);
-        let of_subject = acknowledgements_of(id).and_then(|all| all.iter().find(applies_at_sink));
-        if let Some(acknowledged) = of_subject {
-            return Some(&acknowledged.title);
-        }
-
-        // The acknowledgement of a lost zone also covers alerts that arise later about the zone's
-        // targets. Zones have the same form of id as nodes.
-        let mut lost_zones = subject.depends_on.iter().filter(|id| is_node(id));
-        lost_zones.find_map(|zone| {
-            if !receives(zone) {
-                return None;
-            }
-            Some(&acknowledgements_of(zone)?.first()?.title)
-        })
+        let acknowledged = self
+            .acknowledgements_of(id, kind)
+            .iter()
+            .find(applies_at_sink)
+            .or_else(|| self.acknowledgement_of_lost_zone(subject, kind, &receives))?;
+        Some(&acknowledged.title)
     }
 
-    /// Returns the number of a silence's rule that suppresses the incident. Skips the rules up to
-    /// `checked_up_to`, which were tried before. Adds the work to `spent`.
+    /// The acknowledgement of a lost zone that `subject` depends on, at a sink that `receives` the
+    /// zone's alert. Acknowledging a zone also covers later alerts about the zone's targets.
+    fn acknowledgement_of_lost_zone(
+        &self,
+        subject: &Subject,
+        kind: Kind,
+        receives: impl Fn(&str) -> bool,
+    ) -> Option<&Acknowledged> {
+        // Zones have the same form of id as nodes.
+        let lost_zones = subject.depends_on.iter().filter(|id| is_node(id));
+        lost_zones
+            .filter(|zone| receives(zone))
+            .find_map(|zone| self.acknowledgements_of(zone, kind).first())
+    }
+
+    /// The acknowledgements of the `kind` incident of the subject `id`.
+    fn acknowledgements_of(&self, id: &Arc<str>, kind: Kind) -> &[Acknowledged] {
+        self.acknowledged
+            .get(&(Arc::clone(id), kind))
+            .map_or(&[], Vec::as_slice)
+    }
+
+    /// Finds a silence that suppresses the incident of `subject`, and returns the number of its
+    /// rule. Tries only the rules with numbers above `checked_up_to`, and counts the work against
+    /// this turn's [`BUDGET`].
     fn find_suppressing_rule(
         &mut self,
         subject: &Subject,

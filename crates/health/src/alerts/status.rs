@@ -51,8 +51,7 @@ pub struct Standing {
 }
 
 impl Alerts {
-    /// Outputs the state that readers see, if it has changed. `quiet` and `lapsed` get a new `Arc`
-    /// whenever they change, so comparing the pointers suffices.
+    /// Publishes the state of the sinks and silences to the API and the web UI, if it has changed.
     pub(super) fn publish_status(&mut self) {
         let sinks: Vec<Standing> = self
             .deliveries
@@ -60,6 +59,8 @@ impl Alerts {
             .filter(|(_, delivery)| delivery.is_configured())
             .map(|(name, delivery)| self.standing(name, delivery))
             .collect();
+
+        // `quiet` and `lapsed` get a new `Arc` at each change, so comparing the pointers suffices.
         let is_unchanged = self.status.sinks == sinks
             && Arc::ptr_eq(&self.status.quiet, &self.quiet)
             && Arc::ptr_eq(&self.status.lapsed, &self.lapsed);
@@ -87,8 +88,9 @@ impl Alerts {
         }
     }
 
-    /// Whether this node must not call the sink as a dead man's switch now. Such a call claims that
-    /// alerting works, which is untrue while the link is bad or alerts may be waiting.
+    /// Whether this node must not tell the sink that alerting works, because the link to the sink
+    /// is bad or alerts may be waiting. This concerns a *dead man's switch*: an external monitor
+    /// that raises an alarm unless it gets such calls regularly.
     fn must_avoid_switch(&self, delivery: &Delivery) -> bool {
         let Some(sink) = &delivery.sink else {
             // Only other nodes can send to this sink.
@@ -98,8 +100,8 @@ impl Alerts {
         let is_unreachable_now = self.bad_links.error(sink).is_some();
         let was_link_bad_at_last_evaluation = delivery.bad_link_since.is_some();
 
-        // The calls are suspended after a start or a long failure. Alerts may be waiting until an
-        // evaluation has begun after the end of that suspension.
+        // The calls are suspended after a start or a long failure, when alerts may have piled up.
+        // Only an evaluation after the suspension shows whether any alerts are left.
         let suspended_until = delivery
             .switch_suspended_until
             .max(self.all_switches_suspended_until);
