@@ -351,6 +351,7 @@ impl Member {
         self.follow_round();
 
         self.send_next_write();
+        self.track_coordinator_record();
         self.read_heartbeats();
         self.finish_leaving_without_registry();
     }
@@ -427,10 +428,9 @@ impl Member {
         }
     }
 
-    /// Lets the sequencer interpret the response to a write, and acts on the outcome.
+    /// Handles the registry's response to a write: works out what happened, and acts on it.
     fn handle_write_response(&mut self, ticket: Ticket, response: Response) {
-        // The sequencer ignores the response to a write that it has forgotten. If the registry is
-        // unreachable, an error may arrive that late, so log it here.
+        // Log an error even if it arrives so late that the sequencer has forgotten the write.
         let is_forgotten = !self.sequencer.is_unsettled(ticket);
         if is_forgotten && let Response::Failed(why) = &response {
             self.log_error(why.clone());
@@ -441,8 +441,7 @@ impl Member {
             .handle_response(self.now.long, ticket, response);
         self.handle_outcome(outcome);
 
-        // Work does not start while a write with unknown outcome may have released its lock. Once
-        // all outcomes are known, look at those resources again.
+        // Resume the starts that were waiting to learn whether a write had released their locks.
         let are_outcomes_known = !self.sequencer.has_unknown_outcome();
         if are_outcomes_known {
             self.work.resume_after_outcome();
@@ -481,8 +480,8 @@ impl Member {
         let now = self.now.long;
         let may_end = match self.phase {
             Phase::Gone => return,
-            // A session writes its heartbeat before it joins. If it may have one in the registry,
-            // try for half a TTL to delete it.
+            // Even before joining, the session may have written a heartbeat. Allow half a TTL for
+            // deleting it.
             Phase::Joining { .. } => {
                 let may_have_heartbeat =
                     self.sequencer.has_heartbeat() || self.sequencer.has_unknown_outcome();

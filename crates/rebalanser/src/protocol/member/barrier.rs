@@ -74,7 +74,9 @@ impl Member {
             .all(|(name, _)| self.has_reported_stopped(name))
     }
 
-    /// Enters the round that the view shows, or advances to the next step of the current round.
+    /// Moves this member through the barrier, at which all members stop their work before they
+    /// follow a new plan. Each pass through the barrier is a *round*, and begins with the step
+    /// `Clearing`.
     pub(super) fn follow_round(&mut self) {
         let takes_part = self.has_rounds() && self.has_joined();
         if !takes_part {

@@ -62,7 +62,7 @@ impl Member {
             self.coordinator.collector.queue = self.find_garbage();
         }
 
-        // A full batch allows two comparisons per key. Deleting a lock takes three, so shrink the batch.
+        // The batch size assumes two comparisons per key, but deleting a lock takes up to three.
         let mut budget = BatchBudget::new((self.batch_size() * 2 / 3).max(1));
         let mut write = WriteRequest::new(Purpose::Collect);
         let mut largest_token = 0;
@@ -82,8 +82,7 @@ impl Member {
             }
         }
 
-        // Save the largest token of the deleted locks in the same write, so that no token is issued
-        // twice.
+        // Save the largest fencing token of the deleted locks, so that new locks start above it.
         self.raise_floor(largest_token, &mut write);
         if write.changes.is_empty() {
             return None;
@@ -150,17 +149,15 @@ impl Member {
     fn is_garbage(&self, id: &RecordId) -> bool {
         let view = &self.view;
         match id {
-            // A removed resource's lock is garbage once nobody holds it. But it must stay while a
-            // member of version 0.1.0 is present. That version ignores the floor, so it could
-            // recreate a deleted lock with an old token.
+            // A removed resource's free lock can go once all members respect the floor, which
+            // preserves the tokens of deleted locks. Version 0.1.0 would reuse those tokens.
             RecordId::Lock(name) => {
                 !view.resources.contains_key(name)
                     && self.has_free_lock(name)
                     && view.all_members_respect_floor()
             }
-            // A `Lost` record warns that a resource vanished when the registry lost writes. It is
-            // obsolete once the resource is back. It is also obsolete if all members declare the
-            // same list of resources, because they then add the missing ones again themselves.
+            // This warning about a vanished resource is obsolete once the resource is back, or if
+            // the members restore their resources from a list that they all declare.
             RecordId::Lost(name) => {
                 view.resources.contains_key(name) || view.all_declare_same_list()
             }
@@ -189,8 +186,8 @@ impl Member {
             .is_none_or(|session| !self.view.has_session(session))
     }
 
-    /// Adds the deletion of one unused key to `write`. For a lock, the caller must also save its
-    /// token as the floor.
+    /// Adds the deletion of one unused key to `write`. For a lock, the caller must also call
+    /// [`Self::raise_floor`], so that the lock's fencing token is never issued again.
     fn add_deletion(&self, id: &RecordId, write: &mut WriteRequest) {
         write.changes.push(Change::Delete(self.keys.at(id)));
 

@@ -15,7 +15,7 @@ use super::sync::LEAD_INTERVAL_MAX;
 use super::writes::BatchBudget;
 use super::{FirstSeen, Member, Phase};
 use crate::protocol::plan::Assignments;
-use crate::protocol::record::{self, MemberRecord, Name, RecordId, Round, Target};
+use crate::protocol::record::{self, MemberRecord, Name, RecordId, Round, SessionId, Target};
 use crate::protocol::sequencer::{Purpose, WriteRequest};
 use crate::protocol::view::{ReplanTrigger, Versioned};
 use crate::protocol::{LogEvent, Strategy};
@@ -58,29 +58,31 @@ pub(super) struct Coordinator {
 impl Member {
     /// Schedules the tasks that a change of the view calls for: a scan for unused keys, a
     /// comparison of the declared resources, and a new plan.
-    pub(super) fn schedule_plan(&mut self, trigger: ReplanTrigger) {
-        let now = self.now.long;
+    pub(super) fn schedule_follow_up_tasks(&mut self, trigger: ReplanTrigger) {
         if trigger != ReplanTrigger::Nothing {
-            self.coordinator.collector.schedule(now);
+            self.coordinator.collector.schedule(self.now.long);
         }
         if matches!(trigger, ReplanTrigger::Debounced | ReplanTrigger::AtOnce) {
             self.schedule_list_comparison();
         }
+        self.schedule_plan(trigger);
+    }
 
+    /// Schedules a new plan as soon as `trigger` calls for one, unless a plan is due even sooner.
+    fn schedule_plan(&mut self, trigger: ReplanTrigger) {
         let delay = match trigger {
             // A resource may be unserved, so plan at once.
             ReplanTrigger::AtOnce => Duration::ZERO,
             // Nothing is urgent, so let one plan cover several changes.
             ReplanTrigger::Debounced => self.config.debounce,
-            // A changed lock matters only if it may have finished a move that others are waiting for.
+            // A changed lock may have finished a move, which makes room for a postponed move.
             ReplanTrigger::Minor if self.coordinator.has_postponed_moves => {
                 self.config.debounce / 10
             }
             ReplanTrigger::Minor | ReplanTrigger::Nothing => return,
         };
 
-        // Never postpone a plan that is already scheduled.
-        let at = now + delay;
+        let at = self.now.long + delay;
         self.coordinator.plan_due = Some(self.coordinator.plan_due.map_or(at, |due| due.min(at)));
     }
 
@@ -116,7 +118,8 @@ impl Member {
         self.coordinator.renewed_at + self.timing.heartbeat.min(longest)
     }
 
-    /// When the coordinator's next task is due or, on another member, its candidacy.
+    /// Returns when the coordinator's next task is due. On any other member, returns when to try to
+    /// become the coordinator, if that role is vacant.
     pub(super) fn coordination_due(&self) -> Option<Duration> {
         if self.phase != Phase::Present {
             return None;
@@ -157,8 +160,7 @@ impl Member {
     /// this member's turn. The member first waits [`STAGGER`] for each member that ranks before it.
     ///
     /// The role also counts as vacant if the coordinator is silent but cannot be evicted
-    /// (`Silence::Wait`), so that planning continues. The write increments the epoch, which makes
-    /// the old coordinator's writes fail.
+    /// (`Silence::Wait`), so that planning continues.
     fn candidacy_write(&mut self) -> Option<WriteRequest> {
         let incumbent = self.view.coordinator();
         let is_present = incumbent.is_some_and(|session| self.view.has_session(session));
@@ -173,19 +175,26 @@ impl Member {
             return None;
         }
 
-        // Of several candidates, only the first finds the coordinator record unchanged.
+        let departed_coordinator = incumbent.filter(|_| !is_present);
+        Some(self.takeover_write(departed_coordinator))
+    }
+
+    /// Returns the write that makes this member the coordinator. `departed_coordinator` is the old
+    /// coordinator, if the view shows that it is no longer in the group.
+    fn takeover_write(&self, departed_coordinator: Option<SessionId>) -> WriteRequest {
+        // Of several candidates, only the first finds the coordinator record (`lead`) unchanged.
         let lead = self.view.lead.as_ref();
         let revision = lead.map(|lead| lead.revision);
         let mut compares = vec![self.unchanged(&RecordId::Lead, revision)];
+
         // The view may be stale, so the registry must confirm that the old coordinator is gone.
-        if let Some(session) = incumbent
-            && !is_present
-        {
+        if let Some(session) = departed_coordinator {
             compares.push(Compare::Absent(self.keys.heartbeat(session)));
         }
 
+        // The epoch numbers the coordinators' terms of office.
         let epoch = lead.map_or(0, |lead| lead.value.epoch) + 1;
-        Some(self.coordinator_record_write(epoch, compares))
+        self.coordinator_record_write(epoch, compares)
     }
 
     fn coordinator_record_write(&self, epoch: u64, compares: Vec<Compare>) -> WriteRequest {
@@ -208,7 +217,8 @@ impl Member {
         Some(self.coordinator_record_write(lead.value.epoch, compares))
     }
 
-    /// Handles an applied write of the coordinator record, which either begins an epoch or renews it.
+    /// Handles an applied write of the coordinator record. The write has either renewed this
+    /// member's role, or begun a new *epoch*: a term of this member as the coordinator.
     pub(super) fn handle_coordinator_record_written(&mut self) {
         let Some(epoch) = self.view.lead.as_ref().map(|lead| lead.value.epoch) else {
             return;
@@ -217,8 +227,9 @@ impl Member {
 
         let is_new_epoch = self.coordinator.epoch != Some(epoch);
         if is_new_epoch {
-            // The previous coordinator may have left its tasks unfinished.
             self.coordinator.epoch = Some(epoch);
+
+            // Plan and scan for unused keys, in case the previous coordinator did not finish.
             self.coordinator.plan_due = Some(self.now.long);
             self.coordinator.collector.schedule(self.now.long);
             self.log(LogEvent::Leads(epoch));
@@ -308,33 +319,25 @@ impl Member {
         self.next_plan_batch()
     }
 
-    /// Computes the next plan, and queues its differences from the stored plan. They are then
-    /// written in batches.
+    /// Computes the next plan, and queues its differences from the stored plan for writing.
     fn compute_plan(&mut self) {
-        // While rebalancing is delayed, move nothing only to even out the load. Plan again when the delay ends.
         let delay = self.options.rebalance_delay;
         let delayed_until = self
             .coordinator
             .delay
             .update(self.now.long, delay, &self.view);
-        self.coordinator.plan_due = delayed_until;
+
+        // While rebalancing is delayed, leave running work in place, and plan again afterwards.
         let next = match delayed_until {
             Some(_) => self.view.next_plan_in_place(),
             None => self.view.next_plan(),
         };
+        self.coordinator.plan_due = delayed_until;
 
         let current = self.view.plan();
         self.coordinator.unwritten_assignments.clear();
         let moved = self.queue_assignments(&current, &next);
-        let dropped = current.keys().filter(|name| !next.contains_key(*name));
-        for name in dropped {
-            self.coordinator
-                .unwritten_assignments
-                .push_back(Reassignment {
-                    resource: name.clone(),
-                    owner: None,
-                });
-        }
+        self.queue_unassignments(&current, &next);
 
         let changed = self.coordinator.unwritten_assignments.len();
         if changed > 0 {
@@ -342,8 +345,9 @@ impl Member {
         }
     }
 
-    /// Queues the assignments of `next` that differ from `current`, and returns how many of them take a
-    /// resource from a live member. Only such moves count toward the limit `moves_at_once`.
+    /// Queues the assignments of `next` that differ from `current`, and returns the number of
+    /// queued *moves*. A move takes a resource from a live member. Moves beyond the limit
+    /// `moves_at_once` are left to a later plan.
     fn queue_assignments(&mut self, current: &Assignments, next: &Assignments) -> usize {
         self.coordinator.has_postponed_moves = false;
         let in_progress = self.moves_in_progress();
@@ -358,7 +362,6 @@ impl Member {
             let has_live_owner = owner.is_some_and(|owner| self.view.session_of(owner).is_some());
             if has_live_owner {
                 if in_progress + moved >= self.config.moves_at_once as usize {
-                    // A later plan makes this move, once others have finished.
                     self.coordinator.has_postponed_moves = true;
                     continue;
                 }
@@ -372,6 +375,19 @@ impl Member {
                 });
         }
         moved
+    }
+
+    /// Queues the deletion of each assignment in `current` whose resource has no owner in `next`.
+    fn queue_unassignments(&mut self, current: &Assignments, next: &Assignments) {
+        let dropped = current.keys().filter(|name| !next.contains_key(*name));
+        for name in dropped {
+            self.coordinator
+                .unwritten_assignments
+                .push_back(Reassignment {
+                    resource: name.clone(),
+                    owner: None,
+                });
+        }
     }
 
     /// How many resources are held by a live member but assigned to another.
@@ -414,8 +430,8 @@ impl Member {
             });
         }
 
-        // With a barrier strategy, members stop all work before they follow changed assignments. A
-        // new round number in the same write tells them to.
+        // With a barrier strategy, start a new round, which tells all members to stop their work
+        // before they follow the new assignments.
         let uses_barrier = self.config.strategy != Strategy::Handover;
         if uses_barrier {
             self.add_next_round(&mut write);

@@ -69,8 +69,8 @@ impl Member {
 
         let is_digest_published = self.view.declared_digest(self.session) == Some(list.digest());
         let write = if !is_digest_published {
-            // Publish the digest of the list first. Otherwise, the other members would remove its
-            // new resources again.
+            // Publish the list's hash in this member's record first. Other members then see that
+            // the lists differ, and do not remove the list's new resources.
             self.member_record_write(Purpose::Housekeeping)?
         } else if self.maintains(&list) {
             // If nothing differs, there is no write, and no further comparison is needed.
@@ -81,8 +81,7 @@ impl Member {
             return None;
         };
 
-        // Schedule another comparison, which finds the same differences if the write is not
-        // applied.
+        // Compare again later, in case the write is not applied.
         self.schedule_list_comparison();
         Some(write)
     }

@@ -30,8 +30,8 @@ pub(super) struct RebalanceDelay {
 }
 
 impl RebalanceDelay {
-    /// Begins, extends or ends the delay according to `view`. Returns the time until which running
-    /// work stays in place, or `None` if it may move now.
+    /// Begins, extends or ends the delay that holds off rebalancing while members come and go.
+    /// Returns when the delay ends, or `None` if resources may move now.
     pub(super) fn update(
         &mut self,
         now: Duration,
@@ -49,8 +49,8 @@ impl RebalanceDelay {
         let previous_revision = std::mem::replace(&mut self.settings_revision, revision);
         let is_requested = previous_revision.is_some() && previous_revision != revision;
 
-        // Nothing needs to stay in place in a group that is just starting. A group with an absent
-        // member is not new: that member has run before, and its resources are reserved for it.
+        // If all members are present and none holds a lock, the group is just starting, and has no
+        // running work to keep in place.
         let is_starting = view
             .members()
             .all(|(_, record)| is_present_without_locks(view, record));

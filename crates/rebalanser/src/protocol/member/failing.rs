@@ -36,6 +36,14 @@ struct Streak {
     hang_detection_time: Duration,
 }
 
+impl Streak {
+    /// Returns how long the next run must last to count as healthy: twice as long as the longest
+    /// failed run, within limits. After a hang, the time needed to detect another is added.
+    fn probation(&self) -> Duration {
+        (self.longest_run * 2).clamp(SHORT_RUN, LONG_RUN) + self.hang_detection_time
+    }
+}
+
 /// A resource's [`Failing`] record as this member keeps it, together with its backoff.
 #[derive(Clone, Copy, Debug)]
 struct KeptRecord {
@@ -84,7 +92,8 @@ impl Failures {
     }
 
     /// Notes in the resource's streak that the latest failure was a hang. The next run must then
-    /// last `detection_time` longer to count as healthy.
+    /// last `detection_time` longer to count as healthy. Count the failure first, so that the
+    /// streak exists.
     pub(super) fn extend_probation(&mut self, name: &Name, detection_time: Duration) {
         if let Some(streak) = self.streaks.get_mut(name) {
             streak.hang_detection_time = detection_time;
@@ -111,8 +120,9 @@ impl Failures {
         }
     }
 
-    /// Keeps `record` for the resource, and starts a new backoff, whose length it returns.
-    fn set_record(
+    /// Keeps `record` for the resource, and restarts the time for which the resource should stay
+    /// away from this member (the backoff). Returns the length of the backoff.
+    fn set_record_and_backoff(
         &mut self,
         name: &Name,
         record: Failing,
@@ -151,6 +161,7 @@ impl Member {
         self.failures.total += 1;
 
         let streak = self.failures.streaks.entry(name.clone()).or_default();
+        // A failure after a long run begins a new streak.
         if ran >= LONG_RUN {
             *streak = Streak::default();
         }
@@ -163,9 +174,11 @@ impl Member {
         }
     }
 
-    /// Sets the [`Failing`] record of a resource whose work has failed `count` times in a row, and
-    /// queues its write if it has changed. Also restarts the backoff, which takes effect only if
-    /// the resource moves away.
+    /// Reports a resource whose work has failed `count` times in a row, by queuing its [`Failing`]
+    /// record if the record has changed.
+    ///
+    /// Also restarts the *backoff*: the time for which the resource stays away from this member,
+    /// should the coordinator move it.
     fn mark_failing(&mut self, name: &Name, count: u32) {
         // Once this member has asked to move the resource, it keeps asking for as long as the
         // record exists.
@@ -174,9 +187,9 @@ impl Member {
         let record = Failing {
             asks_to_move: has_asked_to_move || self.should_move(name, count),
         };
-        let backoff = self
-            .failures
-            .set_record(name, record, self.now.long, self.config.ttl);
+        let backoff =
+            self.failures
+                .set_record_and_backoff(name, record, self.now.long, self.config.ttl);
 
         // The registry stores only the record, so a new backoff needs no write.
         if previous_record == Some(record) {
@@ -220,25 +233,22 @@ impl Member {
             return;
         }
 
-        // If the resource moved away and came back, it has a `Failing` record but no streak. The
-        // empty default then gives it the shortest probation.
         let streak = self.failures.streaks.get(name).copied().unwrap_or_default();
-        let probation = (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
-        // Work that hangs shows it only after its progress deadline, so wait for that too.
-        let healthy_at = since + probation + streak.hang_detection_time;
+        let healthy_at = since + streak.probation();
         let now = self.now.long;
         if now < healthy_at {
             self.work.reconcile_at(healthy_at, name);
             return;
         }
 
-        // The streak stays, because the work may only be taking longer to fail. A further failure
-        // then continues it.
+        // Keep the streak of failures, because the work may only be taking longer to fail.
         self.failures.clear_record(name);
     }
 
-    /// Forgets the failures of a resource that has left this member: its streak at once, and its
-    /// [`Failing`] record once the backoff has ended. Until then, sets a timer for that moment.
+    /// Forgets the failures of a resource that has left this member.
+    ///
+    /// The [`Failing`] record keeps the resource away from this member, so the record stays until
+    /// its backoff ends. A timer repeats this call at that time.
     pub(super) fn forget_failures_of_former_resource(&mut self, name: &Name) {
         // If the resource comes back, its failures are counted from zero.
         self.failures.streaks.remove(name);
@@ -280,9 +290,8 @@ impl Member {
             written.push((name.clone(), record));
         }
 
-        // A record may change again while the write is in flight, and must then stay in
-        // `unwritten`. The write therefore carries a copy of its records, for `confirm_written` to
-        // compare.
+        // The purpose carries a copy of the records, to detect any that change again while the
+        // write is in flight.
         (!changes.is_empty()).then(|| WriteRequest {
             changes,
             ..WriteRequest::new(Purpose::Report(written))

@@ -96,7 +96,8 @@ impl Member {
         }
     }
 
-    /// When the heartbeats should be read next, if at all.
+    /// Returns when this member should next read all heartbeats, if at all. A few members, the
+    /// *watchers*, read them regularly. The rest read only as a fallback.
     fn next_read_at(&self) -> Option<Duration> {
         let last_read = self.reader.last_sent_at;
         if self.is_heartbeat_watcher() {
@@ -107,7 +108,8 @@ impl Member {
             return None;
         }
 
-        // The other members begin to read only once the coordinator's record is late.
+        // The coordinator is a watcher. If it is late in renewing its record, all watchers may have
+        // failed, so begin to read.
         let late_at = self.coordinator_late_at()?;
         match last_read {
             Some(last_read) if last_read >= late_at => {
@@ -142,17 +144,21 @@ impl Member {
         Some(self.reader.coordinator_record?.since + patience)
     }
 
-    /// Sends a read of all heartbeats if one is due.
-    pub(super) fn read_heartbeats(&mut self) {
-        let now = self.now.long;
-        // Track when the coordinator's record last changed, because that decides who must read.
+    /// Notes when the coordinator's record last changed. A record that stops changing makes more
+    /// members read the heartbeats.
+    pub(super) fn track_coordinator_record(&mut self) {
         if let Some(lead) = &self.view.lead {
             self.reader.coordinator_record = Some(FirstSeen::observe(
                 self.reader.coordinator_record,
                 lead.revision,
-                now,
+                self.now.long,
             ));
         }
+    }
+
+    /// Sends a read of all heartbeats if one is due.
+    pub(super) fn read_heartbeats(&mut self) {
+        let now = self.now.long;
 
         let awaits_response = self.reader.pending.timeout().is_some_and(|at| now < at);
         if awaits_response {
@@ -195,16 +201,16 @@ impl Member {
             return;
         };
 
-        // If another session has this member's name, a change of its heartbeat in this read shows
-        // that it is alive.
+        // A rival is another session with this member's name. Note the revision of its heartbeat,
+        // to see whether this read changes it.
         let rival = self.rival_for_name();
         let rival_revision_before = rival.and_then(|session| self.heartbeats.revision(session));
 
         self.heartbeats
             .handle_read(&self.keys, self.now.short, &entries);
 
-        // While this member cannot write, the others may be unable too, so their silence does not
-        // count.
+        // If this member cannot write, the registry may be refusing everyone's heartbeats. Restart
+        // all TTLs, so that no member is evicted for that.
         if !self.own_writes_succeed() && !self.config.has_test_defect(Defect::EvictsAfterSilence) {
             self.heartbeats.restart_ttls(self.now.short);
         }

@@ -78,8 +78,7 @@ impl Member {
     pub(super) fn end_session(&mut self, cause: SessionEnd) {
         let rejoin_delay = self.config.ttl;
         if self.has_joined() {
-            // Running work keeps the deadline of the old lease, which the new session must not
-            // extend.
+            // Remember when the old lease ends, because running work must have stopped by then.
             self.previous_lease_end = self.sequencer.lease_end();
             self.log(LogEvent::Lost {
                 went_back: cause == SessionEnd::RegistryLostWrites,

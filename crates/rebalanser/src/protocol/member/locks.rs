@@ -39,8 +39,7 @@ impl Member {
         self.boot_info.wall_micros.saturating_add(micros)
     }
 
-    /// Returns the write that gives up the next batch of locks, if any. Their resources must leave
-    /// this member, and their work has stopped.
+    /// Returns the write that gives up the next batch of locks whose work has stopped, if any.
     pub(super) fn release_write(&self) -> Option<WriteRequest> {
         let releases = self.pending_batch(|needed| matches!(needed, PendingWrite::Release(_)));
         let mut write = WriteRequest::new(Purpose::Release(names(&releases)));
@@ -49,24 +48,7 @@ impl Member {
             // The lock exists: `reconcile` has just run, and keeps a release only for a held lock.
             let lock = self.view.locks.get(&name)?;
 
-            // Normally the lock passes directly to the next owner. With the `Wait` policy, a silent
-            // member is never evicted, so a next owner that is already dead would keep the lock
-            // forever. The lock is then only freed.
-            let passes_directly = self.config.silence != Silence::Wait;
-            let next_holder = match needed {
-                PendingWrite::Release(next_owner) if passes_directly => next_owner,
-                _ => None,
-            };
-            // Give the next owner a new token now, so that it can start without a write of its own.
-            let token = match next_holder {
-                Some(_) => self.next_token(lock.value.token),
-                None => lock.value.token,
-            };
-            let released = Lock {
-                holder: next_holder,
-                token,
-                restarts: 0,
-            };
+            let released = self.released_lock(&lock.value, needed);
 
             let id = RecordId::Lock(name);
             write
@@ -77,6 +59,29 @@ impl Member {
                 .push(Change::Put(self.keys.at(&id), record::write(&released)));
         }
         (!write.changes.is_empty()).then_some(write)
+    }
+
+    /// Returns the record that replaces `lock` when this member carries out `release`.
+    ///
+    /// The lock normally passes directly to the next owner, if there is one. With the `Wait` policy
+    /// the lock is only freed: a dead next owner would never be evicted, and would keep it forever.
+    fn released_lock(&self, lock: &Lock, release: PendingWrite) -> Lock {
+        let passes_directly = self.config.silence != Silence::Wait;
+        let next_holder = match release {
+            PendingWrite::Release(next_owner) if passes_directly => next_owner,
+            _ => None,
+        };
+
+        // Give the next holder a new token now, so that it can start without a write of its own.
+        let token = match next_holder {
+            Some(_) => self.next_token(lock.token),
+            None => lock.token,
+        };
+        Lock {
+            holder: next_holder,
+            token,
+            restarts: 0,
+        }
     }
 
     /// Returns the write that takes the next batch of locks with new fencing tokens, if any. Each
@@ -92,15 +97,11 @@ impl Member {
 
             self.require_lock_is_takeable(&mut write, &id, lock);
 
-            // A new lock's token must exceed the floor, the largest token of any deleted lock. The
-            // floor in the view may be too low if the resource was removed and added again without
-            // this member noticing. So require that the resource's record is unchanged.
             if lock.is_none() {
-                // Never `None`: `reconcile` has just run, and acquires no removed resource.
-                let revision = self.view.resources.get(&name)?.revision;
-                write.require(self.unchanged(&RecordId::Resource(name.clone()), Some(revision)));
+                write.require(self.floor_guard(&name)?);
             }
 
+            // A new lock continues from the floor, the largest token of any deleted lock.
             let last_token = lock.map_or(self.view.floor(), |lock| lock.value.token);
             let acquired = self.own_lock(&name, self.next_token(last_token));
             write
@@ -108,6 +109,13 @@ impl Member {
                 .push(Change::Put(self.keys.at(&id), record::write(&acquired)));
         }
         (!write.changes.is_empty()).then_some(write)
+    }
+
+    /// Returns a comparison that keeps a new lock from reusing a token of the resource's deleted
+    /// lock. Returns `None` for a removed resource, which `reconcile` never queues for acquisition.
+    fn floor_guard(&self, name: &Name) -> Option<Compare> {
+        let revision = self.view.resources.get(name)?.revision;
+        Some(self.unchanged(&RecordId::Resource(name.clone()), Some(revision)))
     }
 
     /// Adds the conditions under which this member may take the lock `id`, even if its view is

@@ -58,16 +58,16 @@ impl Loss {
         snapshot: &View,
     ) {
         if let Some(ended) = self.ended_session.take() {
-            // The new session has not read the group yet, so compare with the ended session's view.
-            // The snapshot was requested after that session, so all of its locks count.
+            // This is the first snapshot since a session ended, so compare it with all locks in the
+            // ended session's view.
             if ended.is_loss_certain || snapshot_has_lower_token(snapshot, &ended.view, None) {
                 self.remember_lost(&ended.view, snapshot);
             }
             return;
         }
 
-        // Compare only the locks that were written before the snapshot was requested. Later ones
-        // may be missing without being lost.
+        // Locks that were written after the request may be missing from the snapshot without being
+        // lost, so compare only the earlier locks.
         if snapshot_has_lower_token(snapshot, current, Some(revision_at_request)) {
             self.remember_lost(current, snapshot);
         }
@@ -137,7 +137,8 @@ impl Member {
                 .push(Change::Put(key, record::write(resource)));
         }
 
-        // The other resources stay queued until the view shows their records.
+        // A resource leaves the queue only once the view shows it as restored or recorded, so that
+        // a failed write is repeated.
         for name in settled {
             self.loss.unwritten.remove(&name);
         }

@@ -10,11 +10,11 @@ use crate::protocol::view::ReplanTrigger;
 use crate::protocol::{Defect, Ending, LogEvent, Output};
 
 impl Member {
-    /// Acts on the sequencer's interpretation of the response to a write.
+    /// Reacts to the outcome of a write that this member sent to the registry.
     pub(super) fn handle_outcome(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Nothing => {}
-            // After the delay, a plain heartbeat finds out whether the write was applied.
+            // The write may or may not have been applied. Pause before writing again.
             Outcome::Unknown => self.retry_at = self.now.long + self.timing.retry_delay,
             Outcome::Applied(write, revision) => self.handle_applied(write, revision),
             Outcome::Refused {
@@ -22,6 +22,7 @@ impl Member {
                 revision,
                 present,
             } => self.handle_conflict(&request, revision, present),
+            // An earlier heartbeat was applied, although its response never confirmed that.
             Outcome::AppliedEarlier => {
                 self.record_success(&Purpose::Heartbeat);
                 self.announce_lease();
@@ -35,26 +36,31 @@ impl Member {
         }
     }
 
-    /// Handles a write that the registry answered with an error, and did not apply.
+    /// Handles a write that the registry answered with an error, and did not apply. Pauses all
+    /// writes briefly, and adjusts what is sent next so that the error is less likely to recur.
     fn handle_error(&mut self, purpose: &Purpose, why: String) {
         let now = self.now.long;
         self.retry_at = now + self.timing.retry_delay;
 
-        // `record_rejection` below halves the batch size. If the size is 1 already, a failed
-        // acquisition was for a single lock. Postpone that lock for a TTL, so that it does not keep
-        // other locks from being acquired.
-        let was_smallest_batch = self.batch_size() == 1;
-        if was_smallest_batch && let Purpose::Acquire(names) = purpose {
-            let name = &names[0];
-            self.work.hold_back(name, now + self.config.ttl);
-            // Re-evaluating a resource that is held back drops its pending acquisition.
-            self.mark_dirty(&self.keys.lock(name));
+        // If the batch cannot shrink any further, the resource itself may be causing the error.
+        let is_smallest_batch = self.batch_size() == 1;
+        if is_smallest_batch && let Purpose::Acquire(names) = purpose {
+            self.skip_acquisition_for_ttl(&names[0]);
         }
 
         self.rejections
             .record_rejection(Rejection::Error, now, self.config.ttl);
         self.replan_if_plan_write(purpose);
         self.log_error(why);
+    }
+
+    /// Stops trying to acquire a resource's lock for one TTL, so that the locks queued behind it
+    /// get their turn.
+    fn skip_acquisition_for_ttl(&mut self, name: &Name) {
+        self.work.hold_back(name, self.now.long + self.config.ttl);
+
+        // Have the resource re-evaluated, which takes its acquisition off the queue.
+        self.mark_dirty(&self.keys.lock(name));
     }
 
     /// Updates the backoff after an applied write, and warns if only heartbeats get through.
@@ -64,10 +70,10 @@ impl Member {
             return;
         }
 
-        let others_time_out = self
+        let larger_writes_time_out = self
             .rejections
             .record_applied_heartbeat(self.now.long, self.config.ttl);
-        if others_time_out {
+        if larger_writes_time_out {
             self.log_error(
                 "the registry confirms heartbeats, but larger writes keep timing out; \
                  reducing the batch size"
@@ -98,7 +104,7 @@ impl Member {
         }
 
         self.mark_all_dirty();
-        self.schedule_plan(ReplanTrigger::Debounced);
+        self.schedule_follow_up_tasks(ReplanTrigger::Debounced);
     }
 
     /// Handles a write that the registry has applied at `revision`: updates the view and the lease
@@ -148,7 +154,7 @@ impl Member {
             let trigger = self.learn_from_response(&entry.key, Some(&entry), revision);
             most_urgent = most_urgent.max(trigger);
         }
-        self.schedule_plan(most_urgent);
+        self.schedule_follow_up_tasks(most_urgent);
     }
 
     /// Updates the view with the state of a key at `revision`, which the response to a write has
@@ -182,7 +188,7 @@ impl Member {
             return;
         };
 
-        // Such a write puts one lock for each name, in the same order. A release is a `Put` too.
+        // Both kinds of write store one lock record for each name, in the order of `names`.
         for (name, change) in names.iter().zip(&write.changes) {
             let Change::Put(_, value) = change else {
                 continue;
@@ -216,15 +222,15 @@ impl Member {
 
         let mut most_urgent = ReplanTrigger::Nothing;
         for (compare, entry) in write.compares.iter().zip(&current_entries) {
-            // An eviction compares heartbeats. A session whose heartbeat has changed is no longer
-            // known to be silent.
+            // If an eviction was refused because of a new heartbeat, stop treating that heartbeat's
+            // session as silent.
             if let Some(session) = self.keys.session_of(compare.key()) {
                 self.forget_changed_heartbeat(session, compare, entry.as_ref());
             }
             let trigger = self.learn_from_response(compare.key(), entry.as_ref(), revision);
             most_urgent = most_urgent.max(trigger);
         }
-        self.schedule_plan(most_urgent);
+        self.schedule_follow_up_tasks(most_urgent);
         self.replan_if_plan_write(&write.purpose);
 
         if let Purpose::Acquire(names) = &write.purpose {
@@ -250,7 +256,7 @@ impl Member {
             .zip(current_entries)
             .any(|(compare, entry)| self.shows_live_holder(compare, entry.as_ref()));
         if has_live_holder {
-            // The view showed a holder as gone that is alive. Wait for the view to catch up.
+            // The view wrongly showed a lock's holder as gone. Wait for the view to catch up.
             self.postpone_acquisitions(names);
         }
 

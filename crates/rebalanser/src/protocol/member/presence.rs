@@ -27,11 +27,11 @@ impl Member {
             prepares: self.config.prepares,
             process: self.config.process.clone(),
         };
-        // Tell the other members what this release does, because some earlier ones do not.
+        // Announce the features of this version, because other members may run an older one.
         let traits = Traits {
-            // It gives new locks a fencing token above those of all deleted locks.
+            // New locks get a fencing token above those of all deleted locks.
             respects_floor: true,
-            // It notes in a lock when the work has started.
+            // Locks show whether their work has started.
             acknowledges: true,
             list_digest: self.options.resources.as_ref().map(ResourceList::digest),
         };
@@ -53,9 +53,9 @@ impl Member {
     /// Returns the next write of a session that has not joined yet, and may join from `not_before`
     /// on.
     ///
-    /// The first write creates the heartbeat, and the join then requires that heartbeat to be
-    /// unchanged. If the join only required the name and the heartbeat key to be free, a delayed
-    /// join could be applied after its session had ended.
+    /// Joining takes two writes: the first creates the heartbeat, and the second adds the member if
+    /// that heartbeat is unchanged. This keeps a delayed join from being applied after its session
+    /// has ended.
     pub(super) fn next_write_while_joining(
         &mut self,
         not_before: Duration,
@@ -186,9 +186,9 @@ impl Member {
         })
     }
 
-    /// Returns the next write of a member that was asked to leave. The first announces that it is
-    /// leaving, so that the coordinator can plan the handover. The last removes it from the group,
-    /// once all its resources are released.
+    /// Returns the next write of a member that was asked to leave. Once the member has handed over
+    /// all its resources, the write removes it from the group. Before that, one write announces the
+    /// departure, so that the coordinator can plan the handover.
     pub(super) fn leave_write(&mut self) -> Option<WriteRequest> {
         if !self.is_leaving() {
             return None;
@@ -252,8 +252,7 @@ impl Member {
             return None;
         }
 
-        // The normal batch size allows two operations per member. An eviction needs up to three, so
-        // halve it.
+        // The batch size assumes two operations per member, but an eviction takes up to three.
         let mut budget = BatchBudget::new((self.batch_size() / 2).max(1));
         // The list of evicted sessions is filled in below, once it is known.
         let mut write = WriteRequest::new(Purpose::Evict(Vec::new()));
@@ -261,12 +260,7 @@ impl Member {
 
         // Silence is timed on the clock that never runs fast, because evicting early is unsafe.
         for (session, last_heartbeat) in self.heartbeats.silent(self.now.short) {
-            // Evict a session with the `Wait` policy only if it has no member record. Such a
-            // session does no work: it never joined, or its first heartbeat was applied after it
-            // had left.
-            let is_waited_for =
-                last_heartbeat.silence == Silence::Wait && self.view.has_session(session);
-            if session == self.session || is_waited_for {
+            if !self.may_evict(session, last_heartbeat) {
                 continue;
             }
             // The budget also limits the bytes of the write, which it estimates from this key.
@@ -282,6 +276,15 @@ impl Member {
         (!write.changes.is_empty()).then_some(write)
     }
 
+    /// Whether this member may evict a silent `session`.
+    ///
+    /// A session with the `Wait` policy is spared while it is in the group, because it may still be
+    /// working. Outside the group, a session does no work, and only its heartbeat is left.
+    fn may_evict(&self, session: SessionId, last_heartbeat: &LastHeartbeat) -> bool {
+        let is_spared = last_heartbeat.silence == Silence::Wait && self.view.has_session(session);
+        session != self.session && !is_spared
+    }
+
     /// Adds the eviction of one session to `write`. Without its heartbeat, all further writes of that session
     /// are refused, and other members may acquire its locks.
     fn add_eviction(&self, write: &mut WriteRequest, session: SessionId, last: &LastHeartbeat) {
@@ -292,9 +295,8 @@ impl Member {
         }
         write.changes.push(Change::Delete(key));
 
-        // The member record must be as the view shows it, even if it is left alone below. A stale
-        // view may miss that this session has joined, and its record would then outlive the
-        // eviction.
+        // Require the member record to be as the view shows it. Otherwise, a stale view could miss
+        // that the session has joined, and leave its record behind.
         let id = RecordId::Member(last.name.clone());
         let record = self.view.member(&last.name);
         write.require(self.unchanged(&id, record.map(|record| record.revision)));

@@ -227,8 +227,8 @@ impl Member {
         if std::mem::take(&mut self.work.all_dirty) {
             self.mark_own_dirty();
 
-            // Add the resources that have state here, because the view may no longer show them, as
-            // after an eviction.
+            // Also include the resources that this member still tracks. After an eviction, for
+            // example, the view no longer lists them as its own.
             let active = self.work.runs.keys().chain(self.work.pending_writes.keys());
             let started = self.work.started_tokens.keys();
             self.work.dirty.extend(active.chain(started).cloned());
@@ -242,16 +242,13 @@ impl Member {
     /// Takes the next step in the lifecycle of one resource: stops or starts its work, or queues
     /// the write that it needs.
     fn reconcile_one(&mut self, name: &Name) {
-        // The lock's `started` flag must show whether the work is running. A write of its own kind
-        // corrects it, independently of the steps below.
         self.queue_started_flag_if_outdated(name);
 
-        // The write that the lifecycle needs is derived afresh below.
+        // Drop the queued write, which may be out of date.
         self.work.pending_writes.remove(name);
         let planned_owner = self.planned_owner(name);
 
-        // Work that is running or stopping returns early, so its lock is never released before it has ended
-        // or was abandoned.
+        // While work is running or stopping, go no further, so that its lock stays held.
         match self.work.runs.get(name).copied() {
             Some(Run::Running { token, since }) => {
                 self.clear_failing_record_once_healthy(name, since);
@@ -259,7 +256,7 @@ impl Member {
                 return;
             }
             Some(Run::Stopping { token, since }) => {
-                let is_abandoned = self.abandon_if_overdue(name, token, since);
+                let is_abandoned = self.enforce_stop_timeout(name, token, since);
                 if !is_abandoned {
                     // Work can also hang while it stops. The resource then counts as unserved.
                     if self.detect_hang_or_set_timer(name).is_some() {
@@ -327,9 +324,8 @@ impl Member {
             self.work.held_back_until.remove(name);
         }
 
-        // The failures of the work must be remembered for as long as the resource is assigned here.
-        // `planned_owner` does not show that: a barrier strategy frees all locks at each new plan,
-        // so it is briefly `Nobody` even for resources that stay.
+        // Keep the failures while the resource is assigned to this member. Ask the view, because a
+        // barrier briefly makes `planned_owner` `Nobody` even for resources that stay.
         let stays_here =
             self.view.assignee(name) == Some(&self.name) && self.view.resources.contains_key(name);
         if !stays_here {
@@ -426,8 +422,7 @@ impl Member {
 
         // Following a plan that exceeds this member's resource limit would overload the member.
         let awaits_new_plan = self.is_planned_beyond_limit();
-        // A new lock needs a larger fencing token than any deleted lock had (the floor). While the
-        // view lags behind the registry, this member may not know that token, and could reuse it.
+        // With a lagging view, this member could reuse the fencing token of a deleted lock.
         let awaits_view_update = self.may_have_stale_floor(name);
         if awaits_new_plan || awaits_view_update {
             let retry_at = self.now.long + self.acquisition_retry_delay();
@@ -501,12 +496,14 @@ impl Member {
 
         match self.view.session_of(assignee) {
             Some(session) => PlannedOwner::Other(session),
+            // The assignee is absent, so it cannot take the lock.
             None => PlannedOwner::CurrentHolder,
         }
     }
 
-    /// Whether the plan requires running work to stop now. During a handover, the work continues while the
-    /// next owner prepares, for at most `prepare_budget`.
+    /// Whether the plan requires running work to stop now. During a handover, the work continues
+    /// while the next owner prepares, for at most `prepare_budget`. The first such call starts that
+    /// wait, and a timer ends it.
     fn must_stop_now(&mut self, name: &Name, planned_owner: PlannedOwner) -> bool {
         let PlannedOwner::Other(next_owner) = planned_owner else {
             // There is no next owner to wait for. Stop only if the lock must be freed.
@@ -517,8 +514,7 @@ impl Member {
             return true;
         }
 
-        // The next owner is still preparing. Remember when the wait began, and look again when the
-        // budget ends.
+        // The next owner is still preparing.
         let waiting_since = *self
             .work
             .awaiting_ready_since

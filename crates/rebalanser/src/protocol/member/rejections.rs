@@ -105,7 +105,8 @@ impl Rejections {
         backoff.is_some_and(|backoff| backoff.count > IMMEDIATE_RETRIES)
     }
 
-    /// Records that the last write was rejected, and delays its kind if that keeps happening.
+    /// Records that the last write was rejected, and delays its kind if that keeps happening. After
+    /// an error, also shrinks the following batches.
     pub(super) fn record_rejection(&mut self, rejection: Rejection, now: Duration, ttl: Duration) {
         self.last = Some(rejection);
         let Some(kind) = self.sent_kind.take() else {
@@ -113,21 +114,29 @@ impl Rejections {
             return;
         };
 
-        // Halve the batch size after an error. A registry outage halves the size only once: after the first
-        // error the member sends only heartbeats, and a rejected heartbeat returns early above.
         if rejection == Rejection::Error {
-            self.reduced_batch = Some(ReducedBatch {
-                size: (self.batch_size(now) / 2).max(1),
-                until: now + ttl * 3,
-            });
+            self.halve_batch_size(now, ttl);
         }
+        self.extend_backoff(kind, now, ttl);
+    }
 
+    /// Halves the batch size for three TTLs, in case the registry limits the size of a write.
+    fn halve_batch_size(&mut self, now: Duration, ttl: Duration) {
+        self.reduced_batch = Some(ReducedBatch {
+            size: (self.batch_size(now) / 2).max(1),
+            until: now + ttl * 3,
+        });
+    }
+
+    /// Counts one more rejection of this kind of write, and sets when the kind may be sent again.
+    fn extend_backoff(&mut self, kind: Kind, now: Duration, ttl: Duration) {
         // Earlier rejections no longer count once their delay has been over for a TTL.
         let recent = self
             .backoffs
             .get(&kind)
             .filter(|backoff| now < backoff.retry_at + ttl);
         let count = recent.map_or(0, |backoff| backoff.count).saturating_add(1);
+
         let retry_at = now + retry_delay(count, ttl);
         self.backoffs.insert(kind, Backoff { count, retry_at });
     }

@@ -119,8 +119,8 @@ impl Member {
         // New work cannot be late yet, so this only sets the timer for its progress deadline.
         self.detect_hang_or_set_timer(name);
 
-        // The lock may still say `started` from the last run. Look again after `RESTART_TIMEOUT`:
-        // `reconcile` then has the flag cleared if this run is still unacknowledged.
+        // The lock may still say `started` from the last run. Set a timer to clear that flag in
+        // case this run is not acknowledged in time.
         if self.view.is_started(name) {
             self.work
                 .reconcile_at(self.now.long + RESTART_TIMEOUT, name);
@@ -193,7 +193,8 @@ impl Member {
         }
     }
 
-    /// Returns the hang if the work has missed its progress deadline. Otherwise sets a timer for that deadline.
+    /// Checks whether the work on a resource hangs, which means that it has reported no progress
+    /// for too long. If the work does not hang yet, sets a timer to check again.
     pub(super) fn detect_hang_or_set_timer(&mut self, name: &Name) -> Option<Hang> {
         let allowed_silence = self.options.progress_deadline?;
         if self.config.has_test_defect(Defect::IgnoresHangs) {
@@ -231,8 +232,8 @@ impl Member {
         None
     }
 
-    /// Logs a hang, counts it as a failure, delays the restart and makes the resource count as
-    /// unserved. The caller then stops the work.
+    /// Handles work that has stopped reporting progress: counts a failure, delays the restart and
+    /// reports the resource as unserved. The caller then stops the work.
     pub(super) fn handle_hang(&mut self, name: &Name, hang: Hang) {
         let Hang {
             allowed_silence,
@@ -244,8 +245,8 @@ impl Member {
             "work on {name} has reported no progress for {allowed_silence:?}; restarting it"
         )));
         self.count_failure(name, progressed_for);
-        // A hang shows only after `allowed_silence`, so the next run must last that much longer to
-        // count as healthy. This needs the streak, so it must come after `count_failure`.
+        // Another hang would take `allowed_silence` to show, so the next run must last that much
+        // longer to count as healthy.
         self.failures.extend_probation(name, allowed_silence);
 
         // This failure may make the resource move, so give the coordinator time to plan before the
@@ -298,8 +299,8 @@ impl Member {
     ///
     /// The locks stay in `outdated_locks` until `reconcile` finds that they need no write any more.
     pub(super) fn started_flags_write(&mut self) -> Option<WriteRequest> {
-        // The writes of a handover go first, for at most `DEFERRAL_MAX`, because other work cannot
-        // start without them.
+        // Let acquisitions and releases go first for a while, because other work is waiting for
+        // them.
         let is_deferred = self.begin_or_continue_deferral();
         if is_deferred {
             return None;

@@ -20,8 +20,8 @@ impl Member {
             .or_else(|| self.mark_silent_write())
     }
 
-    /// Returns the write that deletes the record of one session that has resumed its heartbeats or
-    /// has left the group, if there is one.
+    /// Returns the write that deletes one outdated [`Silent`] mark, if there is one. A mark is
+    /// outdated once its session has resumed its heartbeats or has left the group.
     fn unmark_silent_write(&self) -> Option<WriteRequest> {
         let is_outdated = |session: SessionId, mark: &Silent| {
             let last_before_silence = Revision(mark.beat);

@@ -221,16 +221,21 @@ impl Member {
         self.sequencer.observe_revision(synced);
     }
 
-    /// Handles the response to a full read or to a probe. The ticket must belong to one of them.
+    /// Handles the response to a read that keeps the view up to date: a full read of the group's
+    /// state, or a probe that tests the watch.
     pub(super) fn handle_sync_response(&mut self, ticket: Ticket, response: Response) {
         if let Some(revision_at_request) = self.sync.full_reads.finish(ticket, &response) {
             self.handle_full_read(response, revision_at_request);
-            return;
+        } else {
+            self.handle_probe_response(ticket, response);
         }
+    }
 
-        // The ticket is a probe's, which has read the coordinator's record. If that is newer than
-        // the view, the watch must deliver it, however late this response is.
+    /// Handles the response to a *probe*, which tests the watch by reading the coordinator's
+    /// record. If the record is newer than the view, a working watch must deliver it soon.
+    fn handle_probe_response(&mut self, ticket: Ticket, response: Response) {
         self.sync.probes.finish(ticket, &response);
+
         if let Response::Reply(Reply::Entries { entries, .. }) = response {
             for entry in &entries {
                 self.expect_event(entry);
@@ -257,27 +262,37 @@ impl Member {
         }
 
         let snapshot = View::of(&self.keys, &entries);
-        // A registry can also lose writes without a lower revision, which shows in lower fencing
-        // tokens. The member then remembers its tokens and the missing resources, and carries on.
+        // Also look for losses that the revision does not reveal. These do not end the session.
         self.loss
             .detect_lost_writes(&self.view, revision_at_request, &snapshot);
 
-        // Mark this member's resources while the old view still shows them, because the snapshot
-        // may take some away.
-        self.mark_own_dirty();
-        self.view.apply_snapshot(snapshot, revision);
-        self.record_view_progress();
-        self.sync.read_applied_at = self.now.long;
-        self.sync.read_duration = self.now.long.saturating_sub(self.sync.read_sent_at);
-
-        // Start a watch even while polling, because only a new watch can show that watches work again.
-        self.sync.is_watching = true;
-        let prefix = self.keys.shared();
-        self.outputs.push_back(Output::Watch(prefix, revision));
+        self.replace_view(snapshot, revision);
+        self.start_watch(revision);
 
         // Anything may have changed, so re-evaluate all resources and the plan.
         self.mark_all_dirty();
-        self.schedule_plan(ReplanTrigger::Debounced);
+        self.schedule_follow_up_tasks(ReplanTrigger::Debounced);
+    }
+
+    /// Replaces the view with the `snapshot` of a full read, and records the timing of that read.
+    fn replace_view(&mut self, snapshot: View, revision: Revision) {
+        // The snapshot may take resources from this member. Mark them for re-evaluation while the
+        // old view still lists them.
+        self.mark_own_dirty();
+        self.view.apply_snapshot(snapshot, revision);
+        self.record_view_progress();
+
+        // These times decide when the next full read is due.
+        self.sync.read_applied_at = self.now.long;
+        self.sync.read_duration = self.now.long.saturating_sub(self.sync.read_sent_at);
+    }
+
+    /// Starts to watch for the changes after `revision`. A member that is polling does so too,
+    /// because only a new watch can show that watches work again.
+    fn start_watch(&mut self, revision: Revision) {
+        self.sync.is_watching = true;
+        let prefix = self.keys.shared();
+        self.outputs.push_back(Output::Watch(prefix, revision));
     }
 
     /// Applies the events that the watch has delivered to the view.
@@ -287,7 +302,7 @@ impl Member {
             return;
         }
 
-        // Nothing deletes the settings of a group that has members, except a wipe such as `etcdctl del`.
+        // If the settings are deleted while the group has members, the registry has been wiped.
         let settings = self.keys.at(&RecordId::Settings);
         let is_wipe =
             |event: &Event| matches!(event, Event::Deleted { key, .. } if *key == settings);
@@ -306,7 +321,7 @@ impl Member {
         self.sync.empty_watches = 0;
         self.sync.is_polling = false;
         self.record_view_progress();
-        self.schedule_plan(most_urgent);
+        self.schedule_follow_up_tasks(most_urgent);
     }
 
     /// Handles the end of the watch, after which the view is read again. If every watch ends at

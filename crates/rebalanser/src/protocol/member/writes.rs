@@ -92,24 +92,31 @@ impl Member {
             return None;
         }
 
-        // Two tasks write on a timer: coordinating, and comparing the declared resources with the
-        // view.
+        let heartbeat_due = self.heartbeat_due();
+        let task_due = self.next_task_at();
+        Some(task_due.map_or(heartbeat_due, |due| due.min(heartbeat_due)))
+    }
+
+    /// Returns when a timer next calls for a write other than a heartbeat: to coordinate, to
+    /// compare the declared resources with the view, or to retry a rejected write after its
+    /// backoff.
+    fn next_task_at(&self) -> Option<Duration> {
+        let now = self.now.long;
         let comparison_at = self
             .declared
             .next_comparison_at()
             .filter(|_| self.has_joined());
-        let task_times = [self.coordination_due(), comparison_at]
-            .into_iter()
-            .flatten();
+        let task_times = [self.coordination_due(), comparison_at];
 
-        // An overdue task may be blocked by the backoff after rejected writes. Returning its past
-        // time would cause a busy loop, so the end of the backoff takes its place.
+        // During a backoff, skip overdue tasks. They may be unable to write, and a time in the past
+        // would then cause a busy loop.
         let next_backoff_end = self.rejections.deadline(now);
-        let may_be_blocked_by_backoff = |due: Duration| due <= now && next_backoff_end.is_some();
+        let is_overdue_during_backoff = |due: Duration| due <= now && next_backoff_end.is_some();
         task_times
-            .filter(|due| !may_be_blocked_by_backoff(*due))
+            .into_iter()
+            .flatten()
+            .filter(|due| !is_overdue_during_backoff(*due))
             .chain(next_backoff_end)
-            .chain([self.heartbeat_due()])
             .min()
     }
 
@@ -121,8 +128,8 @@ impl Member {
             Phase::Gone => return None,
         }
 
-        // A plain heartbeat settles an unknown outcome. If it is applied, the earlier write no longer can
-        // be. If the earlier write was applied, the heartbeat is refused, and the response shows that.
+        // If it is unknown whether an earlier write was applied, send a plain heartbeat. The
+        // response to the heartbeat settles the question.
         if self.sequencer.has_unknown_outcome() {
             return Some(WriteRequest::new(Purpose::Heartbeat));
         }
@@ -131,8 +138,8 @@ impl Member {
             return None;
         }
 
-        // Wait for other work that is stopping, so that one write releases all the locks. This also
-        // holds up the heartbeat, but only for a few milliseconds.
+        // Wait a few milliseconds for work that is still stopping, so that one write can release
+        // several locks.
         if self.work.delays_for_more_releases(self.now.long) {
             return None;
         }

@@ -30,7 +30,7 @@ impl Member {
         self.clear_failing_record_once_healthy(name, now);
         self.begin_serving(name, token);
 
-        // Renewals are not announced while the member is idle, so announce the lease before the work starts.
+        // Tell the application when the lease ends. An idle member does not announce that.
         self.outputs
             .push_back(Output::Until(self.sequencer.lease_end()));
         self.outputs.push_back(Output::Start {
@@ -61,16 +61,24 @@ impl Member {
         }
     }
 
-    /// Applies the silence policy to work that was asked to stop at `since` and has exceeded its
-    /// stop timeout. Returns whether the work was abandoned, so that its lock may be released.
-    pub(super) fn abandon_if_overdue(&mut self, name: &Name, token: u64, since: Duration) -> bool {
+    /// Deals with work that was asked to stop at `since`, if its stop timeout has passed. Depending
+    /// on the silence policy, abandons the work, exits the process or keeps waiting.
+    ///
+    /// Returns whether the work was abandoned, so that its lock may be released.
+    pub(super) fn enforce_stop_timeout(
+        &mut self,
+        name: &Name,
+        token: u64,
+        since: Duration,
+    ) -> bool {
         let stopping_for = self.now.long.saturating_sub(since);
         if stopping_for < self.config.stop_timeout() {
             return false;
         }
 
         match self.config.silence {
-            // Abandon the work. The next owner's larger token lets the resource reject it.
+            // Abandon the work below. The resource can refuse its requests, because the next owner
+            // has a larger fencing token.
             Silence::Fence => {}
             // End the work by ending the process.
             Silence::Exit => {
@@ -138,30 +146,34 @@ impl Member {
     /// Handles work that ended after running for `ran`, without being asked to stop. Delays its
     /// restart, and counts the run as a failure or a success.
     fn handle_unexpected_end(&mut self, name: &Name, ran: Duration, end: End) {
-        // Only short runs continue a series of unexpected ends. A longer run begins a new one.
         let was_short = ran < SHORT_RUN;
         let earlier_ends = if was_short {
             self.work.unexpected_ends(name)
         } else {
+            // A long run breaks the series of unexpected ends.
             0
         };
-        let ends_in_a_row = earlier_ends + 1;
-        self.work
-            .unexpected_ends
-            .insert(name.clone(), ends_in_a_row);
-
-        // Each restart needs a write, so work that keeps ending immediately would flood the
-        // registry.
-        let backoff = RESTART_DELAY * (1 << earlier_ends.min(RESTART_DELAY_DOUBLINGS));
-        self.work.hold_back(name, self.now.long + backoff);
-        if ends_in_a_row >= ENDS_TO_LOG {
-            self.log(LogEvent::Ended(name.clone(), ends_in_a_row, backoff));
-        }
+        self.count_end_and_delay_restart(name, earlier_ends);
 
         match end {
             End::Failed => self.count_failure(name, ran),
             End::Unreported if was_short => self.count_failure(name, ran),
             End::Unreported | End::Completed => self.clear_failures(name),
+        }
+    }
+
+    /// Counts an unexpected end of the work, and delays the restart by a time that doubles with
+    /// each end in a row. Every restart needs a write, so quick restarts would flood the registry.
+    fn count_end_and_delay_restart(&mut self, name: &Name, earlier_ends: u32) {
+        let ends_in_a_row = earlier_ends + 1;
+        self.work
+            .unexpected_ends
+            .insert(name.clone(), ends_in_a_row);
+
+        let backoff = RESTART_DELAY * (1 << earlier_ends.min(RESTART_DELAY_DOUBLINGS));
+        self.work.hold_back(name, self.now.long + backoff);
+        if ends_in_a_row >= ENDS_TO_LOG {
+            self.log(LogEvent::Ended(name.clone(), ends_in_a_row, backoff));
         }
     }
 }
