@@ -63,15 +63,15 @@ struct Flaws {
     imbalance: u128,
 }
 
-/// Proposes the next plan after `current`. First computes a balanced plan from the nominal owners,
-/// and then copies as much of it as failures and resource limits allow. `draft` must have no
-/// assignments yet.
+/// Proposes the next plan after `current`, as balanced as failures and resource limits allow.
+/// `draft` must have no assignments yet.
 fn propose_plan(
     mut draft: DraftPlan<'_>,
     balance: BalanceFn,
     candidates: &[Candidate],
     current: &Assignments,
 ) -> Assignments {
+    // Balance as if no resource had moved away because of failures.
     let balanced = balance(candidates, draft.weights, &draft.nominal_owners(current));
 
     // Members may reach their resource limits, so first reserve room for the resources that stay in
@@ -262,6 +262,8 @@ impl<'a> DraftPlan<'a> {
                 flaws.on_failing += 1;
             }
 
+            // A resource that has moved away after failures still counts toward the load of a
+            // member that gave it up.
             let nominal_owner = self.first_to_release(name).unwrap_or(owner);
             *nominal_loads.entry(nominal_owner).or_default() += u128::from(weight.max(1));
         }
@@ -319,15 +321,16 @@ impl<'a> DraftPlan<'a> {
         }
     }
 
-    /// Gives a resource to the best of three members that has room: the least loaded of the
-    /// `takers` that have not released it, its current owner after all, or any of the `takers`.
+    /// Finds a place for a resource that cannot follow the balanced plan. The first choice is the
+    /// least loaded member that has not given the resource up after failures. The other choices are
+    /// the current owner and any member with room.
     fn place_on_fallback(&mut self, name: &Name, current_owner: Option<&Name>) {
         self.takers.retain(|member| self.loads[member].has_room());
         let untried = self.least_loaded_untried(name);
         let any_taker = self.takers.first().copied();
 
-        // Moving is normally pointless if the work fails everywhere. But an owner that should give
-        // up its resources, and on which the work fails too, is worse than any other member.
+        // If the work fails everywhere, the resource normally stays. The exception is an owner that
+        // is drained or leaving, and on which the work fails too.
         let is_owner_last_resort = current_owner.is_some_and(|owner| {
             self.eligibility(owner) == Eligibility::Out && self.has_released(name, owner)
         });

@@ -89,9 +89,8 @@ pub fn plan(candidates: &[Candidate], weights: &Weights, current: &Assignments) 
     } else {
         planner.place_by_weight();
         loop {
-            // Repeat until a pass moves nothing, because a move can help a member that the pass has
-            // already given up on. The next plan starts with the same pass, so it then moves
-            // nothing either.
+            // A move can help a member that the pass has already given up on, so repeat until a
+            // pass moves nothing.
             let has_moved = planner.level_loads();
             if !has_moved {
                 break;
@@ -153,8 +152,26 @@ struct Claim {
     has_extra: bool,
 }
 
+/// The combined load and share of the candidates that are being balanced.
+struct Totals {
+    load: u64,
+    share: u64,
+}
+
+impl Totals {
+    /// Returns the pressure above which a candidate counts as overloaded: [`TOLERATED_PERCENT`] of
+    /// the average pressure.
+    fn tolerated_pressure(&self) -> u128 {
+        pressure(
+            self.load.saturating_mul(TOLERATED_PERCENT),
+            self.share.max(1) * 100,
+        )
+    }
+}
+
 impl<'a> Planner<'a> {
-    /// Starts from the `current` plan. A resource becomes an orphan if its owner cannot keep it.
+    /// Starts from the `current` plan. A resource without an owner that can keep it becomes an
+    /// *orphan*, which the planner must then place.
     fn new(candidates: &[Candidate], weights: &'a Weights, current: &Assignments) -> Self {
         let is_open = |index: &usize| candidates[*index].eligibility() == Eligibility::Open;
         let share = |candidate: &Candidate| u64::from(candidate.share.max(1));
@@ -244,7 +261,8 @@ impl<'a> Planner<'a> {
         let mut quotas = vec![0; self.open.len()];
         let mut undecided_slots: Vec<usize> = (0..self.open.len()).collect();
 
-        // Cap each candidate that cannot take its part. That raises the others' parts, so repeat.
+        // A candidate whose part would exceed its limit gets only its limit. That leaves more
+        // resources for the undecided candidates, so check them again.
         while let Some(slot) = self.take_slot_over_limit(&mut undecided_slots, resources_left) {
             quotas[slot] = self.limit_of(slot);
             resources_left -= quotas[slot];
@@ -303,9 +321,8 @@ impl<'a> Planner<'a> {
             });
         }
 
-        // The spare resources go to the largest remainders. In a tie, prefer a candidate that
-        // already has the extra resource, which saves a move. Then prefer one with few resources of
-        // the same kind as the first orphan (a resource that needs an owner), to mix the kinds.
+        // Give the spare resources to the largest remainders. In a tie, first avoid a move, and
+        // then prefer the candidate with the fewest similar resources.
         claims.sort_by_cached_key(|claim| {
             let similar = self.count_like_first_orphan(claim.slot);
             (
@@ -387,28 +404,15 @@ impl<'a> Planner<'a> {
     /// Candidates are compared by *pressure*, which is load divided by share. Each move leaves both
     /// candidates below the higher of their earlier pressures, so moves cannot cycle.
     fn level_loads(&mut self) -> bool {
-        // These totals give the average pressure.
-        let mut share_sum: u64 = self
-            .open
-            .iter()
-            .map(|&candidate| self.share[candidate])
-            .sum();
-        let mut load_sum: u64 = self
-            .open
-            .iter()
-            .map(|&candidate| self.load[candidate])
-            .sum();
+        let mut totals = self.open_totals();
         let mut open_by_pressure = self.by_pressure();
-        // `stuck` holds the overloaded candidates that no move can help, such as one with a single very heavy
-        // resource. They are left out, and the other candidates are balanced among themselves.
+        // The overloaded candidates that no move can help, such as one with a single very heavy
+        // resource.
         let mut stuck = BTreeSet::new();
         let mut has_moved = false;
 
         loop {
-            let tolerated = pressure(
-                load_sum.saturating_mul(TOLERATED_PERCENT),
-                share_sum.max(1) * 100,
-            );
+            let tolerated = totals.tolerated_pressure();
             let most_loaded = open_by_pressure
                 .iter()
                 .rev()
@@ -426,10 +430,10 @@ impl<'a> Planner<'a> {
             };
 
             let Some(position) = self.best_move(from, to, from_pressure) else {
-                // No move helps `from`, so leave it out of the average too.
+                // No move helps `from`, so balance the other candidates without it.
                 stuck.insert(from);
-                share_sum -= self.share[from];
-                load_sum = load_sum.saturating_sub(self.load[from]);
+                totals.share -= self.share[from];
+                totals.load = totals.load.saturating_sub(self.load[from]);
                 continue;
             };
 
@@ -441,6 +445,16 @@ impl<'a> Planner<'a> {
             open_by_pressure.insert((self.pressure(to), to));
             has_moved = true;
         }
+    }
+
+    /// Adds up the loads and the shares of the candidates that may gain resources.
+    fn open_totals(&self) -> Totals {
+        let mut totals = Totals { load: 0, share: 0 };
+        for &candidate in &self.open {
+            totals.load += self.load[candidate];
+            totals.share += self.share[candidate];
+        }
+        totals
     }
 
     /// Moves the resource at `position` in `items_of[from]` to the candidate `to`.
@@ -482,7 +496,7 @@ impl<'a> Planner<'a> {
             }
         }
 
-        // The remaining orphans found no new owner, so they stay where they are if possible.
+        // Orphans are the resources that found no new owner. Leave each where it is, if possible.
         let mut counts: Vec<usize> = self.items_of.iter().map(Vec::len).collect();
         for &item in &self.orphans {
             let name = self.items[item].name;

@@ -121,8 +121,7 @@ impl View {
         let mut current = self.plan();
         self.unassign_from_silent(&mut current);
 
-        // `adopt` assigns only the resources without an eligible owner, whereas `even_out` also
-        // moves others to balance the load.
+        // While the group is paused, assign only the resources that have no eligible owner.
         let is_paused = self.settings().is_some_and(|settings| settings.paused);
         if is_paused {
             return adopt(candidates, &weights, &current);
@@ -216,14 +215,13 @@ impl View {
     }
 
     /// Returns the members that may take over all resources of a departing member, as `(number of
-    /// resources, name)`. The caller takes a member with few resources to be new, and so to be the
-    /// replacement.
+    /// resources, name)`. A low number suggests a new member that was started as a replacement.
     fn possible_successors_by_count<'a>(
         &self,
         candidates: &'a [Candidate],
     ) -> BTreeSet<(usize, &'a Name)> {
-        // Leave out the members on which work keeps failing. Resources have moved away from them,
-        // so they would be mistaken for new members.
+        // Leave out the members on which work keeps failing. Such a member may have few resources
+        // without being new.
         let failing: BTreeSet<&Name> = self
             .failing
             .values()

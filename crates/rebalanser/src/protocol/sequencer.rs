@@ -141,6 +141,8 @@ pub(crate) struct WriteSequencer {
 }
 
 impl WriteSequencer {
+    /// Creates the sequencer for a session that has not written anything yet. `timeout` is how long
+    /// to wait for the response to a write.
     pub(crate) fn new(
         keys: &Keys,
         session: SessionId,
@@ -229,9 +231,11 @@ impl WriteSequencer {
         }
     }
 
-    /// Builds the registry operation that applies `request` and renews the lease, and remembers it
-    /// as unsettled. `next_token` is the fencing token that the member would issue now, which the
-    /// heartbeat records for backups.
+    /// Builds the registry operation that applies `request` and renews the lease. Remembers the
+    /// write until its outcome is known.
+    ///
+    /// `next_token` is the fencing token that the member would issue now. The heartbeat records
+    /// that token for backups.
     pub(crate) fn write(
         &mut self,
         now: Duration,
@@ -241,7 +245,8 @@ impl WriteSequencer {
     ) -> Op {
         self.count += 1;
 
-        // The session's own comparison comes first, which is where `handle_refused` expects it.
+        // Require an unchanged heartbeat, so that an evicted session cannot write. This comparison
+        // must be the first in the list.
         let mut compares = Vec::with_capacity(request.compares.len() + 1);
         if !self.config.has_test_defect(Defect::WritesUnguarded) {
             compares.push(self.heartbeat_unchanged());
@@ -346,8 +351,8 @@ impl WriteSequencer {
         });
         self.observe_revision(revision);
 
-        // Other members may see the heartbeat, and start to time its TTL, long before the response arrives
-        // here. They cannot see it before it was sent, so the lease counts from then.
+        // Count the lease from when the write was sent. Other members may start to time the TTL
+        // long before the response arrives here.
         let counts_from_response = self.config.has_test_defect(Defect::NoMargin);
         self.renewed_at = if counts_from_response {
             now
@@ -355,8 +360,7 @@ impl WriteSequencer {
             sent.sent_at
         };
 
-        // Forget the other pending writes. They can no longer be applied, because each is conditional on the
-        // heartbeat record that this write has replaced.
+        // All other unsettled writes require the old heartbeat, so the registry will refuse them.
         self.unsettled.clear();
         Outcome::Applied(sent.request, revision)
     }
@@ -406,17 +410,21 @@ impl WriteSequencer {
         }
     }
 
-    /// Handles a stored heartbeat that is not the confirmed one. Only this session writes that record, so
-    /// either a write with unknown outcome was applied, or the registry has gone back to an older heartbeat.
+    /// Finds out why the registry stores a different heartbeat than the last confirmed one.
+    ///
+    /// Only this session writes its heartbeat, and `count` rises with each write. A higher count
+    /// therefore identifies a write that was applied without confirmation. Any other count means
+    /// that the registry has lost writes.
     fn handle_changed_heartbeat(&mut self, stored: &Entry) -> Outcome {
-        // Sequence numbers start at 1, so 0 stands for an unreadable or missing heartbeat.
+        // Counts start at 1, so 0 stands for an unreadable or missing heartbeat.
         let count = read::<Heartbeat>(&stored.value).map_or(0, |heartbeat| heartbeat.count);
         let confirmed_count = self.confirmed.map_or(0, |confirmed| confirmed.count);
         if count <= confirmed_count {
             return Outcome::SessionEnded(SessionEnd::RegistryLostWrites);
         }
 
-        // The sequence number identifies the write that was applied. The others no longer can be.
+        // Take out the applied write. All other unsettled writes require the old heartbeat, so the
+        // registry will refuse them.
         let index = self.unsettled.iter().position(|sent| sent.count == count);
         let applied = index.and_then(|index| self.unsettled.remove(index));
         self.unsettled.clear();
@@ -430,7 +438,8 @@ impl WriteSequencer {
                 self.renewed_at = sent.sent_at;
                 Outcome::Applied(sent.request, stored.revision)
             }
-            // The time at which that write was sent is forgotten, so it cannot renew the lease.
+            // The applied write is no longer remembered. Without its `sent_at`, the lease cannot be
+            // renewed.
             None => Outcome::AppliedEarlier,
         }
     }

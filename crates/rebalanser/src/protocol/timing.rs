@@ -33,14 +33,15 @@ impl Timing {
     /// `failover`, if the TTL is long enough for that.
     pub(crate) fn new(config: &Config, failover: Duration) -> Self {
         let ttl = config.ttl;
+        // Work may run this long after an acknowledged write. The 1 % allows for clock drift.
         let window = (ttl - ttl / 100).saturating_sub(config.stop_budget);
         let reconnect = RECONNECT.min(failover / 3);
-        // This is what remains for the heartbeat interval, the write timeout and the retry delay
-        // together.
+        // The heartbeat interval, the write timeout and the retry delay share the time that is
+        // left.
         let spare = window.saturating_sub(failover + reconnect);
 
-        // If `spare` is below a sixth of the TTL, surviving the slowest failover would take about ten or more
-        // writes per TTL. Give up that guarantee, but send frequent heartbeats, as most failovers are faster.
+        // With so little time, surviving a failover would take too many writes. Give up that
+        // guarantee, but send frequent heartbeats, which still bridge a fast failover.
         if spare < ttl / 6 {
             return Self {
                 heartbeat: ttl / 8,

@@ -53,9 +53,8 @@ struct Mix {
 }
 
 impl<'a> Stock<'a> {
-    /// Chooses the resource that moves to `receiver`, and removes it from this stock. It is of the
-    /// kind that the receiver lacks most, compared with this stock. Returns `None` if the stock is
-    /// empty.
+    /// Removes a resource from this stock to give to `receiver`, or returns `None` if the stock is
+    /// empty. Chooses the kind that the receiver lacks most, compared with this stock.
     fn take_for(&mut self, receiver: &mut Mix) -> Option<&'a Name> {
         let size: usize = self.by_kind.values().map(Vec::len).sum();
         let available = self
@@ -75,7 +74,8 @@ impl<'a> Stock<'a> {
 }
 
 /// Returns a plan with the same loads and as many moves as `planned`, but exchanges resources of
-/// equal weight so that each member gets a mix of kinds.
+/// equal weight so that each member gets a mix of kinds. Names that differ only in their digits,
+/// such as `orders-1` and `orders-12`, are of one kind.
 pub(super) fn spread(
     weights: &Weights,
     current: &Assignments,
@@ -116,8 +116,9 @@ struct Inventory<'a> {
 }
 
 impl<'a> Inventory<'a> {
-    /// Counts the resources and the moves that lead from the `current` to the `planned`
-    /// assignments.
+    /// Takes stock of the moves from `current` to `planned`. A member's *stock* lists the resources
+    /// that it could give away, and its *mix* counts how many of each kind it has. Both are kept
+    /// separately for each weight.
     fn of_moves(weights: &Weights, current: &'a Assignments, planned: &'a Assignments) -> Self {
         let mut inventory = Self::default();
         for (name, kind) in shuffled_with_kinds(planned) {
@@ -137,7 +138,7 @@ impl<'a> Inventory<'a> {
             let planned_owners_mix = inventory.mixes.entry((planned_owner, weight)).or_default();
             planned_owners_mix.planned_size += 1;
 
-            // Its kind counts for the member that has it now.
+            // The resource's kind counts toward the mix of its current owner.
             if let Some(owner) = current_owner {
                 let current_owners_mix = inventory.mixes.entry((owner, weight)).or_default();
                 *current_owners_mix.held_by_kind.entry(kind).or_default() += 1;

@@ -28,15 +28,13 @@ impl View {
 
     /// Replaces the view with a snapshot taken at `revision`.
     ///
-    /// The old view may have later writes. Most are dropped, because the next watch delivers them
-    /// again. Those that decide who owns a resource are kept, so that the member never returns to
-    /// an earlier owner: locks and their deletions, assignments, member records and the plan's
-    /// number.
+    /// While the snapshot was being read, the old view may have received later writes. Those that
+    /// decide who owns a resource are kept, so that ownership never goes back in time. The rest are
+    /// dropped, and the next watch delivers them again.
     pub(crate) fn apply_snapshot(&mut self, snapshot: Self, revision: Revision) {
         let old = std::mem::replace(self, snapshot);
         self.synced_revision = revision;
 
-        // While the read was in flight, responses and events may have delivered later writes.
         for (name, deleted_at) in old.deleted_locks {
             if deleted_at > revision {
                 self.remove_lock(&name, deleted_at);
@@ -251,9 +249,7 @@ impl View {
         let holder = record.value.holder;
         let Insertion::Stored { replaced } = insert_if_newer(&mut self.locks, name.clone(), record)
         else {
-            // The view has this version or a newer one, as when the watch delivers this member's
-            // own write. Report a change anyway, which at worst makes the coordinator plan and look
-            // for unused keys once more.
+            // The view already has this version or a newer one. A needless trigger is harmless.
             return ReplanTrigger::Minor;
         };
 
@@ -298,9 +294,8 @@ impl View {
     /// Removes a record that the registry deleted at `revision`, together with its entries in the
     /// indexes.
     ///
-    /// The response to a write can overtake the watch, so the view may already have a version of
-    /// the record that was written after the deletion. That version is kept, except for the kinds
-    /// of record in the second half of the `match`.
+    /// The view may already have a version that was written after the deletion, because the
+    /// response to a write can overtake the watch. For most kinds of record, that version is kept.
     fn remove(&mut self, id: &RecordId, revision: Revision) {
         match id {
             RecordId::Member(name) => self.remove_member(name, revision),
@@ -322,8 +317,8 @@ impl View {
                 self.floor.take_if(|floor| floor.revision <= revision);
             }
 
-            // Exceptions to the rule that the later revision wins: a later version is removed too.
-            // The gap is temporary, because the watch has yet to deliver that version.
+            // These kinds are removed whatever their revision. If a later version exists, the watch
+            // delivers it afterwards.
             RecordId::Failing(session, name) => self.remove_failing(*session, name),
             RecordId::Drain(name) => {
                 self.drained.remove(name);
