@@ -49,11 +49,11 @@ impl Load {
         }
     }
 
-    /// Adds the load to the change log, unless it has changed nothing. `view` and `sections` are
-    /// the state after it.
+    /// Adds this load of the config file to the change log, unless the load has changed nothing.
+    /// `view` and `sections` are the state after the load.
     ///
-    /// Each entry is stored with the file's fingerprint, from which the next start can tell whether
-    /// the file has changed in the meantime.
+    /// The file's fingerprint is stored too, so that the next start can tell whether the file was
+    /// edited in the meantime.
     pub(super) fn log(
         self,
         handle: &NodeHandle,
@@ -88,10 +88,7 @@ impl Load {
                 add_targets(&mut entry, diff, view_before.as_deref(), view);
 
                 if entry.changes.is_empty() {
-                    // An edited file changes nothing if the cluster already has its contents from
-                    // another node's file. Store the new fingerprint as the "version" of the latest
-                    // entry, so that the next start does not report the edit as a change.
-                    handle.queue_version(subject, &fingerprint);
+                    update_fingerprint_only(handle, subject, &fingerprint);
                     return;
                 }
                 entry.source = "reload".into();
@@ -100,6 +97,14 @@ impl Load {
         }
         handle.queue_change(subject, entry, &fingerprint);
     }
+}
+
+/// Stores the file's new fingerprint without adding an entry to the change log, so that the next
+/// start does not report an edit that has changed nothing.
+///
+/// For example, the cluster may already have the same edit from another node's file.
+fn update_fingerprint_only(handle: &NodeHandle, subject: Subject, fingerprint: &Value) {
+    handle.queue_version(subject, fingerprint);
 }
 
 /// Whether the latest entry about the file has this fingerprint.
@@ -139,8 +144,10 @@ struct Affected<'a> {
     removed: &'a [Arc<str>],
 }
 
-/// Lists the affected items of a section in `entry`, and only counts those beyond [`LISTED_MAX`].
-/// `compare` returns the changed keys of an item, or `None` unless both of its versions are known.
+/// Adds the affected items of a section to a change log `entry`. Once the entry has [`LISTED_MAX`]
+/// changes, further items are only counted.
+///
+/// `compare` returns the changed keys of an item, or `None` if its old or new version is missing.
 fn add_changes(
     entry: &mut LoggedChange,
     section: &str,

@@ -10,7 +10,7 @@ use probes::Finished;
 use transport::Arrival;
 
 use super::prepare::{Compiled, Encoded};
-use super::reload::ReadResult;
+use super::reload::{ReadOutcome, ReadResult};
 use crate::handle::NodeRequest;
 
 /// An input of the event loop.
@@ -48,8 +48,8 @@ pub enum Message {
     Reload,
     /// A file of the config has changed.
     FilesChanged,
-    /// The config file was read again. `None` means that it was still being written.
-    ConfigFileRead(Option<ReadResult>, SecretFiles),
+    /// The config file was read again.
+    ConfigFileRead(ReadOutcome<ReadResult>, SecretFiles),
     /// The files of a target were read.
     TargetFilesRead(Slot, Encoded, Compiled, SecretFiles),
     /// Exit without handing over the targets.

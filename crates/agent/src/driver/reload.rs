@@ -31,6 +31,15 @@ pub(super) type ReloadReply = oneshot::Sender<Result<Diff, Vec<ConfigError>>>;
 /// The result of a load with more targets than this is reported from a separate thread.
 const REPORT_INLINE_MAX: usize = 10_000;
 
+/// How a read of the config file has ended.
+#[derive(Debug)]
+pub enum ReadOutcome<T> {
+    /// The file was read, with this result.
+    Finished(T),
+    /// The file was still being written. An automatic reload reads the file again later.
+    Postponed,
+}
+
 /// A load that the node has not reported yet.
 #[derive(Default)]
 pub(super) struct PendingLoad {
@@ -61,12 +70,17 @@ impl FileRead {
         let mut secret_files = SecretFiles::default();
         let loaded = secret_files.record(|| match &self.auto_reload {
             Some(auto_reload) => auto_reload.load(self.cause, || self.load()),
-            None => Some(self.load()),
+            None => ReadOutcome::Finished(self.load()),
         });
         // The trusted certificates are read again too.
         net::tls::trust::reload();
 
-        let outcome = loaded.map(|loaded| loaded.and_then(|config| self.check_and_encode(config)));
+        let outcome = match loaded {
+            ReadOutcome::Finished(result) => {
+                ReadOutcome::Finished(result.and_then(|config| self.check_and_encode(config)))
+            }
+            ReadOutcome::Postponed => ReadOutcome::Postponed,
+        };
         Message::ConfigFileRead(outcome, secret_files)
     }
 
@@ -125,16 +139,17 @@ fn encode(mut config: Config) -> Box<(Config, File)> {
 
 impl Driver {
     /// Reads the config file on a separate thread, so that a large file delays no check. If a read
-    /// is already running, another one follows it.
+    /// is already running, another read follows.
     ///
-    /// The read is a reload, which puts the file into effect, unless the cause is
-    /// [`Cause::Wanted`]. In that case the node only wants another copy of the targets that it has
-    /// read before, to publish them to the cluster.
+    /// Most reads are reloads. The exception is a read that only fetches the file's targets again,
+    /// for the node to publish to the cluster.
     pub(super) fn request_file_read(&mut self, cause: Cause) {
         if is_reload(cause) {
             self.tell_supervisor_reload_started();
         }
-        // Requests that share one read are served with the strongest of their causes.
+
+        // Several requests can share one read. If one is a forced reload, for example, the shared
+        // read is forced.
         let merged_cause = strongest(self.reload_cause, cause);
         self.reload_cause = Some(merged_cause);
 
@@ -160,13 +175,14 @@ impl Driver {
         }
 
         let config = self.self_check.config();
-        self.handle_file_read(Some(Ok(encode(config))), SecretFiles::default());
+        let outcome = ReadOutcome::Finished(Ok(encode(config)));
+        self.handle_file_read(outcome, SecretFiles::default());
     }
 
     /// Starts the thread that reads the file and responds with [`Message::ConfigFileRead`].
     fn start_reading(&mut self, path: &Path, cause: Cause) {
-        // A read through `AutoReload` marks the changes of the files as seen. A read that is not a
-        // reload applies no changes, so it must leave them for the next reload to find.
+        // Only a reload applies the file's changes, so only a reload may tell `auto_reload` that
+        // the changes were seen.
         let auto_reload = if is_reload(cause) {
             self.auto_reload.clone()
         } else {
@@ -215,24 +231,23 @@ impl Driver {
         self.request_file_read(Cause::Wanted);
     }
 
-    /// Handles the end of a read of the config file, whether or not it is a reload. `outcome` is
-    /// `None` if the file was still being written, in which case a later automatic reload reads it
-    /// again.
+    /// Acts on a completed read of the config file. A reload applies or rejects the config, and any
+    /// other read only passes the file's targets to the node.
     pub(super) fn handle_file_read(
         &mut self,
-        outcome: Option<ReadResult>,
+        outcome: ReadOutcome<ReadResult>,
         secret_files: SecretFiles,
     ) {
         self.is_reading_file = false;
         if std::mem::take(&mut self.must_read_again) {
-            // Another request arrived during this read, which may have missed its change.
+            // A request arrived during the read, so `outcome` may already be out of date.
             self.read_again();
             return;
         }
 
         let cause = self.reload_cause.take().unwrap_or_default();
-        let Some(result) = outcome else {
-            // The reload is postponed, and the service manager must not wait for it.
+        let ReadOutcome::Finished(result) = outcome else {
+            // The service manager must not wait for a postponed reload.
             self.tell_supervisor_reload_finished();
             return;
         };
@@ -276,13 +291,13 @@ impl Driver {
         secret_files: SecretFiles,
         author: String,
     ) {
-        // The change log compares the config before and after, so capture it before any change.
+        // Capture the old config, which the change log compares with the new config.
         let load_to_log = Load::capture_before_reload(&self.handle, author);
+
         self.faults.secret_files = secret_files;
         self.clear_reload_fault();
         self.warn_about_restart_settings(&config);
 
-        // `apply_sections` below puts the stored sections into effect.
         self.store_file_sections(LocalFile::of(&config));
         self.apply_settings_and_keys(config);
         self.recompile_for_reload();
@@ -291,7 +306,7 @@ impl Driver {
         let clients = std::mem::take(&mut self.reload_clients);
         self.begin_load(node_input, clients, Some(load_to_log));
 
-        // The node decides which sections are in effect, so it had to get the file first.
+        // This comes last, because the node decides during the load which sections are in effect.
         self.apply_sections();
     }
 
@@ -339,18 +354,20 @@ impl Driver {
         self.begin_load(file, Vec::new(), None);
     }
 
-    /// Passes a file to the node. Once it is in effect, `clients` get its diff, and `load_to_log`
-    /// is added to the change log.
+    /// Has the node start to apply a config file. Once the file is in effect, `clients` are told
+    /// what has changed, and `load_to_log` is added to the change log.
     pub(super) fn begin_load(
         &mut self,
         file: File,
         clients: Vec<ReloadReply>,
         load_to_log: Option<Load>,
     ) {
-        let count = file.targets.as_ref().map_or(0, health::Targets::count);
+        // Loading many targets takes long, so allow more time before the node counts as stalled.
+        let target_count = file.targets.as_ref().map_or(0, health::Targets::count);
         self.handle
             .liveness_monitor()
-            .extend_deadline(self.handle.clock().now(), count);
+            .extend_deadline(self.handle.clock().now(), target_count);
+
         self.pending_loads.push_back(PendingLoad {
             clients,
             load_to_log,
@@ -400,7 +417,6 @@ impl Driver {
     /// Completes the oldest pending load, which the node has now applied: updates the warnings and
     /// the metrics, informs the service manager, and reports the diff.
     pub(super) fn handle_loaded(&mut self, mut diff: Diff) {
-        // `begin_load` has queued an entry for each load, so the default is only a safeguard.
         let PendingLoad {
             clients,
             load_to_log,
@@ -410,7 +426,7 @@ impl Driver {
         // Update the warnings now, because the response to a reload includes them.
         self.report_missing_secrets();
 
-        // The metric shows the latest reload, which may have been rejected while this load ran.
+        // A newer reload may have been rejected during this load. If so, the metric stays at 0.
         let is_latest_reload_ok = !self.has_reload_failed;
         self.handle
             .meters()
@@ -449,12 +465,10 @@ impl Driver {
         meter.set(u64::try_from(unix_seconds).unwrap_or(0));
     }
 
-    /// Does the last steps of a load: warns about targets that no node checks, writes the change
-    /// log, and sends the diff to the waiting `clients`. Their cost grows with the number of
-    /// targets, so a large load uses a separate thread.
+    /// Does the last steps of a load: warns about targets that no node checks, adds `load_to_log`
+    /// (if any) to the change log, and sends the diff to the waiting `clients`.
     ///
-    /// Only the load at startup and reloads go into the change log. For any other, `load_to_log` is
-    /// `None`.
+    /// These steps take longer with more targets, so a large load runs them on a separate thread.
     fn finish_load(&self, diff: Diff, clients: Vec<ReloadReply>, load_to_log: Option<Load>) {
         let handle = Arc::clone(&self.handle);
         let sections = self.sections.current();
@@ -512,8 +526,11 @@ fn log_diff(diff: &Diff) {
 /// nobody checks them.
 fn warn_about_unchecked_targets(view: &View, zone: &Arc<str>) {
     let mut unchecked = view.rows(None).filter_map(|row| {
-        // Consider only the targets that name zones, and not those of one node.
-        let from = row.locations().filter(|from| from.node().is_none())?;
+        let from = row.locations()?;
+        let is_tied_to_one_node = from.node().is_some();
+        if is_tied_to_one_node {
+            return None;
+        }
         let zones = Arc::clone(from.named()?);
         (!zones.contains(zone)).then_some((row.name(), zones))
     });

@@ -16,14 +16,15 @@ use health::{Definition, Row, Source, View};
 pub(super) fn find_name_conflict(view: &View, targets: &[Arc<Definition>]) -> Option<String> {
     let names_in_file =
         LazyCell::new(|| HashSet::<&str>::from_iter(targets.iter().map(|target| &*target.name)));
-    // `view.resolve` finds a target by its name, or else by its title. A name can thus find another
-    // target only if some target has a title, so skip the lookups of names if none has.
+    // A target's name can clash only with another target's title, so names need no lookup if no
+    // target has a title.
     let has_any_title = view.titled_rows().len() > 0;
 
     for target in targets {
         let name_to_look_up = has_any_title.then_some(&*target.name);
         let title = target.title.as_deref();
         for name_or_title in [name_to_look_up, title].into_iter().flatten() {
+            // `holder` is the target that has this name or title now.
             let Some(holder) = view.resolve(name_or_title) else {
                 continue;
             };
@@ -44,8 +45,8 @@ pub(super) fn find_name_conflict(view: &View, targets: &[Arc<Definition>]) -> Op
     None
 }
 
-/// Returns an error message if `target` may not use `name_or_title`. That now refers to `holder`, a
-/// target with a different name that is not in the new file.
+/// Returns an error message if `target`, from the reloaded file, may not take `name_or_title` from
+/// its current `holder`. The holder is another target, which is not in the reloaded file.
 fn conflict_error(
     view: &View,
     target: &Definition,
@@ -64,8 +65,8 @@ fn conflict_error(
             "{quoted} already refers to the target {holder_name}, which is not from this file; \
              choose another name"
         )),
-        // `target` is named after the title of `holder`, which this reload removes. It is probably
-        // the same target, renamed, and would lose its history.
+        // The reload removes `holder`, and `target` has its title as a name. That is probably a
+        // rename, which would lose the history.
         Source::File if is_used_as_name => Some(format!(
             "{quoted} is the title of the target {holder_name}, whose history would be detached; \
              set 'previous_name' to {holder_name}, or use `roundsman reload --force` to start a new history"
