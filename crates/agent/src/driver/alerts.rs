@@ -32,8 +32,8 @@ impl Driver {
         let is_unchanged = *self.dispatcher.alerting() == alerting
             && self.sections.sinks_elsewhere == sinks_elsewhere;
         self.sections.sinks_elsewhere = sinks_elsewhere;
-        // The node learns of sinks and windows through a *plan*, and needs a first one even if the
-        // config has no sinks.
+
+        // The node needs a first plan (its list of sinks and windows), even if the plan is empty.
         let has_sent_plan = self.next_plan_at.is_some();
         if is_unchanged && has_sent_plan {
             return;
@@ -46,24 +46,30 @@ impl Driver {
             .map(|configured| &*configured.sink.name);
         self.handle.meters().has_sinks(sink_names);
 
-        // Forget the earlier deliveries of a sink that was removed or has a new destination.
-        let before = self.dispatcher.alerting();
-        let applied = self.handle.applied();
-        applied.deliveries().retain(|name| {
-            match (find_sink(&before, name), find_sink(&alerting, name)) {
-                (Some(old), Some(new)) => old.channel == new.channel,
-                _ => false,
-            }
-        });
+        self.forget_deliveries_of_replaced_sinks(&alerting);
 
+        let applied = self.handle.applied();
         applied.publish_windows(alerting.windows.clone().into());
         applied.publish_sinks(alerting.sinks.clone().into());
         self.dispatcher.configure(alerting);
         self.update_alerting_plan(PlanCause::NewConfig);
     }
 
-    /// Computes the alerting plan, which lists the sinks and the current and upcoming maintenance
-    /// windows. Publishes the windows, passes the plan to the node, and schedules its refresh.
+    /// Forgets the recorded deliveries of each sink that `new_config` removes or gives a new
+    /// destination.
+    fn forget_deliveries_of_replaced_sinks(&self, new_config: &Alerting) {
+        let old_config = self.dispatcher.alerting();
+        let applied = self.handle.applied();
+        applied.deliveries().retain(|name| {
+            match (find_sink(&old_config, name), find_sink(new_config, name)) {
+                (Some(old), Some(new)) => old.channel == new.channel,
+                _ => false,
+            }
+        });
+    }
+
+    /// Gives the node a new alerting plan, which lists the sinks and the current and upcoming
+    /// maintenance windows.
     fn update_alerting_plan(&mut self, cause: PlanCause) {
         self.next_plan_at = Some(self.handle.clock().now() + PLAN_REFRESH_INTERVAL);
 
@@ -75,8 +81,8 @@ impl Driver {
             .plan(self.handle.clock().wall(), resets_backoffs);
         plan.elsewhere.clone_from(&self.sections.sinks_elsewhere);
 
-        // Publish the windows now. The node would do so only when it next evaluates its alerts,
-        // which may be after the first checks.
+        // Publish the windows at once, so that they already apply to the next checks.
+        // The node publishes the windows too, but only when it next evaluates its alerts.
         self.publish_windows_of(&plan);
 
         self.feed(Input::Alerting(plan.into()));
@@ -139,9 +145,9 @@ impl Driver {
         self.dispatcher.test_connection(dial, guards, on_result);
     }
 
-    /// Chooses the address rules for a connection test. Whatever the operator has configured is
-    /// trusted. Any other server or proxy may come from an API client, so it gets the rules for
-    /// sinks from the API.
+    /// Chooses which addresses a connection test may reach. A server or proxy that the operator has
+    /// configured needs no guard. Any other may come from an API client, and gets the same guard as
+    /// a sink from the API.
     fn guards_for(&self, dial: &health::Dial) -> DialGuards {
         let server = &dial.server;
         let alerting = self.dispatcher.alerting();

@@ -75,7 +75,7 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// Starts the thread, which ends when the dispatcher is dropped.
+    /// Starts the thread that sends alerts. The thread ends when the dispatcher is dropped.
     pub fn start(handle: &Arc<NodeHandle>) -> std::io::Result<Self> {
         // The node limits the messages in flight, which bounds this queue.
         let (deliveries, inbox) = unbounded_channel();
@@ -234,12 +234,12 @@ impl Call {
 }
 
 impl Worker {
-    /// Delivers the messages from `inbox`, and calls the dead man's switches that are due once a
-    /// second. Returns when the dispatcher is dropped.
+    /// Delivers the messages from `inbox`. Once a second, also calls the dead man's switches that
+    /// are due. Returns when the dispatcher is dropped.
     async fn work(self: Arc<Self>, mut inbox: UnboundedReceiver<Delivery>) {
-        let mut calls = BTreeMap::new();
-        let mut second = tokio::time::interval(Duration::from_secs(1));
-        second.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut last_calls = BTreeMap::new();
+        let mut every_second = tokio::time::interval(Duration::from_secs(1));
+        every_second.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             tokio::select! {
                 delivery = inbox.recv() => match delivery {
@@ -249,15 +249,14 @@ impl Worker {
                     }
                     None => return,
                 },
-                now = second.tick() => self.call_switches(now, &mut calls),
+                now = every_second.tick() => self.call_switches(now, &mut last_calls),
             }
         }
     }
 
     /// Starts to deliver a message. Its result is recorded, and then passed to `done`.
     fn deliver(self: &Arc<Self>, message: Message, purpose: Purpose, done: OnResult) {
-        // The sink may have been removed since the message was queued. The delivery is then refused
-        // at once.
+        // `sink` is `None` if a config change has removed the sink since the message was queued.
         let sink = find_sink(&self.config.load(), &message.sink).cloned();
         let timeout = sink
             .as_ref()
@@ -273,6 +272,7 @@ impl Worker {
         let worker = Arc::clone(self);
         let started = std::time::Instant::now();
         dispatch(delivery, timeout, move |answer| {
+            // A timeout can strike after only some of the recipients have got the message.
             let has_timed_out = started.elapsed() >= timeout;
             let may_be_partial = has_many_recipients && has_timed_out;
             let answer = refine_lost(answer, &client, may_be_partial);
@@ -289,8 +289,8 @@ impl Worker {
         Arc::new(self.client.for_delivery().restricted(address_rules))
     }
 
-    /// Returns the future that sends a message to its sink. A shutdown cancels it only if it has
-    /// not begun to send.
+    /// Returns the future that sends a message to its sink. A shutdown cancels the delivery only if
+    /// nothing has been sent yet.
     fn send_unless_stopping(
         &self,
         sink: Option<SinkConfig>,
@@ -303,15 +303,15 @@ impl Worker {
             let Some(sink) = sink else {
                 return Answer::Refused("the sink is no longer configured".into());
             };
-            let is_cancelled = async {
-                let has_stopped = is_stopping.wait_for(|&stopping| stopping).await.is_ok();
-                has_stopped && !client.may_have_sent()
+            let should_cancel = async {
+                let is_shutting_down = is_stopping.wait_for(|&stopping| stopping).await.is_ok();
+                is_shutting_down && !client.may_have_sent()
             };
 
-            // If `is_cancelled` yields `false`, its branch is disabled and the delivery continues.
+            // If `should_cancel` yields `false`, `select!` keeps waiting for the delivery.
             tokio::select! {
                 biased;
-                true = is_cancelled => Answer::Refused("the node is stopping".into()),
+                true = should_cancel => Answer::Refused("the node is stopping".into()),
                 answer = sink.deliver(&message, &origin, &client) => answer,
             }
         }
@@ -357,11 +357,11 @@ impl Worker {
         }
     }
 
-    /// Calls the dead man's switches that are due and assigned to this node. `last_calls` has the
-    /// latest call to each.
+    /// Calls the dead man's switches that are due and assigned to this node. Such a switch is a
+    /// sink that raises its own alarm when the calls stop.
     ///
-    /// A call states that alerting works. It is therefore made only while the node is ready and no
-    /// sink is failing.
+    /// A call states that alerting works, so no call is made unless the node is ready and all sinks
+    /// work.
     fn call_switches(self: &Arc<Self>, now: Instant, last_calls: &mut BTreeMap<Arc<str>, Call>) {
         let config = self.config.load();
         // Forget the switches that are no longer configured.

@@ -12,8 +12,8 @@ use health::section::MAINTENANCE;
 use super::Driver;
 
 impl Driver {
-    /// Publishes warnings about the targets and items of config files that lack a secret, and for
-    /// which the API's versions therefore stay in effect. Logs the warnings that are new.
+    /// Warns about the targets and other items in config files that lack a secret. For each, the
+    /// version from the API stays in effect. Publishes all warnings, and logs the new ones.
     pub(super) fn report_missing_secrets(&self) {
         // `Warnings` groups the names by kind, and formats each group as a line.
         let mut names_by_kind = Warnings::default();

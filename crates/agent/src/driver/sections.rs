@@ -50,16 +50,16 @@ pub struct LocalFile {
 }
 
 impl LocalFile {
-    /// Takes the items from `config`, each paired with the form that the parser has already
-    /// resolved.
+    /// Collects the sinks, maintenance windows, discovery lists and status pages of this node's
+    /// config file.
     pub fn of(config: &Config) -> Self {
         let sinks = config.alerting.sinks.iter().cloned().map(Box::new);
         let windows = config.alerting.windows.iter().cloned().map(Box::new);
         let lists = config.discover.iter().flat_map(|lists| lists.iter());
         let pages = config.status_pages.iter().cloned();
 
-        // A valid config has one item for each resolved sink, window, list and page, in the same
-        // order.
+        // `config.shared` has the same items as written in the file, in the same order. Pair the id
+        // of each written item with its parsed (resolved) form.
         let ids = |section| config.shared.items(section).iter().map(Item::id);
         let resolved = ids(ALERTS)
             .zip(sinks.map(Resolved::Sink))
@@ -188,8 +188,8 @@ impl Sections {
         self.next_resolve_at = Time::ZERO;
     }
 
-    /// Replaces or removes a section. If its items or its pending items differ, they are resolved
-    /// again at once.
+    /// Replaces or removes a section of the cluster's config. If the items have changed, schedules
+    /// resolving them (filling in their secrets and parsing them) again.
     pub(super) fn set(&mut self, name: Arc<str>, section: Option<Arc<Section>>) {
         let before = items(self.current.get(&name));
         let after = items(section.as_ref());
@@ -198,8 +198,8 @@ impl Sections {
             self.resolve_soon();
         }
 
-        // A *pending* item is in some node's file, but is not in effect yet. It matters here,
-        // because the password of a pending status page already protects that page.
+        // Pending items, which are not in effect yet, are resolved too: the password of a pending
+        // status page already protects that page.
         let pending_before = self.current.get(&name).map(|old| &old.pending);
         let pending_after = section.as_ref().map(|new| &new.pending);
         if pending_before != pending_after {
@@ -268,15 +268,10 @@ impl Sections {
         self.foreign_files.values()
     }
 
-    /// Collects the results of the thread that resolves foreign items, and starts it again when it
-    /// is due. A thread that has panicked leaves the previous results in place until the next run.
+    /// Keeps the items from other nodes' files resolved, that is, parsed with this node's secrets
+    /// filled in. A separate thread does the work, because reading a secret file may hang.
     fn poll_resolver(&mut self, now: Time) {
-        let finished = self.resolver.take_if(|thread| thread.is_finished());
-        if let Some((results, files)) = finished.and_then(|thread| thread.join().ok()) {
-            self.is_changed |= self.foreign_results != results;
-            self.foreign_results = results;
-            self.foreign_files = files;
-        }
+        self.collect_resolver_results();
 
         let is_running = self.resolver.is_some();
         if is_running || now < self.next_resolve_at {
@@ -286,12 +281,27 @@ impl Sections {
 
         let foreign = self.foreign_items();
         if foreign.is_empty() {
-            // No item uses these results any more, so nothing has to be applied again.
             self.foreign_files.clear();
             self.foreign_results.clear();
-            return;
+        } else {
+            self.start_resolver(foreign);
         }
+    }
 
+    /// Stores the results of the resolver thread if it has finished. After a panic of the thread,
+    /// the previous results stay in place.
+    fn collect_resolver_results(&mut self) {
+        let finished = self.resolver.take_if(|thread| thread.is_finished());
+        if let Some((results, files)) = finished.and_then(|thread| thread.join().ok()) {
+            self.is_changed |= self.foreign_results != results;
+            self.foreign_results = results;
+            self.foreign_files = files;
+        }
+    }
+
+    /// Starts a thread that fills this node's secrets into items from other nodes' files, and
+    /// parses the items.
+    fn start_resolver(&mut self, foreign: Vec<ForeignItem>) {
         let local = Arc::clone(&self.local);
         let known_files = self.foreign_files.clone();
         let thread = std::thread::Builder::new().name("sections".into());
@@ -337,12 +347,10 @@ impl Sections {
             .or_else(|| self.foreign_results.get(&id))
     }
 
-    /// Decides what this node does with each item in effect: use it, or leave it to other nodes.
-    /// The items are those of the files and the API, and a discovery list for each container daemon
-    /// if containers are discovered.
+    /// Decides which sinks, maintenance windows and discovery lists this node uses, and which it
+    /// leaves to other nodes. `is_member` says whether this node belongs to a cluster.
     ///
-    /// Returns `None` until all items are resolved. `is_member` says whether this node belongs to a
-    /// cluster.
+    /// Returns `None` while some item is still being resolved (parsed with its secrets filled in).
     fn decide_item_use(&self, handle: &NodeHandle, is_member: bool) -> Option<Assignment> {
         let settings = handle.settings();
         let machine = Machine {
@@ -356,7 +364,7 @@ impl Sections {
         let mut assignment = Assignment::default();
         let api_items = handle.items();
         for (section_name, section, item) in self.items_in_effect() {
-            // The exception: a file's item that lacks a secret yields to the API's of that name.
+            // Skip an item that lacks a secret if the API has an item of the same name.
             if self.yields_to_api(section_name, item, &api_items) {
                 continue;
             }
@@ -375,7 +383,8 @@ impl Sections {
             assignment.add_daemons(&machine, &defaults);
         }
 
-        // Tell discovery that its lists now reflect the config, and which lists exist on any node.
+        // Discovery reads these fields to learn that the config is applied, and which lists exist
+        // in the whole cluster.
         assignment.lists.is_applied = true;
         assignment.lists.all = self.all_list_names();
         Some(assignment)
@@ -407,8 +416,7 @@ impl Sections {
             is_for_other_nodes: false,
         };
 
-        // A sink that has not resolved may still be usable, in the version from this node's own
-        // file. Its error is reported all the same.
+        // Despite an error, a sink may be usable in the version from this node's own file.
         let usable_version = self.version_to_use(in_effect, &availability.nodes).cloned();
         match usable_version {
             Some(Resolved::Sink(sink)) => assignment.alerting.sinks.push(*sink),
@@ -429,9 +437,8 @@ impl Sections {
         assignment.items.insert(key, availability);
     }
 
-    /// Adds a resolved discovery list to those that this node reads, or records the reason why it
-    /// is meant for other nodes. A list whose last read failed is added too, so that discovery
-    /// tries it again, and `availability` gets that error.
+    /// Adds a discovery list to the lists that this node reads, or records in `availability` why
+    /// the list is meant for other nodes.
     fn assign_list(
         &self,
         assignment: &mut Assignment,
@@ -441,6 +448,7 @@ impl Sections {
     ) {
         match list_or_reason {
             Ok(list) => {
+                // A list whose last read failed stays usable, so that discovery tries it again.
                 let read_error = self.unreadable_lists.get(name);
                 availability.error = read_error.cloned().map(Into::into);
                 assignment.lists.usable.push(list);
@@ -452,8 +460,9 @@ impl Sections {
         }
     }
 
-    /// Returns the version of an item that this node uses: the cluster's, if it resolves here. For
-    /// a sink that does not, this may fall back to the sink of that name in this node's own file.
+    /// Returns the version of a config item that this node uses, normally the cluster's version.
+    /// If that version has an error here, such as a missing secret, a sink may fall back to the
+    /// version in this node's own file.
     fn version_to_use<'a>(
         &'a self,
         in_effect: &ItemInEffect<'a>,
@@ -462,13 +471,13 @@ impl Sections {
         if let Ok(cluster_version) = in_effect.resolution {
             return Some(cluster_version);
         }
-        // Only sinks fall back, because an alert to an outdated sink is better than none.
+
+        // Only sinks fall back: an alert to an outdated sink is better than no alert.
         if !in_effect.is_sink() {
             return None;
         }
 
-        // If this node's file is out of date and some node can send to the cluster's version, no
-        // alert is lost without the fallback.
+        // Do not fall back to an outdated file while some node can deliver the alerts.
         let can_some_node_send = !nodes_that_can_use_it.is_empty();
         if in_effect.section.is_file_replaced && can_some_node_send {
             return None;
@@ -537,9 +546,11 @@ impl Assignment {
     fn add_api_items(&mut self, from_api: &ApiItems) {
         for section in [ALERTS, MAINTENANCE] {
             for (name, item) in from_api.section(section) {
-                if self.items.contains_key(&(section.into(), Arc::clone(name))) {
+                let is_in_file = self.items.contains_key(&(section.into(), Arc::clone(name)));
+                if is_in_file {
                     continue;
                 }
+
                 match item.resolved.clone().and_then(Result::ok) {
                     Some(Resolved::Sink(sink)) => self.alerting.sinks.push(*sink),
                     Some(Resolved::Window(mut window)) => {
@@ -575,8 +586,6 @@ impl Driver {
     /// Puts changes of the sections into effect: publishes the config and the status pages, and
     /// passes sinks, windows and lists on to alerting and discovery. Runs in every turn.
     pub(super) fn apply_sections(&mut self) {
-        // So far, only a new file, section or API item has set `is_changed`. The polls below set it
-        // too, but do not affect the running config, so publish that first.
         self.publish_running_if_changed();
 
         self.sections.poll_resolver(self.handle.clock().now());
@@ -586,8 +595,8 @@ impl Driver {
         if is_changed {
             self.sections.publish_pages(&self.handle);
         }
-        // A deleted page leaves its incident notices behind. Their withdrawal may have had to wait
-        // in an earlier turn, so try it even if nothing has changed.
+        // Try this even without a change, because an earlier turn may have had to put off
+        // withdrawing the notices of a deleted page.
         self.withdraw_notices();
         if is_changed {
             self.apply_items_if_resolved();
@@ -604,6 +613,9 @@ impl Driver {
     }
 
     /// Publishes the running config if its sections or its targets have changed.
+    ///
+    /// Call this before polling the resolver and discovery. Their results set `is_changed` too,
+    /// but do not affect the running config.
     fn publish_running_if_changed(&self) {
         // `targets_written` is a hash of the config text that defined the targets.
         let published_hash = self.handle.applied().running().targets_written;
@@ -612,7 +624,7 @@ impl Driver {
         }
     }
 
-    /// Publishes what this node does with each item, and informs alerting and the node.
+    /// Puts into effect the decision about which sinks, windows and discovery lists this node uses.
     fn apply_assignment(&mut self, assignment: Assignment) {
         let applied = self.handle.applied();
         for ((section, name), after) in &assignment.items {
@@ -627,9 +639,10 @@ impl Driver {
         }
 
         self.apply_alerting(assignment.alerting, assignment.sinks_elsewhere);
-        // A status page can notify sinks of its notices. Record when each such subscription began,
-        // which separates the notices that are news to the sink from the older ones.
+
+        // Record when each sink subscribed to a status page, to tell new notices from older ones.
         self.handle.note_subscriptions();
+
         // The node tells its peers which items it cannot use.
         self.feed(Input::Unusable(assignment.ids_with_error));
     }
@@ -655,7 +668,7 @@ fn log_availability(
         );
     }
 
-    // The error of an item that is meant for other nodes is expected, and is not logged.
+    // An error is expected for an item that is meant for other nodes, so do not log that error.
     let previous_error = before.and_then(|before| before.error);
     if !after.is_for_other_nodes && previous_error != after.error {
         // Whoever reads the log may see what an admin sees, such as the path of the config file.

@@ -40,13 +40,14 @@ impl Sections {
             })
     }
 
-    /// Describes one definition of a page. If this node has not resolved it, the page is
-    /// unavailable, and its raw settings show whether it has a password.
+    /// Describes one definition of a status page. Unless this node has resolved the definition
+    /// (filled in its secrets and parsed it), an unavailable placeholder stands in for the page.
     fn version(&self, section: &str, item: &Item) -> Version {
         let result = self.result_of(item);
         let (page, has_password) = match result {
             Some(Ok(Resolved::Page(page))) => (Arc::clone(page), page.access != Access::Open),
             _ => {
+                // Without a parsed page, only the raw settings show whether there is a password.
                 let settings = settings_of(section, item);
                 let keys = ["password", "password_file"];
                 let has_password = keys.into_iter().any(|key| settings.get(key).is_some());
@@ -77,9 +78,8 @@ impl Sections {
         pages
     }
 
-    /// Returns the page versions in this node's file, whether in effect or not, and those in other
-    /// nodes' files that are not in effect yet. This node's own come first, so that it uses its own
-    /// password.
+    /// Returns the status page versions in this node's file, and the pending versions, which are in
+    /// some node's file but not in effect yet.
     fn own_and_pending_versions(&self, api_items: &ApiItems) -> Vec<Version> {
         let mut candidates = self.own_page_items();
         candidates.extend(
@@ -89,8 +89,7 @@ impl Sections {
         // A version that lacks a secret does not take effect if the API has a page of that name.
         candidates.retain(|(section, item)| !self.yields_to_api(section, item, api_items));
 
-        // The pending versions can include one that this node's file has too. Put it before the
-        // foreign ones as well (`false` sorts first).
+        // Sort this node's versions first, because an open page gets the first password found.
         let is_foreign = |item: &Item| !self.local.has(item);
         candidates.sort_by_cached_key(|(_, item)| is_foreign(item));
         candidates
@@ -121,6 +120,7 @@ impl Sections {
         let own_and_pending = self.own_and_pending_versions(&api_items);
         let all_versions = || in_effect.iter().chain(&own_and_pending);
 
+        // Reserve the address of every version, so that a page's host never leads to the web UI.
         let reserved = Arc::new(addresses_to_reserve(all_versions(), &pages_from_api));
         handle.publish_reserved_pages(Arc::clone(&reserved));
 
@@ -129,8 +129,7 @@ impl Sections {
         let protect = |page| with_password_of_any_version(page, all_versions());
         publish_default_and_named(handle, pages, protect);
 
-        // Have `withdraw_notices` look for deleted pages. It compares the pages that exist with
-        // those seen so far.
+        // Remember the page names, so that `withdraw_notices` can tell when a page is deleted.
         self.seen_pages
             .extend(reserved.iter().filter_map(|page| page.name.clone()));
         self.needs_deleted_page_search = true;
@@ -174,9 +173,8 @@ fn pages_to_serve(
 ) -> Vec<Arc<StatusPage>> {
     let mut pages = Vec::new();
     for version in from_files {
-        // Until this node has resolved an edited page (filled in its secrets and parsed it),
-        // `version.page` is an unavailable placeholder. Keep serving the previous page meanwhile,
-        // so that visitors get no error.
+        // While an edited page is still being parsed, keep serving the previous page, so that
+        // visitors get no error.
         if version.is_resolving
             && let Some(previous) = published.iter().find(|page| page.name == version.page.name)
         {
@@ -208,15 +206,9 @@ impl Driver {
         self.sections.needs_deleted_page_search = false;
 
         let existing = self.existing_page_names();
-        let seen_before = &self.sections.seen_pages;
-
         let is_deleted = |name: &str| {
             let exists = name == DEFAULT || existing.contains(name);
-            // In a cluster, a notice may arrive before its page, so only a page that this node has
-            // seen is known to have existed. On a standalone node, a notice proves that its page
-            // has existed, even before a restart.
-            let has_existed = !self.is_clustered() || seen_before.contains(name);
-            has_existed && !exists
+            !exists && self.is_page_known_to_have_existed(name)
         };
         let withdrawals = deleted_pages::writes(&self.handle, is_deleted);
         self.sections.seen_pages = existing;
@@ -225,6 +217,17 @@ impl Driver {
             // Nobody waits for the answer.
             let (reply, _) = tokio::sync::oneshot::channel();
             self.handle_request(NodeRequest::Item(id, item, reply));
+        }
+    }
+
+    /// Whether the status page that a notice refers to has certainly existed.
+    fn is_page_known_to_have_existed(&self, name: &str) -> bool {
+        if self.is_clustered() {
+            // A notice can arrive from a peer before its page does, so the notice proves nothing.
+            self.sections.seen_pages.contains(name)
+        } else {
+            // On a standalone node, a notice is always created after its page.
+            true
         }
     }
 
