@@ -195,10 +195,9 @@ enum Flow {
 const DRAIN: Duration = Duration::from_secs(6);
 
 impl Driver {
-    /// Runs until [`Message::Stop`] or an [`ExitReason`], then flushes pending writes.
+    /// Runs the event loop, which alternates between a batch of messages and a *turn* of scheduled
+    /// work. Shuts down on [`Message::Stop`] or an [`ExitReason`].
     pub fn run(mut self, messages: &Receiver<Message>) -> Option<ExitReason> {
-        // The length of a turn sets the time budget of the next batch of messages, so that long
-        // turns cannot crowd out the messages.
         let mut last_turn_time = Duration::ZERO;
         loop {
             let flow = self.handle_messages(messages, last_turn_time);
@@ -223,12 +222,12 @@ impl Driver {
 
     /// Sleeps until a message arrives or work is due, and then handles a batch of messages.
     fn handle_messages(&mut self, messages: &Receiver<Message>, last_turn_time: Duration) -> Flow {
-        // The cluster thread acknowledges pings itself only while the driver is busy.
+        // A sleeping driver wakes to answer pings, so the cluster thread need not answer for it.
         self.urgent.mark_driver_idle();
         let first = messages.recv_timeout(self.sleep_time());
 
-        // Give messages as much time as the last turn took. Otherwise, on a node that is short of
-        // CPU time, the bulk work in the turns would crowd out check results and votes.
+        // Give the messages as much time as the last turn of scheduled work took, so that long
+        // turns cannot crowd out the messages.
         let batch_time = last_turn_time.clamp(BATCH_TIME, BATCH_TIME_MAX);
         let batch_end = self.handle.clock().now() + batch_time;
         let is_long_batch = batch_time > BATCH_TIME;
@@ -245,7 +244,7 @@ impl Driver {
             && batch_size < BATCH_MAX
             && self.handle.clock().now() < batch_end
         {
-            // `turn` normally submits the probes, but they cannot wait for the end of a long batch.
+            // Submit new probes during a long batch, because the next turn would be too late.
             if is_long_batch {
                 self.submit_probes();
             }
@@ -256,8 +255,7 @@ impl Driver {
             batch_size += 1;
         }
 
-        // The channel cannot report its length. Report how many messages were handled after the
-        // first instead.
+        // The channel cannot report its length, so estimate the queue from the size of the batch.
         self.handle.meters().queue_driver.set(batch_size as u64 - 1);
         flow
     }
@@ -289,16 +287,9 @@ impl Driver {
         // Tell the node which of its writes have reached the disk.
         self.confirm_writes();
 
-        // Tell the liveness monitor that the event loop runs, but only once the boot is complete.
-        let has_booted = self.synced_batch >= self.initial_load_batch;
-        if has_booted {
-            self.handle
-                .liveness_monitor()
-                .turn(self.handle.clock().now());
-        }
+        self.report_liveness_once_booted();
 
-        // Bring the node up to date: with the heartbeats of `push` targets, the wall clock and the
-        // faults, and by removing the built-in target once it is no longer needed.
+        // Bring the node up to date before it acts on its timers.
         self.feed_heartbeats();
         if self.handle.clock().now() >= self.next_periodic_tasks_at {
             self.run_periodic_tasks();
@@ -308,12 +299,11 @@ impl Driver {
         // Let the node act on its timers, which starts the checks that are due.
         self.feed(Input::Tick);
 
-        // Advance changes of the config: hurry the disk if a load waits for it, and apply the
-        // sections that have changed.
+        // Advance any change of the config that is in progress.
         self.expedite_load();
         self.apply_sections();
 
-        // Run the checks that were started. A local result may start more, so submit them last.
+        // Finish the checks that need no worker. That can start more checks, so submit probes last.
         self.handle_local_results();
         self.submit_probes();
 
@@ -321,6 +311,16 @@ impl Driver {
         self.detect_hung_disk();
         self.update_metrics();
         self.update_history();
+    }
+
+    /// Tells the liveness monitor that the event loop is running. Does nothing until the config
+    /// from startup is on disk, so that the monitor reports the node as loading until then.
+    fn report_liveness_once_booted(&self) {
+        let has_booted = self.synced_batch >= self.initial_load_batch;
+        if has_booted {
+            let now = self.handle.clock().now();
+            self.handle.liveness_monitor().turn(now);
+        }
     }
 
     /// Runs the tasks that are due once a second.
@@ -380,23 +380,31 @@ impl Driver {
         Flow::Continue
     }
 
-    /// Handles the packets for failure detection. Call it before any step that may take long.
+    /// Handles the packets, such as pings, by which nodes detect each other's failures. Call this
+    /// before any step that may take long.
     fn handle_urgent_packets(&mut self) {
+        if !self.is_clustered() {
+            return;
+        }
+        self.update_ping_responder();
+
+        for Arrival { from, way, bytes } in self.urgent.take(self.handle.clock().now()) {
+            self.feed(Input::Received(from, way, bytes));
+        }
+    }
+
+    /// Gives the cluster thread the node's current responder, with which that thread answers pings
+    /// while the driver is busy.
+    fn update_ping_responder(&mut self) {
         let Some(transport) = &self.transport else {
             return;
         };
 
-        // While the driver is busy, the cluster thread acknowledges pings with this responder. Keep
-        // it up to date.
-        let responder = self.node.responder();
-        let previous = std::mem::replace(&mut self.responder, responder);
-        if previous != responder {
-            let responder = responder.map(|responder| (responder, transport.sender()));
-            self.urgent.set_responder(responder);
-        }
-
-        for Arrival { from, way, bytes } in self.urgent.take(self.handle.clock().now()) {
-            self.feed(Input::Received(from, way, bytes));
+        let current = self.node.responder();
+        let previous = std::mem::replace(&mut self.responder, current);
+        if previous != current {
+            let with_sender = current.map(|responder| (responder, transport.sender()));
+            self.urgent.set_responder(with_sender);
         }
     }
 

@@ -41,17 +41,18 @@ impl Driver {
         let disk_error = self.disk.state().error().or_else(|| self.history_error());
         self.report_fault(Fault::Disk, disk_error.as_slice());
 
-        // Until the node is ready, the lists and files that it needs are unknown, and the absence
-        // of an error would end the warnings of the previous process.
+        // The remaining faults are unknown until the node is ready. Reporting "no fault" now would
+        // clear warnings that were raised before a restart.
         if !self.handle.is_ready() {
             return;
         }
 
-        // The store can track only a limited number of origins, and each start of a node adds one.
+        // Each start of a node adds an *origin* (an author of changes) to the store, which has room
+        // for only a limited number.
         let origin_shortage = origins::fault(self.node.origin_usage());
         self.report_fault(Fault::Origins, origin_shortage.as_slice());
 
-        // These two are left as they are while their current state is unknown.
+        // `None` means that there is no new result, so the fault keeps its previous state.
         if let Some(errors) = self.discovery_errors() {
             self.report_fault(Fault::Discovery, &errors);
         }
@@ -95,23 +96,17 @@ impl Driver {
             .then(|| "cannot write the history file; new history is kept in memory".to_owned())
     }
 
-    /// Returns the errors of the discovery lists that no node can read, or that this node is
-    /// responsible for.
+    /// Returns the discovery errors for this node to report, one for each failing list of targets.
     ///
-    /// Returns `None` (not known yet) if there are no errors so far, but this node has not tried
-    /// all its lists. An empty result would clear the fault too early.
+    /// Returns `None` if no list has failed so far but some are still untried, because an empty
+    /// result would clear the fault too early.
     fn discovery_errors(&self) -> Option<Vec<String>> {
         let applied = self.handle.applied();
         let availability_by_item = applied.items();
         let lists = applied.lists();
-        // The value is `None` unless the list has failed and this node is responsible for it.
-        let error_by_tried_list = applied.list_errors();
-        let are_all_tried = lists
-            .usable
-            .iter()
-            .all(|list| error_by_tried_list.contains_key(&list.name));
+        let tried_lists = applied.list_errors();
 
-        // First, the lists that no node can read.
+        // Collect the errors of the lists that no node can read.
         let mut errors_by_list = BTreeMap::new();
         for ((section, name), availability) in availability_by_item.iter() {
             let is_discovery_list = **section == *DISCOVER;
@@ -122,14 +117,18 @@ impl Driver {
             }
         }
 
-        // Then those that this node is responsible for. For a list in both groups, this error wins.
-        for (name, error_if_failed) in error_by_tried_list.iter() {
-            if let Some(error) = error_if_failed.as_deref() {
+        // Add the errors of the lists that this node is responsible for and has failed to read.
+        for (name, error_to_report) in tried_lists.iter() {
+            if let Some(error) = error_to_report.as_deref() {
                 errors_by_list.insert(name, error);
             }
         }
 
-        if errors_by_list.is_empty() && !are_all_tried {
+        let has_untried_list = lists
+            .usable
+            .iter()
+            .any(|list| !tried_lists.contains_key(&list.name));
+        if errors_by_list.is_empty() && has_untried_list {
             return None;
         }
         let errors = errors_by_list
@@ -138,15 +137,14 @@ impl Driver {
         Some(errors.collect())
     }
 
-    /// Tests periodically, on a separate thread, whether the secret files in use can still be read.
-    /// Returns the errors of a test that has just finished, and `None` while there is no new
-    /// result. A test whose thread panics or cannot start has no result, and the next one runs when
-    /// it is due.
+    /// Tests periodically whether the secret files in use can still be read. Returns the errors of
+    /// a test that has just finished, or `None` if there is no new result.
     fn poll_secret_test(&mut self) -> Option<Vec<String>> {
         let now = self.handle.clock().now();
         if let Some(finished) = self.faults.secret_test.take_if(|test| test.is_finished()) {
             return finished.join().ok();
         }
+
         let is_running = self.faults.secret_test.is_some();
         if is_running || now < self.faults.secret_test_at {
             return None;
@@ -155,16 +153,10 @@ impl Driver {
 
         let files = self.secret_files_in_use();
         if files.is_empty() {
-            return Some(Vec::new());
+            let no_errors = Vec::new();
+            return Some(no_errors);
         }
-
-        let test = move || {
-            // Each error may take a timeout, so stop after one more than a description lists.
-            let errors = files.errors().take(LISTED_MAX + 1);
-            errors.map(|error| error.to_string()).collect()
-        };
-        let thread = std::thread::Builder::new().name("secret-files".into());
-        self.faults.secret_test = thread.spawn(test).ok();
+        self.faults.secret_test = start_secret_test(files).ok();
         None
     }
 
@@ -181,6 +173,18 @@ impl Driver {
         }
         files
     }
+}
+
+/// Starts a thread that tries to read the secret `files`, and returns their errors when joined.
+fn start_secret_test(files: SecretFiles) -> std::io::Result<JoinHandle<Vec<String>>> {
+    let test = move || {
+        // Each failing file may cost a timeout, so stop early. A fault lists `LISTED_MAX` errors,
+        // and one extra error is enough to add "and more".
+        let errors = files.errors().take(LISTED_MAX + 1);
+        errors.map(|error| error.to_string()).collect()
+    };
+    let thread = std::thread::Builder::new().name("secret-files".into());
+    thread.spawn(test)
 }
 
 /// Joins errors into one line without credentials; `None` if there are no errors.

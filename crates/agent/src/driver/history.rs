@@ -46,7 +46,8 @@ impl Driver {
         self.history.leaving_since.is_some()
     }
 
-    /// Whether the drain has moved every target that it can move away from this node.
+    /// Whether this node, which is shutting down, has given away every target that another node can
+    /// take. Giving the targets away is called *draining*.
     fn is_drain_final(&self) -> bool {
         let Some(cluster_view) = self.node.view().cluster_view() else {
             // A standalone node has nobody to give targets to.
@@ -61,12 +62,11 @@ impl Driver {
 
         let is_listed_as_live = live_members().any(is_this_node);
         if is_listed_as_live {
-            // A view that shows this node as draining has already reassigned its targets, except
-            // for those that no other node can take, as in a one-node zone.
+            // The targets are reassigned by the time the view shows this node as draining.
             live_members().any(|member| is_this_node(member) && member.is_draining)
         } else {
-            // The view cannot show this node's drain. Stop waiting once no live member is left that
-            // could take the targets.
+            // The view does not list this node as live, so wait only while some live member could
+            // still take targets.
             live_members().all(|member| member.is_draining)
         }
     }
@@ -114,7 +114,7 @@ impl Driver {
     ) {
         let history = &mut self.history;
         let handle = &self.handle;
-        // Looking up the windows of a target is costly, so skip it before the next window begins.
+        // Looking up a target's windows is costly, so do it only if some window has begun.
         let has_window_begun = history.next_window.is_some_and(|from| from <= at);
         let is_maintained = |row: &Row| has_window_begun && handle.is_maintained(row, at);
         let recorder = &mut history.recorder;
@@ -143,8 +143,8 @@ impl Driver {
         self.history.next_window = windows.map(|window| window.from).min();
     }
 
-    /// Flushes the collected results once a second, when there are many, or when a shutdown demands
-    /// it. The history's upkeep, which need not run in every turn, follows the same schedule.
+    /// Passes the collected results to the history thread: once a second, when there are many, or
+    /// before the process exits. Each flush also does the history's periodic upkeep.
     fn flush_history_if_due(&mut self) {
         let now = self.handle.clock().now();
         let has_interval_passed = now.since(self.history.flushed_at) >= FLUSH_INTERVAL;

@@ -61,8 +61,8 @@ impl Driver {
             .add(dropped.malformed - before.malformed);
     }
 
-    /// Publishes how many messages from other nodes were ignored for each reason, and logs the
-    /// first of each.
+    /// Publishes how many messages from other nodes were ignored for each reason. Logs a
+    /// warning the first time that a reason occurs.
     fn count_ignored(&self) {
         let dropped = self.node.dropped();
         // The order is that of the reasons in `IGNORED`.

@@ -34,8 +34,8 @@ pub(super) struct DroppedMessages {
 }
 
 impl DroppedMessages {
-    /// Logs an error if `dropped`, the total number of dropped messages, has grown since the last
-    /// error. Does so at most once per [`LOG_INTERVAL`].
+    /// Logs an error if more changes from other nodes were dropped for lack of room in the store.
+    /// `dropped` is the running total. Logs at most once per [`LOG_INTERVAL`].
     pub(super) fn observe(&mut self, now: Time, dropped: u64, usage: OriginUsage) {
         if dropped == self.logged || now < self.silent_until {
             return;

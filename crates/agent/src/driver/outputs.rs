@@ -140,13 +140,14 @@ impl Driver {
         }
     }
 
-    /// Passes a batch to the disk thread.
+    /// Passes a batch of writes to the disk thread, and tracks the batch until it is confirmed.
     fn persist(&mut self, batch: Batch, writes: Vec<Write>) {
         self.last_batch = batch;
         self.unconfirmed.push_back(UnconfirmedBatch {
             batch,
             writes: writes.len(),
         });
+        // Start the timer that detects a hung disk, unless the timer is already running.
         self.unsynced_since
             .get_or_insert_with(|| self.handle.clock().now());
 
@@ -181,9 +182,8 @@ impl Driver {
         self.handle.publish_items(items.into());
     }
 
-    /// Records the probe in `self.current_result`, which the node has just been given, in the
-    /// statistics and the history. `judged` is the node's judgement of it, which is recorded
-    /// instead of the probe's own result.
+    /// Records the check that has just finished in the statistics and the history. The timings come
+    /// from the probe, and the result is the node's judgement of the probe (`judged`).
     fn record_judged_result(&mut self, slot: Slot, judged: CheckResult) {
         self.handle.meters().judged(judged);
         let probe = self
@@ -194,7 +194,8 @@ impl Driver {
         let outcome = &probe.outcome;
         let reported_at = probe.finished;
         let reported_at_wall = self.handle.clock().wall_at(reported_at);
-        // A stall of this process can delay a result, but the check itself was over by its timeout.
+
+        // A stall of this process can delay the report, so cap the check's time at its timeout.
         let timeout_at = probe.started + probe.timeout;
         let checked_at = reported_at.min(timeout_at);
         self.handle

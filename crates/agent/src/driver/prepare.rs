@@ -58,8 +58,7 @@ pub(super) struct Preparer {
 impl Driver {
     /// Adds or replaces the target in `slot`, and compiles it.
     pub(super) fn define(&mut self, slot: Slot, definition: &Definition, source: Source) {
-        // The statistics of the slot stay valid only if it still has the same target and the same
-        // probe.
+        // Keep the statistics only if the slot still has the same target with the same probe.
         let previous = self.defined.remove(slot);
         let is_same_probe = previous.as_ref().is_some_and(|previous| {
             let old = previous.definition();
@@ -76,11 +75,11 @@ impl Driver {
         self.prepare(slot, &mut defined, definition);
         self.defined.insert(slot, defined);
 
-        // Checks may still be waiting for the previous definition to compile. Run them with the new
-        // one. That is safe, because the node drops a result whose ticket is outdated.
+        // Start any checks that were waiting for the previous definition to compile. The node
+        // ignores a result that is out of date.
         self.start_held_checks(slot);
 
-        // Loading many targets at startup takes long, so count this one as progress.
+        // Loading many targets at startup takes long, so report each target as progress.
         self.handle.liveness_monitor().count();
     }
 
@@ -102,16 +101,16 @@ impl Driver {
         }
     }
 
-    /// Queues a check for the workers. It is held while its target is not compiled yet, and ends
-    /// as inconclusive if the target cannot be compiled.
+    /// Queues a check for the workers. The check is held back while its target is being compiled,
+    /// and ends as inconclusive if compiling has failed.
     pub(super) fn start_check(&mut self, check: Check) {
         let defined = self
             .defined
             .get_mut(check.slot)
             .expect("the node defines a slot before it checks it");
 
-        // If the target is already down, the worker takes no excerpt of a response that fails for
-        // the same reason.
+        // Tell the worker why the target is down, if it is. The worker then saves no response
+        // excerpt for another failure with that reason.
         let down_reason = defined.down_reason(self.node.view());
         let timeout = Duration::from_micros(defined.timeout_micros);
 
@@ -119,8 +118,7 @@ impl Driver {
             None => self.held_checks.entry(check.slot).or_default().push(check),
             Some(Ok(prepared)) => {
                 let prepared = Arc::clone(prepared);
-                // The check of a container needs what the node remembers about it from earlier
-                // checks.
+                // A container check needs the container's state from earlier checks.
                 let watch = if defined.needs_container_watch {
                     self.node.container_watch(check.slot).map(Box::new)
                 } else {
@@ -174,17 +172,15 @@ impl Driver {
         )
     }
 
-    /// Compiles a target, and stores the result in `defined`. A target that reads files is compiled
-    /// in the background, and keeps its previous result until then.
+    /// Compiles a target into a probe that the workers can run, and stores the result in `defined`.
+    /// A target that reads files is compiled in the background, and its result is stored later.
     fn prepare(&mut self, slot: Slot, defined: &mut Defined, definition: &Definition) {
-        // A target that is checked from each zone has no probe of its own. Its per-zone checks
-        // have.
+        // An overall target only combines the results from several zones, and has no probe.
         if definition.is_overall() {
             return;
         }
 
-        // In a cluster, a target such as a container must name its node, or any node could check
-        // it. A target without that name remains from the time before this node joined the cluster.
+        // A container exists on one machine only, so in a cluster its target must name the node.
         let must_name_node = self.is_clustered() && probes::needs_node(&definition.probe);
         if must_name_node && definition.node().is_none() {
             defined.set_compiled(Err(probes::target::NEEDS_NODE.into()));
@@ -242,8 +238,8 @@ impl Driver {
         let queue = self.queue.clone();
         let work = move || {
             for (slot, encoded) in jobs {
-                // Record which secret files are read, so that the driver can test them later.
                 let definition = decode(&encoded);
+                // Record which secret files are read, so that the driver can test them later.
                 let mut files = SecretFiles::default();
                 let compiled = files.record(|| compile(&definition, Trust::File, &probe_state));
 
@@ -261,7 +257,8 @@ impl Driver {
         Ok(sender)
     }
 
-    /// Takes the result of the thread that reads files, and starts the checks that waited for it.
+    /// Stores a target that was compiled in the background, and starts the checks that were waiting
+    /// for the target.
     pub(super) fn handle_target_files_read(
         &mut self,
         slot: Slot,
@@ -278,6 +275,7 @@ impl Driver {
             return;
         }
 
+        // Remember the secret files, which are tested periodically for being readable.
         if !files.is_empty() {
             defined.secret_files.get_or_insert_default().add(files);
         }
@@ -317,7 +315,8 @@ fn effective_source(definition: &Definition, stored_source: Source) -> Source {
 impl Defined {
     /// Describes a target that is not compiled yet.
     fn new(definition: &Definition, stored_source: Source) -> Self {
-        // From here on, `source` says how far the target is trusted, not where it is stored.
+        // The source decides how far the target is trusted. A discovered target is stored like an
+        // API target, but is usually trusted like a target from the file.
         let source = effective_source(definition, stored_source);
         // An API target depends on `api.allow_targets`, which a reload can change.
         let depends_on_environment = source == Source::Api || probes::reads_outside(definition);
@@ -359,7 +358,8 @@ impl Defined {
         decode(&self.encoded)
     }
 
-    /// Stores the result of compiling, and logs an error unless it repeats the previous one.
+    /// Stores the result of compiling the target. Logs a failure, unless the error is the same as
+    /// last time.
     fn set_compiled(&mut self, compiled: Compiled) {
         self.is_reading_files = false;
 

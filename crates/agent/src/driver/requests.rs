@@ -92,11 +92,15 @@ impl Driver {
         }
     }
 
-    /// Whether a request is a write that a restart must not lose. The API cannot change discovered
-    /// targets, and discovery derives them from their list again after a restart.
+    /// Whether a request is a write that a restart must not lose.
+    ///
+    /// A write to a discovered target may be lost, because discovery repeats it after a restart.
     fn needs_disk(&self, request: &NodeRequest) -> bool {
         match request {
-            NodeRequest::Put(definition, _) => found_by(definition).is_none(),
+            NodeRequest::Put(definition, _) => {
+                let is_discovered = found_by(definition).is_some();
+                !is_discovered
+            }
             NodeRequest::Delete(name, _) => {
                 let row = self.node.view().get(name);
                 let is_discovered = row.is_some_and(|row| found_by(&row.definition()).is_some());
@@ -120,15 +124,17 @@ impl Driver {
         }
     }
 
-    /// Stores a target, unless a member cannot decode it or it comes from the API and does not compile.
+    /// Stores a target from the API or from discovery. Refuses a target that is too new for some
+    /// cluster member, and an API target that does not compile into a probe.
     fn put(&mut self, definition: Arc<Definition>, reply: Sender<PutOutcome>) {
         if let Some(error) = self.targets_too_new([&definition]) {
             self.log_too_new(&error);
             let _ = reply.send(PutOutcome::Refused(error.into()));
             return;
         }
-        let is_discovered = found_by(&definition).is_some();
-        if !is_discovered && let Err(why) = self.compile_from_api(&definition) {
+
+        let is_from_api = found_by(&definition).is_none();
+        if is_from_api && let Err(why) = self.compile_from_api(&definition) {
             let _ = reply.send(PutOutcome::Refused(why.to_string()));
             return;
         }
@@ -154,15 +160,15 @@ impl Driver {
     ///
     /// While the disk fails, the client gets no answer, whatever it has requested.
     pub(super) fn answer_client(&mut self, request: Request, answer: Answer) {
-        // Update the metric first, so that it already shows a failure when the client notices it.
+        // Update the metric first, so that it shows a disk failure before the client sees one.
         let is_failing = self.disk.state().is_failing.load(Relaxed);
         self.handle
             .meters()
             .store_failing
             .set(u64::from(is_failing));
         if is_failing {
-            // If the request was a write, it may not be on disk. Dropping the reply signals to the
-            // client that it is unconfirmed.
+            // A write may not have reached the disk. Dropping the reply channel tells the client
+            // that the request is unconfirmed.
             self.waiting_clients.remove(&request);
             return;
         }

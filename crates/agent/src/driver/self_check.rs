@@ -37,8 +37,10 @@ impl SelfCheck {
         }
     }
 
-    /// Retires the built-in target if another target has superseded it and no status page lists it.
-    /// In that case, returns the empty file that the node must load in order to remove it.
+    /// Retires the built-in target, with which a node without a config file checks itself, once the
+    /// user has added a target and no status page lists the built-in one.
+    ///
+    /// On retiring, returns an empty config file, which the node must load to remove the target.
     pub(super) fn retire(&mut self, handle: &NodeHandle) -> Option<File> {
         let Self::Superseded(target) = self else {
             return None;

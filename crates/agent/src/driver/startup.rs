@@ -77,7 +77,7 @@ impl Driver {
         driver
     }
 
-    /// Builds a driver whose node has no records and no config yet. `parts.local` is not used here.
+    /// Builds a driver whose node has no records and no config yet.
     fn from_parts(parts: Parts, self_check: SelfCheck) -> Self {
         let target_guard = api_target_guard(&parts.handle);
         let mut faults = Faults::default();
@@ -149,8 +149,8 @@ impl Driver {
     fn load_initial_config(&mut self, local: LocalFile, mut file: File) {
         self.store_file_sections(local);
 
-        // A node without a config file checks itself with a built-in target. Leave that out if the
-        // restored records have made it unnecessary.
+        // Without a config file, `file` has only a built-in target that checks this node. Leave out
+        // that target if the restored targets have made it unnecessary.
         if let Some(empty_file) = self.self_check.retire(&self.handle) {
             file = empty_file;
         }
@@ -160,7 +160,7 @@ impl Driver {
         self.initial_load_batch = self.last_batch;
 
         self.apply_sections();
-        // The config has loaded without errors, which ends any such fault of the previous process.
+        // The config is valid, so end any warning about a reload that failed before the restart.
         self.clear_reload_fault();
     }
 

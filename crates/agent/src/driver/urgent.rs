@@ -39,10 +39,10 @@ impl Default for Urgent {
 }
 
 impl Urgent {
-    /// Queues a packet, and acknowledges it at once if it is a ping and the driver has been busy
-    /// for a while. The caller must then wake the driver.
+    /// Queues a packet for the driver, which the caller must then wake. If the driver has been busy
+    /// for a while, answers a ping at once, so that peers do not take this node for dead.
     pub fn push(&self, now: Time, arrival: Arrival) {
-        // While the driver sleeps, `busy_since` is in the future, so this is zero.
+        // `busy_for` is zero while the driver sleeps.
         let busy_for = now.since(Time(self.busy_since.load(Relaxed)));
         if let Some((responder, sender)) = self.responder.load().as_deref()
             && let Some(response) = responder.respond(busy_for, &arrival.bytes)

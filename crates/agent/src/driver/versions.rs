@@ -38,9 +38,8 @@ impl Driver {
         compat::require_sinks(self.node.view(), sinks).err()
     }
 
-    /// Logs an error if the cluster uses a feature that a member with an older release lacks. Edits
-    /// and reloads refuse such features, but they can still exist after a downgrade, or come from
-    /// the file at startup. After an error, `log_too_new` suspends this for [`LOG_EVERY`].
+    /// Logs an error, at most once per [`LOG_EVERY`], if the cluster uses a feature that a member
+    /// with an older release lacks. This can happen after a downgrade, for example.
     pub(super) fn report_too_new(&mut self) {
         let may_log = self.handle.clock().now() >= self.next_too_new_log_at;
         if !may_log || !self.has_older_member() {
@@ -52,7 +51,7 @@ impl Driver {
             .or_else(|| self.sinks_too_new())
             .or_else(|| self.existing_pauses_too_new());
         if let Some(error) = error {
-            // Each of these errors ends with the advice to upgrade, to which "until then" refers.
+            // `error` ends with the advice to upgrade, so "until then" means until the upgrade.
             self.log_too_new(&format!(
                 "{error}; until then, alerts may be missing or false"
             ));
@@ -68,16 +67,15 @@ impl Driver {
     /// Picks at most two targets that an older member may be unable to decode. Decoding all targets
     /// would cost too much, so this sample can miss one.
     fn sample_targets(&self) -> Vec<Arc<Definition>> {
-        // Of the targets that this node checks, take the one that needs the highest wire version.
+        // Of the targets that this node checks, take the one that needs the newest message format.
         let most_demanding_local = self
             .defined
             .values()
             .max_by_key(|target| target.wire_version)
             .map(|target| Arc::new(target.definition()));
 
-        // A target that is restricted to some locations (`from`) may have only older members there.
-        // Then no up-to-date node checks it, and none would pick it above. Take the first
-        // restricted target too.
+        // Also take the first target that is restricted to certain locations. If only older members
+        // run there, no up-to-date node has that target among its own.
         let start_after = None;
         let mut all_targets = self.node.view().rows(start_after);
         let first_restricted = all_targets

@@ -34,7 +34,8 @@ impl Driver {
             .is_some_and(|oldest| oldest.batch <= self.synced_batch)
     }
 
-    /// Informs the node of the batches that are on disk, up to about [`CONFIRMED_MAX`] writes.
+    /// Tells the node which batches of writes have reached the disk. Stops after about
+    /// [`CONFIRMED_MAX`] writes, because the node needs time to apply each confirmed write.
     pub(super) fn confirm_writes(&mut self) {
         let mut last_batch = None;
         let mut writes = 0;
@@ -53,9 +54,7 @@ impl Driver {
         }
     }
 
-    /// Marks the disk as failing if it has confirmed no write for too long, and treats its pending
-    /// writes as done. Readers see a change only once it counts as being on disk, so a hanging disk
-    /// would otherwise hide outages.
+    /// Marks the disk as failing if it has confirmed no write for too long.
     pub(super) fn detect_hung_disk(&mut self) {
         let now = self.handle.clock().now();
         let previous_check = std::mem::replace(&mut self.disk_checked_at, now);
@@ -63,29 +62,34 @@ impl Driver {
             return;
         };
 
-        // If this thread was busy, the disk's confirmation may be waiting in its queue, so restart
-        // the timeout.
+        // After a stall of the driver, the disk's confirmation may still be in the driver's queue.
+        // Restart the timeout rather than blame the disk.
         if now.since(previous_check) > DISK_TIMEOUT {
             self.unsynced_since = Some(now);
             return;
         }
+
         let waited = now.since(unsynced_since);
         if waited <= DISK_TIMEOUT {
             return;
         }
+        if waited > DISK_TIMEOUT + self.extra_time_for_unsynced_writes() {
+            self.disk.mark_hung();
+            // Users see a change, such as an outage, only once it counts as written. Count the
+            // pending writes as written, so that the hung disk hides no outage.
+            self.mark_synced(self.last_batch);
+        }
+    }
 
-        // The disk thread commits all waiting batches together, so allow more time for each of
-        // their writes.
+    /// How much longer than [`DISK_TIMEOUT`] a healthy disk may take. The disk thread commits all
+    /// waiting batches together, so each waiting write adds time.
+    fn extra_time_for_unsynced_writes(&self) -> Duration {
         let unsynced_writes: usize = self
             .unconfirmed
             .iter()
             .filter(|queued| queued.batch > self.synced_batch)
             .map(|queued| queued.writes)
             .sum();
-        let writes = u32::try_from(unsynced_writes).unwrap_or(u32::MAX);
-        if waited > DISK_TIMEOUT + DISK_TIMEOUT_PER_WRITE * writes {
-            self.disk.mark_hung();
-            self.mark_synced(self.last_batch);
-        }
+        DISK_TIMEOUT_PER_WRITE * u32::try_from(unsynced_writes).unwrap_or(u32::MAX)
     }
 }
