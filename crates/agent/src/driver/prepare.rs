@@ -101,8 +101,8 @@ impl Driver {
         }
     }
 
-    /// Queues a check for the workers. The check is held back while its target is being compiled,
-    /// and ends as inconclusive if compiling has failed.
+    /// Queues a check for the workers. The check is held back until its target has been compiled
+    /// for the first time, and ends as inconclusive if compiling has failed.
     pub(super) fn start_check(&mut self, check: Check) {
         let defined = self
             .defined
@@ -173,7 +173,8 @@ impl Driver {
     }
 
     /// Compiles a target into a probe that the workers can run, and stores the result in `defined`.
-    /// A target that reads files is compiled in the background, and its result is stored later.
+    /// A target that reads files is compiled in the background, and keeps any previous result
+    /// until then.
     fn prepare(&mut self, slot: Slot, defined: &mut Defined, definition: &Definition) {
         // An overall target only combines the results from several zones, and has no probe.
         if definition.is_overall() {

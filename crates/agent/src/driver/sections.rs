@@ -281,6 +281,7 @@ impl Sections {
 
         let foreign = self.foreign_items();
         if foreign.is_empty() {
+            // No item uses these results any more, so nothing has to be applied again.
             self.foreign_files.clear();
             self.foreign_results.clear();
         } else {

@@ -113,6 +113,9 @@ impl Member {
 
     /// Returns a comparison that keeps a new lock from reusing a token of the resource's deleted
     /// lock. Returns `None` for a removed resource, which `reconcile` never queues for acquisition.
+    ///
+    /// The floor in the view may be too low if the resource was removed and added again without
+    /// this member noticing, so the resource's record must be unchanged.
     fn floor_guard(&self, name: &Name) -> Option<Compare> {
         let revision = self.view.resources.get(name)?.revision;
         Some(self.unchanged(&RecordId::Resource(name.clone()), Some(revision)))

@@ -139,7 +139,7 @@ impl Member {
         }
 
         // Wait a few milliseconds for work that is still stopping, so that one write can release
-        // several locks.
+        // several locks. This also holds up the heartbeat, so the wait must stay short.
         if self.work.delays_for_more_releases(self.now.long) {
             return None;
         }
