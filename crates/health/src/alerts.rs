@@ -31,7 +31,6 @@ pub mod bulletins;
 mod cursor;
 mod delivery;
 mod dispatch;
-mod doubt;
 mod due;
 mod evaluation;
 mod faults;
@@ -51,6 +50,7 @@ mod silences;
 mod status;
 #[cfg(test)]
 mod tests;
+mod uncertain_delivery;
 mod usable_sinks;
 mod warnings;
 

@@ -45,7 +45,7 @@ pub use config::{ClusterConfig, ClusterError};
 pub(crate) use effect::Effect;
 pub use effect::{Dropped, LogEvent};
 pub(crate) use freshness::assignments::Assignments;
-pub(crate) use freshness::rounds::{Rounds, Stamp};
+pub(crate) use freshness::rounds::{RoundNumber, Rounds};
 use freshness::watermarks::Scan;
 pub(crate) use freshness::watermarks::Watermarks;
 pub(crate) use freshness::{FreshnessTracker, OwnWatermark};

@@ -115,21 +115,22 @@ impl<'a> Context<'a> {
         self.targets.get(name).map(|entry| entry.slot)
     }
 
-    /// The real row of a target that is *masked*: shown as `unknown` because none of its zones has a live
-    /// node. Returns `None` for any other target.
-    pub(crate) fn row_behind_mask(&self, slot: Slot) -> Option<&'a Row> {
-        self.targets.masked().get(&slot)
+    /// The real row of a target that is overridden as `unknown` because none of its zones has a
+    /// live node. Returns `None` for any other target.
+    pub(crate) fn real_row_if_overridden(&self, slot: Slot) -> Option<&'a Row> {
+        self.targets.overridden_rows().get(&slot)
     }
 
     /// Whether a target is shown as `unknown` because none of its zones has a live node.
-    pub(crate) fn is_masked(&self, slot: Slot) -> bool {
-        self.row_behind_mask(slot).is_some()
+    pub(crate) fn is_overridden_as_unknown(&self, slot: Slot) -> bool {
+        self.real_row_if_overridden(slot).is_some()
     }
 
     /// A target's row with its stored status, even while the target is
-    /// [masked](Self::row_behind_mask).
-    pub(crate) fn unmasked_row(&self, slot: Slot) -> &'a Row {
-        self.row_behind_mask(slot).unwrap_or_else(|| self.row(slot))
+    /// [overridden](Self::real_row_if_overridden).
+    pub(crate) fn real_row(&self, slot: Slot) -> &'a Row {
+        self.real_row_if_overridden(slot)
+            .unwrap_or_else(|| self.row(slot))
     }
 
     pub(crate) fn view(&self) -> &'a View {

@@ -405,7 +405,7 @@ impl Node {
         if let Some(entry) = cx.known(name)
             && !entry.in_file
         {
-            let row = cx.unmasked_row(entry.slot);
+            let row = cx.real_row(entry.slot);
             self.journal.target_deleted(cx, name, &row.status(), cx.now);
         }
 
@@ -512,8 +512,8 @@ impl Node {
     /// several IDs if, for example, its disk was replaced.
     fn forget_node_ids_of(&mut self, name: &str) -> BTreeSet<NodeId> {
         let ids_known_here = self.shared.cluster.forget(self.shared.now, name);
-        let ids_known_to_peers =
-            self.with_incidents(|incidents, cx| incidents.forget_unseen(cx, name));
+        let ids_known_to_peers = self
+            .with_incidents(|incidents, cx| incidents.forget_member_remembered_by_peers(cx, name));
         ids_known_here
             .into_iter()
             .chain(ids_known_to_peers)
@@ -822,7 +822,7 @@ impl Node {
                 && !self.verdicts.overalls().contains(slot)
                 && holds.is_awaited(slot, self.shared.active[slot.index()].last_start)
         };
-        holds.is_excused(slot) && !is_confirmed()
+        holds.is_excluded_from_downtime(slot) && !is_confirmed()
     }
 
     /// Whether this node's checks show the target as up, even if that status is not stored yet.

@@ -2,9 +2,9 @@
 //!
 //! For each target, the node may have a *role*, such as owner (`roles.rs`). If it does, the target
 //! has due times (`due_times.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A
-//! new owner makes up for a missed check (`lapse.rs`) and continues the streak (`streaks.rs`).
-//! Start reading at [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that
-//! takes a [`Context`].
+//! new owner makes up for a missed check (`unchecked_period.rs`) and continues the streak
+//! (`streaks.rs`). Start reading at [`Scheduler::next_check`], and drain [`Scheduler::poll`] after
+//! every call that takes a [`Context`].
 //!
 //! - A *slot* is a target's index on this node. Its *row* holds its definition and its status. Its
 //!   [`ActiveCheck`] holds its counters, and exists only while this node has a role for it.
@@ -25,13 +25,13 @@ mod checks;
 mod deadlines;
 mod dependencies;
 mod due_times;
-mod lapse;
 mod overload;
 mod pace;
 mod progress;
 mod roles;
 mod scan;
 mod streaks;
+mod unchecked_period;
 mod watermarks;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -52,8 +52,6 @@ use deadlines::Deadlines;
 use dependencies::Dependencies;
 use due_times::Schedule;
 pub(crate) use due_times::{next_due, phase};
-pub(crate) use lapse::Lapse;
-pub(crate) use lapse::previous_due;
 pub(crate) use overload::Load;
 use overload::Overload;
 use pace::Pace;
@@ -62,6 +60,8 @@ use roles::RoleReview;
 use scan::Scan;
 use streaks::Streaks;
 pub(crate) use streaks::pass_on_streak;
+pub(crate) use unchecked_period::UncheckedPeriod;
+pub(crate) use unchecked_period::previous_due;
 pub(crate) use watermarks::update_checksum;
 use watermarks::{HangingSearch, remove_from_checksum};
 

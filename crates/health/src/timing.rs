@@ -46,7 +46,7 @@ pub(crate) const REBOOT: Duration = Duration::from_mins(2);
 pub(crate) const PARTITION_MAX: Duration = Duration::from_mins(10);
 /// The longest wait for news from a connected peer, whatever the size of the cluster. State that is kept
 /// for such news is dropped afterwards.
-pub(crate) const NEWS_MAX: Duration = Duration::from_mins(1);
+pub(crate) const PROPAGATION_MAX: Duration = Duration::from_mins(1);
 /// How long the entries about a removed sink or node are kept, so that undoing a mistake loses nothing. Each
 /// node waits `LEFTOVERS_TURN` longer than the previous one, so that usually only one deletes them.
 pub(crate) const LEFTOVERS_KEPT: Duration = Duration::from_mins(15);
@@ -153,13 +153,13 @@ pub(crate) const DOMAIN_GAP_GRACE: Duration = Duration::from_hours(6);
 /// A new owner that gets no result either yields the target within this time plus the check's timeout.
 pub(crate) const PASS_ON_MAX: Duration = RETRY_AFTER.saturating_mul(2);
 /// If one owner after another yields a target, it has a gap after this time plus that of a verdict.
-pub(crate) const RELAY_MAX: Duration = sum(GAP_GRACE, RETRY_AFTER);
+pub(crate) const YIELD_CHAIN_MAX: Duration = sum(GAP_GRACE, RETRY_AFTER);
 /// The targets of a late owner become stale one by one, so all are reviewed for gaps this often.
 pub(crate) const REVIEW_LATE_EVERY: Duration = Duration::from_secs(10);
 /// Each target adds this to the time between two reviews, which bounds their cost.
 pub(crate) const REVIEW_PER_TARGET: Duration = Duration::from_micros(200);
 /// An outage that a node first learns of this late was delayed by a partition or a restart, and may be over.
-pub(crate) const OLD_NEWS: Duration = Duration::from_secs(10);
+pub(crate) const OUTAGE_OUTDATED_AFTER: Duration = Duration::from_secs(10);
 /// The longest wait for a check to confirm such an outage. Sinks are then notified anyway.
 pub(crate) const CONFIRM_MAX: Duration = RETRY_AFTER.saturating_mul(2);
 

@@ -145,8 +145,8 @@ pub(crate) struct Verdicts {
     late_watermarks: BTreeSet<(NodeId, Duration)>,
     /// For each (owner, check interval), the last time at which the owner was not expected to send a
     /// watermark. Lateness is measured from that time at the earliest.
-    excused_watermarks: BTreeMap<(NodeId, Duration), Time>,
-    watermarks_reviewed: Time,
+    lateness_baselines: BTreeMap<(NodeId, Duration), Time>,
+    watermarks_reviewed_at: Time,
     /// The next slot in the scan for targets that members on older releases cannot probe.
     older_cursor: usize,
     /// Statuses written by this node that are not on disk yet.
@@ -229,7 +229,7 @@ impl Verdicts {
         self.drop_vote_round(slot);
         self.disown(slot);
         self.stop_checking(slot);
-        self.yields.end_relay(slot);
+        self.yields.end_chain(slot);
         self.unstored.remove(&slot);
         self.new_reasons.remove(&slot);
         self.failing_elsewhere.remove(&slot);

@@ -149,7 +149,7 @@ fn is_same_incident(scope: &Scope, acknowledged_at: Wall, alert: &OpenAlert) -> 
 ///
 /// Such a gap is never acknowledged at a sink. After a rollback, the older release would reuse the
 /// gap's key if the target then went down, and an acknowledged key wakes nobody. A record with
-/// `is_gap` is safe, because it is stored with a spare key for that case.
+/// `is_gap` is safe, because it is stored with a second, unused key for that case.
 fn is_unmarked_gap(alert: &OpenAlert, record: &DeliveryRecord) -> bool {
     alert.id.kind == AlertKind::Gap && !record.is_gap
 }

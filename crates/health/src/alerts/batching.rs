@@ -18,7 +18,7 @@
 //!   group is *open* while one of its delivered incidents has not ended.
 //! - An *evaluation* is one search for the due alerts, and [`Due`] is its result. An alert that is
 //!   left out here is not lost, because the next evaluation finds it again.
-//! - A *doubtful* attempt may have reached only some of a sink's recipients, and it is not known
+//! - An *uncertain* delivery may have reached only some of a sink's recipients, and it is not known
 //!   which.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,7 +95,8 @@ fn usual_priority(alert: &Alert) -> Priority {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct BatchKey {
     priority: Priority,
-    /// How many attempts have failed or were doubtful; `None` unless the message is a retry.
+    /// How many attempts have failed or had an uncertain result; `None` unless the message is a
+    /// retry.
     failures: Option<u32>,
     /// Some node has attempted to send the alerts.
     is_attempted: bool,
@@ -128,7 +129,8 @@ impl Alerts {
 
         let mut batches: BTreeMap<BatchKey, Vec<Alert>> = BTreeMap::new();
         for alert in due.alerts {
-            // After a failed or doubtful attempt, skip the alert until its next attempt is due.
+            // Skip the alert until its next attempt is due. That is later if the last attempt
+            // failed, or may have missed some recipients.
             let retry = delivery.retries.get(&alert);
             if let Some(retry) = retry
                 && retry.not_before > now
@@ -136,7 +138,10 @@ impl Alerts {
                 self.evaluate_at(retry.not_before);
                 continue;
             }
-            if let Some(at) = alert.doubt().and_then(|doubt| doubt.wait_until(wall)) {
+            if let Some(at) = alert
+                .uncertain_delivery()
+                .and_then(|uncertain_delivery| uncertain_delivery.wait_until(wall))
+            {
                 self.evaluate_at_wall(now, wall, at);
                 continue;
             }
@@ -288,11 +293,13 @@ impl Alerts {
 
         let failures_on_this_node = retry.map(|retry| retry.failures);
         // An attempt by any node that may have missed some recipients counts as a failure too.
-        let doubtful_attempts = alert.doubt().map(|doubt| doubt.attempts.into());
+        let uncertain_attempts = alert
+            .uncertain_delivery()
+            .map(|uncertain_delivery| uncertain_delivery.attempts.into());
 
         Some(BatchKey {
             priority,
-            failures: failures_on_this_node.or(doubtful_attempts),
+            failures: failures_on_this_node.or(uncertain_attempts),
             is_attempted,
             retry_batch: retry.map(|retry| retry.batch_number),
             act: alert.act,

@@ -293,7 +293,7 @@ impl Subscription {
         let waiting = Waiting::resume_or_start(previous_wait, id, record.attempt.serial, now);
         self.waiting = Some(waiting);
 
-        let attempt = record.attempt.for_bulletin(id);
+        let attempt = record.attempt.if_for_bulletin_or_default(id);
         let own_turn = self.own_turn(news, &attempt, waiting.since, timeout);
         if now < own_turn {
             self.deadline = Some(own_turn);
@@ -444,7 +444,7 @@ fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: A
 /// The attempt that follows `latest`, with one more failure of the bulletin `id` and a longer
 /// pause. Those values matter only if the bulletin fails, so they are harmless after a delivery.
 fn next_attempt_assuming_failure(latest: &Attempt, id: u64) -> Attempt {
-    let previous = latest.for_bulletin(id);
+    let previous = latest.if_for_bulletin_or_default(id);
     let failures = previous.failures + 1;
     Attempt {
         serial: latest.serial + 1,

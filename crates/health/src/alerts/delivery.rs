@@ -31,8 +31,8 @@ use base::{Time, Wall};
 use super::due::Due;
 use super::record::{DeliveryRecord, NO_GROUP, Ring};
 use super::retry::Retries;
-use super::sender::{FAILING_MARK, Failure, Failures, THROTTLED_MARK};
-use super::warnings::Collection;
+use super::sender::{Failure, Failures, SINK_FAILING_KEY, SINK_THROTTLED_KEY};
+use super::warnings::WarningCategory;
 use super::{Act, Kind, Message, Sink};
 
 /// The delivery state of one sink on this node.
@@ -65,7 +65,7 @@ pub(super) struct Delivery {
 
     /// What the evaluation in progress has found; `None` between evaluations. `queue` is empty
     /// while an evaluation is in progress.
-    pub(super) due_so_far: Option<Due>,
+    pub(super) evaluation_in_progress: Option<Due>,
     /// The messages that are due, most urgent first.
     pub(super) queue: VecDeque<Batch>,
     /// Targets and nodes that have changed since the search for due alerts began. Their alerts may be wrong,
@@ -109,7 +109,7 @@ pub(super) struct Delivery {
     /// Since when the recoveries of outages have waited to be batched.
     pub(super) recoveries_waiting_since: Option<Time>,
     /// Since when the warnings of each kind have waited to be batched.
-    pub(super) warnings_waiting_since: BTreeMap<Collection, Time>,
+    pub(super) warnings_waiting_since: BTreeMap<WarningCategory, Time>,
     /// When the next periodic resend of all open incidents begins (`Sink::repeat`). `repeated` holds the
     /// incidents that have been delivered since the previous resend began.
     pub(super) repeat_at: Time,
@@ -263,10 +263,10 @@ impl Delivery {
     pub(super) fn failure_of_sink(&self) -> Option<&Failure> {
         let pause = self.requested_pause.as_ref().map(|pause| &pause.failure);
         pause
-            .filter(|failure| !failure.spares_sink)
-            .or(self.failures.get(THROTTLED_MARK))
+            .filter(|failure| !failure.is_sink_considered_working)
+            .or(self.failures.get(SINK_THROTTLED_KEY))
             .or(self.failures.shared_by_all(&self.senders))
-            .or(self.failures.get(FAILING_MARK))
+            .or(self.failures.get(SINK_FAILING_KEY))
             .or(self.unserved.as_ref())
     }
 
@@ -370,7 +370,7 @@ impl Delivery {
             alert.act == Act::Begins && !alert.is_first && !record.is_delivered;
         has_undelivered_record
             || record.is_partly_delivered()
-            || alert.doubt().is_some()
+            || alert.uncertain_delivery().is_some()
             || self.retries.get(alert).is_some()
     }
 
@@ -400,7 +400,7 @@ impl Delivery {
 
     /// Keeps the queued alerts about `id` from being sent, until the queue is rebuilt.
     pub(super) fn hold_back_queued_alerts(&mut self, id: &Arc<str>) {
-        if !self.queue.is_empty() || self.due_so_far.is_some() {
+        if !self.queue.is_empty() || self.evaluation_in_progress.is_some() {
             self.outdated.insert(Arc::clone(id));
         }
     }

@@ -169,7 +169,7 @@ impl Alerts {
         let timer_key = batch
             .alerts
             .iter()
-            .find_map(|alert| self.collection(delivery, alert));
+            .find_map(|alert| self.warning_category(delivery, alert));
         if let Some(timer_key) = timer_key {
             delivery.warnings_waiting_since.remove(&timer_key);
         }

@@ -14,9 +14,9 @@
 //!   alert. It is written before the first request, and deleted once the recovery is delivered.
 //! - The *sender* is the one node that currently sends to a sink. A node that fails to reach the
 //!   sink stores a *failure* under its own name, which makes the next node take over.
-//! - A *mark* is a failure that is stored under a placeholder instead of a node's name, so it does
-//!   not change the sender. [`FAILING_MARK`] says that the sink does not work, [`THROTTLED_MARK`]
-//!   that it has asked for a pause, and [`REJECTED_MARK`] that it does not accept some message.
+//! - A failure of the sink as a whole is stored under a reserved key, so it does not change the
+//!   sender. [`SINK_FAILING_KEY`] says that the sink does not work, [`SINK_THROTTLED_KEY`] that it
+//!   has asked for a pause, and [`SINK_REJECTED_KEY`] that it does not accept some message.
 //! - A *dead man's switch* is an external monitor that raises an alarm unless nodes call it
 //!   regularly. Each call claims that alerting works.
 //! - A *lossy* link loses many packets, so requests and the writes of peers may be minutes late.
@@ -35,7 +35,7 @@ use super::delivery::{Alert, Delivery};
 use super::due::{Due, Evaluation};
 use super::record::NO_GROUP;
 use super::retry::Retries;
-use super::sender::{FAILING_MARK, Failure, REJECTED_MARK, THROTTLED_MARK};
+use super::sender::{Failure, SINK_FAILING_KEY, SINK_REJECTED_KEY, SINK_THROTTLED_KEY};
 use super::silences::{Query, Suppression};
 use super::{
     Act, Alerts, DeliveryRecord, Hours, SLICE_EVERY, Sink, UsableSinks, after, node_of_fault,
@@ -223,7 +223,7 @@ impl Alerts {
         wall: Wall,
         is_any_target_failing: &dyn Fn() -> bool,
     ) {
-        let Some(mut due) = delivery.due_so_far.take() else {
+        let Some(mut due) = delivery.evaluation_in_progress.take() else {
             return;
         };
 
@@ -244,7 +244,7 @@ impl Alerts {
         if is_finished {
             self.finish_evaluation(sink, delivery, due, now, wall, is_any_target_failing);
         } else {
-            delivery.due_so_far = Some(due);
+            delivery.evaluation_in_progress = Some(due);
             self.next_slice_at = Some(now + SLICE_EVERY);
         }
     }
@@ -272,7 +272,7 @@ impl Alerts {
         self.select_alerts_to_send(sink, delivery, &mut due, now, wall);
 
         // The alerts that remain show whether the sink still counts as failing.
-        self.keep_failing_while_in_doubt(sink, delivery, &due.alerts, now);
+        self.keep_failing_while_delivery_is_uncertain(sink, delivery, &due.alerts, now);
         self.forget_obsolete_failures(sink, delivery, &due, now);
 
         self.arrange_groups(sink, delivery, &mut due, now, wall);
@@ -394,7 +394,7 @@ impl Alerts {
         let has_nothing_to_send =
             due.alerts.is_empty() && delivery.attempts.is_empty() && !due.has_pending;
         if has_nothing_to_send {
-            self.clear_failures_when_idle(sink, delivery, now);
+            self.reset_sink_status_when_idle(sink, delivery, now);
         }
     }
 
@@ -415,7 +415,8 @@ impl Alerts {
     /// not count against the sink, as [`Self::defer_to_peers`] stores it.
     fn is_deferring_to_peers(&self, sink: &Sink, delivery: &Delivery) -> bool {
         let own_failure = delivery.failures.get(&self.me);
-        own_failure.is_some_and(|failure| failure.spares_sink) && self.bad_links.is_lossy(sink)
+        own_failure.is_some_and(|failure| failure.is_sink_considered_working)
+            && self.bad_links.is_lossy(sink)
     }
 
     /// Keeps nodes that run older releases from sending to the sink. Such a node would send false
@@ -476,11 +477,11 @@ impl Alerts {
 
     /// Stops showing a sink as failing when nothing is left to send. Otherwise, only the next
     /// delivery would clear the failures, and there may be none for days.
-    fn clear_failures_when_idle(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+    fn reset_sink_status_when_idle(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         delivery.retries = Retries::default();
         if let Some(pause) = &mut delivery.requested_pause {
             // Keep the pause, but stop counting it as a failure of the sink.
-            pause.failure.spares_sink = true;
+            pause.failure.is_sink_considered_working = true;
         }
 
         // A node with a lossy link keeps its failure, so that a peer remains the sender.
@@ -488,8 +489,8 @@ impl Alerts {
             self.clear_own_failure(sink, delivery, now);
         }
 
-        for mark in [REJECTED_MARK, THROTTLED_MARK, FAILING_MARK] {
-            self.clear_failure(sink, delivery, now, mark.into());
+        for key in [SINK_REJECTED_KEY, SINK_THROTTLED_KEY, SINK_FAILING_KEY] {
+            self.clear_failure(sink, delivery, now, key.into());
         }
     }
 
@@ -542,7 +543,7 @@ impl Alerts {
 fn start_search(sink: &Sink, delivery: &mut Delivery, wall: Wall) {
     delivery.open_kinds.clear();
     delivery.members_by_group.clear();
-    delivery.due_so_far = Some(Due::new(sink, delivery, wall));
+    delivery.evaluation_in_progress = Some(Due::new(sink, delivery, wall));
 }
 
 /// Resets the state that only the sender keeps, so that this node starts afresh if it takes over.
@@ -580,7 +581,7 @@ fn closing_recoveries(delivery: &Delivery) -> impl Iterator<Item = Alert> {
 fn track_long_failure(delivery: &mut Delivery, wall: Wall) -> bool {
     let failed_at = delivery
         .failures
-        .get(FAILING_MARK)
+        .get(SINK_FAILING_KEY)
         .map(|failure| failure.at);
     let has_ended = delivery.was_failing_for_long && failed_at.is_none();
     delivery.was_failing_for_long = failed_at.is_some_and(|at| wall >= after(at, LONG_FAILURE));

@@ -18,14 +18,14 @@ use base::{Duration, Time, Wall};
 use model::State;
 
 use super::{Fault, Incident, Kind, Subject, fault_id};
-use crate::timing::{FAULT_GRACE, GATHER, NEWS_MAX};
+use crate::timing::{FAULT_GRACE, GATHER, PROPAGATION_MAX};
 
 /// The longest description, in bytes.
 const TEXT_MAX: usize = 2_000;
 
 /// How long the entry of a node that is not a member is kept. The entry may arrive before the news
 /// that its node has joined, and this is the longest wait for such news.
-const ORPHAN_GRACE: Duration = NEWS_MAX;
+const ORPHAN_GRACE: Duration = PROPAGATION_MAX;
 
 /// How long it takes to notice that a fault is over: the time in which the nodes report. This only
 /// describes the subject. `warning_wait` decides how long a fault's recovery waits.

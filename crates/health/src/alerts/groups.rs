@@ -145,7 +145,7 @@ impl Groups {
     /// For example, a switch fails and takes a shop down. When a mail server behind it is found
     /// down a minute later, its alert joins the shop's group and does not ring the pager again.
     ///
-    /// Removes the alerts that should wait for more news about their group, and lists the groups
+    /// Removes the alerts that should wait for further changes of their group, and lists the groups
     /// to check again in `delivery.rechecks`. Returns when the next evaluation is needed.
     pub(super) fn arrange(
         mut self,
@@ -225,9 +225,9 @@ impl Groups {
         changes.collect()
     }
 
-    /// Lets `alert` wait for more news about its group, if it is a *change* of an existing group,
-    /// such as a member that joins or recovers. Returns whether the alert was added to the group's
-    /// wait.
+    /// Lets `alert` wait for further changes of its group, if it is itself a change of an existing
+    /// group, such as a member that joins or recovers. Returns whether the alert was added to the
+    /// group's wait.
     fn add_to_wait_if_change(
         &mut self,
         sink: &Sink,
@@ -377,11 +377,11 @@ fn closing_groups(delivery: &Delivery, alerts: &[Alert]) -> BTreeSet<u64> {
 }
 
 /// Whether the record of a target that joins `group` must be marked as acknowledged from the start,
-/// which causes it to be stored with a spare key for older releases.
+/// which causes it to be stored with a second, unused key for older releases.
 ///
 /// Only a gap needs that. After a rollback, an older release would reuse the gap's key if the
-/// target then went down, and an acknowledged key wakes nobody. With a spare key, it uses that one
-/// instead. Any other record is marked only when its own acknowledgement is delivered.
+/// target then went down, and an acknowledged key wakes nobody. With a second, unused key, it uses
+/// that one instead. Any other record is marked only when its own acknowledgement is delivered.
 const fn inherits_acknowledgement(joiner: &DeliveryRecord, group: &Group) -> bool {
     joiner.is_gap && group.is_acknowledged
 }
@@ -446,7 +446,7 @@ impl Group {
         subject: &Subject,
         sink_delay: Duration,
     ) -> bool {
-        let Some(wait) = self.wait_for_alert(alert, subject, sink_delay) else {
+        let Some(wait) = self.allowed_wait_of_alert(alert, subject, sink_delay) else {
             return false;
         };
         self.alert_wait = Some(wait.merged_with(self.alert_wait));
@@ -455,7 +455,7 @@ impl Group {
 
     /// How long `alert` may wait for more changes of this group; `None` if it must not wait.
     /// `sink_delay` is the time by which the sink delays the first alert about an outage.
-    fn wait_for_alert(
+    fn allowed_wait_of_alert(
         &self,
         alert: &Alert,
         subject: &Subject,

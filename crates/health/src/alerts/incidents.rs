@@ -3,7 +3,7 @@
 //! The state machine (`alerts.rs`) decides what to send, but reads neither the targets nor the
 //! store. This component connects it to both. For example, when a target goes down:
 //!
-//! 1. Its row changes, so it is *touched*: marked for examination ([`Incidents::touch`]).
+//! 1. Its row changes, so it is queued for examination ([`Incidents::queue_for_examination`]).
 //! 2. The next turn describes it to the state machine as a *subject*, which is a target, node or
 //!    zone with its *incidents*, the things that are wrong with it ([`Incidents::turn`]).
 //! 3. The state machine asks for a message to a *sink* (a destination for notifications), and for
@@ -20,7 +20,7 @@
 //! Other terms:
 //!
 //! - A *slot* is a target's index on this node, and a *row* has its definition and status.
-//! - A turn examines one *slice* of the touched targets. The rest is the *backlog*.
+//! - A turn examines one *slice* of the queued targets. The rest is the *backlog*.
 //! - A *gap* is a time in which no node can check a target. An *absence* is a time in which a node
 //!   or a whole zone is missing.
 //! - A *pending* incident lacks evidence, so sinks get neither an alert nor a recovery for it.
@@ -35,9 +35,9 @@ mod containers;
 mod dependents;
 mod entries;
 mod faults;
-mod findings;
 pub(crate) mod gaps;
 pub(crate) mod holds;
+mod journal_gaps;
 mod nodes;
 mod recurrence;
 mod targets;
@@ -58,9 +58,9 @@ use crate::heartbeats::Heartbeats;
 use crate::targets::{Pauses, Row};
 use crate::verdicts::{Verdicts, Warnings};
 use dependents::Dependents;
-use findings::Findings;
 use gaps::Gaps;
 use holds::{Holds, Sources};
+use journal_gaps::JournalGaps;
 pub(crate) use nodes::Attendance;
 use recurrence::Recurrences;
 use warnings::Thresholds;
@@ -87,23 +87,23 @@ pub(crate) struct Incidents {
     /// Whether any sink is configured.
     has_sinks: bool,
     /// The targets to examine, usually because their rows have changed. May have duplicates.
-    touched: Vec<Slot>,
+    to_examine: Vec<Slot>,
     /// The names of the targets that have been removed since the last turn.
     removed_targets: Vec<Arc<str>>,
-    /// How many touched targets one turn may examine.
+    /// How many queued targets one turn may examine.
     slice: usize,
     /// When to continue the work that did not fit into the last turn; `None` if there is none.
     backlog_at: Option<Time>,
-    /// Whether `touched` still has targets from [`Self::touch_all`].
+    /// Whether `to_examine` still has targets from [`Self::queue_all_for_examination`].
     is_reviewing_all: bool,
     gaps: Gaps,
     /// The gaps as the journal records them.
-    findings: Findings,
+    journal_gaps: JournalGaps,
     pub(crate) holds: Holds,
     /// Targets whose zones (`from`) an operator has changed since their outage began.
     zones_changed_in_outage: BTreeSet<Slot>,
     /// The targets whose incidents a check result may change.
-    watches: BTreeMap<Slot, condition::Watch>,
+    result_waits: BTreeMap<Slot, condition::ResultWait>,
     /// Down targets to check ahead of their schedule after a partition, each with the time at which
     /// a peer returned.
     early_checks: BTreeMap<Slot, Time>,
@@ -170,13 +170,13 @@ impl Incidents {
     }
 
     /// Marks a target for examination in the next turn, because its row has changed.
-    pub(crate) fn touch(&mut self, slot: Slot) {
-        self.touched.push(slot);
+    pub(crate) fn queue_for_examination(&mut self, slot: Slot) {
+        self.to_examine.push(slot);
     }
 
-    pub(crate) fn touch_all(&mut self, slots: impl Iterator<Item = Slot>) {
-        self.touched.extend(slots);
-        self.is_reviewing_all = !self.touched.is_empty();
+    pub(crate) fn queue_all_for_examination(&mut self, slots: impl Iterator<Item = Slot>) {
+        self.to_examine.extend(slots);
+        self.is_reviewing_all = !self.to_examine.is_empty();
     }
 
     pub(crate) const fn is_reviewing_all(&self) -> bool {
@@ -184,7 +184,7 @@ impl Incidents {
     }
 
     /// Notes that a target's zones (`from`) have changed. Only the new zones now decide when its outage ends.
-    pub(crate) fn relocate(&mut self, slot: Slot, name: &str) {
+    pub(crate) fn note_zones_changed(&mut self, slot: Slot, name: &str) {
         if self.alerts.has_outage_or_record(name) {
             self.zones_changed_in_outage.insert(slot);
         }
@@ -194,9 +194,9 @@ impl Incidents {
     pub(crate) fn remove(&mut self, slot: Slot, name: &str, wall: Wall) {
         self.holds.remove(slot, name, wall);
         self.gaps.close(slot);
-        self.findings.remove(slot);
+        self.journal_gaps.remove(slot);
         self.recurrences.forget(slot);
-        self.watches.remove(&slot);
+        self.result_waits.remove(&slot);
         self.early_checks.remove(&slot);
         self.zones_changed_in_outage.remove(&slot);
         if self.has_sinks {
@@ -249,7 +249,7 @@ impl Incidents {
 
     /// Whether only the holds have kept the last turn from sending alerts.
     pub(crate) fn awaits_holds(&self) -> bool {
-        self.touched.is_empty() && self.holds.is_busy()
+        self.to_examine.is_empty() && self.holds.is_busy()
     }
 
     pub(crate) fn is_due(&self, now: Time) -> bool {
@@ -257,7 +257,7 @@ impl Incidents {
             return at <= now;
         }
         let has_changes = self.have_members_changed
-            || !self.touched.is_empty()
+            || !self.to_examine.is_empty()
             || !self.removed_targets.is_empty();
         has_changes || self.holds.is_busy() || self.alerts.deadline().is_some_and(|due| due <= now)
     }
@@ -293,7 +293,7 @@ impl Incidents {
         let had_sinks = self.has_sinks;
         self.has_sinks = self.alerts.has_sinks();
         if self.has_sinks && !had_sinks {
-            self.touch_possible_incidents(cx, verdicts);
+            self.queue_possible_incidents(cx, verdicts);
         }
 
         // Once the store has synced with the peers, this node knows all incidents.
@@ -302,16 +302,16 @@ impl Incidents {
         }
     }
 
-    /// Touches every target that may need an alert or a recovery. Called when the first sink is
+    /// Queues every target that may need an alert or a recovery. Called when the first sink is
     /// added, because the state machine was told of no target while there was no sink.
-    fn touch_possible_incidents(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
+    fn queue_possible_incidents(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
         let wall = cx.wall();
         for (slot, row) in cx.targets.rows().iter() {
             if row.state() != State::Up
                 || is_yielded_by_all_or_here(cx, verdicts, slot)
                 || may_be_flapping(row, wall)
             {
-                self.touched.push(slot);
+                self.to_examine.push(slot);
             }
         }
 
@@ -319,7 +319,7 @@ impl Incidents {
         // recovery.
         for id in self.warnings.keys().chain(self.alerts.ids()) {
             if let Some(target) = cx.known(id) {
-                self.touched.push(target.slot);
+                self.to_examine.push(target.slot);
             } else if is_target_id(id) {
                 self.removed_targets.push(Arc::clone(id));
             }
@@ -347,8 +347,9 @@ impl Incidents {
         }
     }
 
-    /// Tells the alerts state machine about one batch of the targets that are marked as `touched`,
-    /// and lets it decide what to send. If work remains, schedules another turn before it decides.
+    /// Tells the alerts state machine about one batch of the targets that are queued in
+    /// `to_examine`, and lets it decide what to send. If work remains, schedules another turn
+    /// before it decides.
     ///
     /// `is_any_failing` returns whether any target is failing but has no verdict yet.
     pub(crate) fn turn(
@@ -359,13 +360,13 @@ impl Incidents {
         is_any_failing: &dyn Fn(&Context<'_>) -> bool,
     ) {
         self.update_subjects(cx, verdicts, pauses);
-        if self.touched.is_empty() {
+        if self.to_examine.is_empty() {
             self.is_reviewing_all = false;
         }
 
         // The state machine must not run on partial knowledge. It would mistake a target that it
         // has not received yet for a recovery, or send an alert that is about to be put on hold.
-        let is_behind = !self.touched.is_empty() || self.holds.is_busy();
+        let is_behind = !self.to_examine.is_empty() || self.holds.is_busy();
         self.backlog_at = is_behind.then(|| cx.now + alerts::SLICE_EVERY);
         if is_behind {
             return;
@@ -397,7 +398,7 @@ impl Incidents {
                     self.write_record(cx, write, &key, value)
                 }
                 alerts::Output::Send(mut message) => {
-                    self.findings.backdate_gaps(cx, &mut message);
+                    self.journal_gaps.backdate_gaps(cx, &mut message);
                     message.dependents = self.dependents.count(&message);
                     self.effects.push_back(Effect::Send(message));
                 }

@@ -104,7 +104,7 @@ impl Alerts {
             delivery.sink = None;
             delivery.is_elsewhere = false;
             delivery.queue.clear();
-            delivery.due_so_far = None;
+            delivery.evaluation_in_progress = None;
         }
     }
 
@@ -392,7 +392,7 @@ impl Alerts {
             delivery.queue.clear();
 
             // Tell an unfinished search to check the alerts that it has already found.
-            if let Some(unfinished_search) = &mut delivery.due_so_far {
+            if let Some(unfinished_search) = &mut delivery.evaluation_in_progress {
                 unfinished_search.have_silences_changed = true;
             }
         }

@@ -18,9 +18,9 @@
 //!   group is *open* while one of its delivered incidents has not ended.
 //! - The *sender* is the one node that currently sends to a sink. A node that fails to reach the
 //!   sink stores a *failure* under its own name, which makes the next node take over.
-//! - A *mark* is a failure that is stored under a placeholder instead of a node's name, so it does
-//!   not change the sender. [`FAILING_MARK`] says that the sink does not work, [`THROTTLED_MARK`]
-//!   that it has asked for a pause, and [`REJECTED_MARK`] that it does not accept some message.
+//! - A failure of the sink as a whole is stored under a reserved key, so it does not change the
+//!   sender. [`SINK_FAILING_KEY`] says that the sink does not work, [`SINK_THROTTLED_KEY`] that it
+//!   has asked for a pause, and [`SINK_REJECTED_KEY`] that it does not accept some message.
 //! - The *back-off* is the pause of all retries to a sink after a failure.
 
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use base::{Duration, Time, Wall};
 use super::delivery::{Alert, Attempt, Batch, Delivery, RequestedPause, add_member};
 use super::record::DeliveryRecord;
 use super::retry::Diagnosis;
-use super::sender::{FAILING_MARK, Failure, REJECTED_MARK, THROTTLED_MARK};
+use super::sender::{Failure, SINK_FAILING_KEY, SINK_REJECTED_KEY, SINK_THROTTLED_KEY};
 use super::{Act, Alerts, Answer, Key, Output, Sink};
 use crate::defect::Defect;
 
@@ -161,7 +161,9 @@ impl Alerts {
 
         match answer {
             Answer::Delivered => self.apply_delivered(sink, delivery, now, wall, batch),
-            Answer::Doubtful(_, why) => self.apply_doubtful(sink, delivery, now, wall, batch, why),
+            Answer::Doubtful(_, why) => {
+                self.apply_uncertain_delivery(sink, delivery, now, wall, batch, why)
+            }
             Answer::Partial(_, why)
             | Answer::Rejected(why)
             | Answer::Refused(why)
@@ -174,7 +176,8 @@ impl Alerts {
     }
 
     /// Stops marking a sink as throttled once its pause is over and the delayed alerts are sent.
-    /// While the [`THROTTLED_MARK`] is stored, no node tells external monitors that alerting works.
+    /// While the [`SINK_THROTTLED_KEY`] is stored, no node tells external monitors that alerting
+    /// works.
     fn end_throttling_if_over(
         &mut self,
         sink: &Sink,
@@ -189,11 +192,11 @@ impl Alerts {
             return;
         }
 
-        // Keep the mark while more alerts wait for a retry than this batch holds. If the batch was
-        // a first attempt, a few retries may thus remain when the mark is cleared.
+        // Keep that entry while more alerts wait for a retry than this batch holds. If the batch
+        // was a first attempt, a few retries may thus remain when the entry is cleared.
         let has_other_retries = delivery.retries.count() > batch.alerts.len();
         if !has_other_retries {
-            self.clear_failure(sink, delivery, now, THROTTLED_MARK.into());
+            self.clear_failure(sink, delivery, now, SINK_THROTTLED_KEY.into());
         }
     }
 
@@ -214,7 +217,7 @@ impl Alerts {
         // likely to succeed.
         let has_more_to_retry = delivery.retries.has_promising_retry();
         if !has_more_to_retry {
-            self.clear_failure(sink, delivery, now, FAILING_MARK.into());
+            self.clear_failure(sink, delivery, now, SINK_FAILING_KEY.into());
         }
 
         // This node reaches the sink, so it no longer gives way to other senders.
@@ -242,7 +245,7 @@ impl Alerts {
         if diagnosis == Diagnosis::Message {
             // Store the rejection, so that readers see which alert the sink does not accept.
             let rejection = describe_rejection(&failed, &failure, wall);
-            self.set_failure(sink, delivery, now, REJECTED_MARK.into(), rejection);
+            self.set_failure(sink, delivery, now, SINK_REJECTED_KEY.into(), rejection);
         }
 
         // Let a peer take over, because its secrets or routes may work. Stay the sender while the
@@ -269,9 +272,9 @@ impl Alerts {
             failure: failure.clone(),
         });
 
-        // Tell the peers that alerts are not getting through. Use a mark in place of this node's
-        // name, so that no peer takes over only to be throttled too.
-        self.set_failure(sink, delivery, now, THROTTLED_MARK.into(), failure);
+        // Tell the peers that alerts are not getting through. A failure under this node's name
+        // would make a peer take over, only to be throttled too, so store it under a reserved key.
+        self.set_failure(sink, delivery, now, SINK_THROTTLED_KEY.into(), failure);
     }
 
     /// Schedules the retries of a failed message, and returns the likely cause of the failure.
@@ -295,12 +298,12 @@ impl Alerts {
         retries.record_failure(failed.batch, failed.answer, self.defect, now)
     }
 
-    /// Stores the [`FAILING_MARK`] once every node has failed to reach the sink.
+    /// Stores the [`SINK_FAILING_KEY`] once every node has failed to reach the sink.
     fn mark_failing_if_all_failed(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
-        if delivery.failures.get(FAILING_MARK).is_none()
+        if delivery.failures.get(SINK_FAILING_KEY).is_none()
             && let Some(failure) = delivery.failures.shared_by_all(&delivery.senders).cloned()
         {
-            self.set_failure(sink, delivery, now, FAILING_MARK.into(), failure);
+            self.set_failure(sink, delivery, now, SINK_FAILING_KEY.into(), failure);
         }
     }
 
@@ -478,21 +481,21 @@ impl Alerts {
         }
     }
 
-    /// Stores a failure to reach the sink, if the failure has changed. `node_or_mark` is the node
-    /// that has failed, or a *mark* such as [`FAILING_MARK`], which belongs to no node.
+    /// Stores a failure to reach the sink, if the failure has changed. `failure_key` is the node
+    /// that has failed, or a reserved key such as [`SINK_FAILING_KEY`], which belongs to no node.
     pub(super) fn set_failure(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
         now: Time,
-        node_or_mark: Arc<str>,
+        failure_key: Arc<str>,
         failure: Failure,
     ) {
         let value = failure.encode();
-        let has_changed = delivery.failures.set(&node_or_mark, Some(failure), now);
+        let has_changed = delivery.failures.set(&failure_key, Some(failure), now);
         if has_changed {
             self.write(
-                Key::Failure(Arc::clone(&sink.name), node_or_mark),
+                Key::Failure(Arc::clone(&sink.name), failure_key),
                 Some(value),
             );
         }
@@ -514,22 +517,22 @@ impl Alerts {
         self.clear_failure(sink, delivery, now, Arc::clone(&self.me));
     }
 
-    /// Deletes a stored failure to reach the sink, if there is one. `node_or_mark` is the node that
-    /// had failed, or a *mark* such as [`FAILING_MARK`], which belongs to no node.
+    /// Deletes a stored failure to reach the sink, if there is one. `failure_key` is the node that
+    /// had failed, or a reserved key such as [`SINK_FAILING_KEY`], which belongs to no node.
     pub(super) fn clear_failure(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
         now: Time,
-        node_or_mark: Arc<str>,
+        failure_key: Arc<str>,
     ) {
         if Defect::FailureNeverClears.is_in(self.defect) {
             return;
         }
 
-        let has_changed = delivery.failures.set(&node_or_mark, None, now);
+        let has_changed = delivery.failures.set(&failure_key, None, now);
         if has_changed {
-            self.write(Key::Failure(Arc::clone(&sink.name), node_or_mark), None);
+            self.write(Key::Failure(Arc::clone(&sink.name), failure_key), None);
         }
     }
 
@@ -586,7 +589,7 @@ fn describe_failure(delivery: &Delivery, wall: Wall, why: &Arc<str>) -> Failure 
         why: Arc::clone(why).into(),
         times: delivery.retries.failures_in_a_row,
         // If only some messages are at fault, the sink does not count as failing.
-        spares_sink: !delivery.retries.is_sink_to_blame(),
+        is_sink_considered_working: !delivery.retries.is_sink_to_blame(),
     }
 }
 
@@ -630,7 +633,7 @@ fn record_after_answer(
 
     // If the sink cannot tell whom it has reached, count the attempt, so that resending slows down.
     if matches!(answer, Answer::Doubtful(..)) {
-        record.doubt = Some(alert.next_doubt(wall));
+        record.uncertain_delivery = Some(alert.next_uncertain_delivery(wall));
     }
     Some(record)
 }
@@ -687,11 +690,11 @@ fn with_delivery_counted(sent: &DeliveryRecord, reach: Reach<'_>, wall: Wall) ->
     }
 }
 
-/// A copy of `sent` without its doubt, which lists the recipients that have the message, so that a
-/// resend can skip them. The list is empty once all have it.
+/// A copy of `sent` without its `uncertain_delivery`. The copy lists the recipients that have the
+/// message, so that a resend can skip them. The list is empty once all have it.
 fn with_recipients(sent: &DeliveryRecord, reach: Reach<'_>) -> DeliveryRecord {
     let mut record = sent.clone();
-    record.doubt = None;
+    record.uncertain_delivery = None;
     match reach {
         Reach::All => record.reached.clear(),
         Reach::Only(recipients) => {

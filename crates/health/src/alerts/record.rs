@@ -19,15 +19,16 @@ use std::iter::Peekable;
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Wall, hash64};
 
-use super::doubt::Doubt;
+use super::uncertain_delivery::UncertainDelivery;
 use super::{CERTAIN, Incident, Kind, Subject};
 
 /// The tag of a record. Releases up to 0.4.0 skip all other fields.
 const RECORD_TAG: u64 = 1;
 /// The tag of the ring and the flags of the preceding record.
 const RING_TAG: u64 = 2;
-/// The tag of an empty field that marks the preceding record as a [spare](DeliveryRecord::spare).
-const SPARE_TAG: u64 = 3;
+/// The tag of an empty field that marks the preceding record as a
+/// [rollback record](DeliveryRecord::rollback_record).
+const ROLLBACK_RECORD_TAG: u64 = 3;
 
 /// The stored numbers that say whether an alert was delivered.
 mod delivered {
@@ -89,7 +90,7 @@ pub(crate) struct DeliveryRecord {
     pub(crate) reached_is_for_recovery: bool,
     /// Set if the sink could not tell which recipients the last message reached. It counts those
     /// attempts, which are repeated only slowly.
-    pub(crate) doubt: Option<Doubt>,
+    pub(crate) uncertain_delivery: Option<UncertainDelivery>,
     /// Whether the outage has rung by itself, or shares the ring of an earlier one.
     pub(crate) ring: Ring,
     /// The first alert said that the target cannot be checked, so an outage needs a key of its own.
@@ -113,7 +114,7 @@ impl DeliveryRecord {
             group: NO_GROUP,
             reached: Vec::new(),
             reached_is_for_recovery: false,
-            doubt: None,
+            uncertain_delivery: None,
             ring: Ring::Own(at),
             is_gap: false,
             is_acknowledged: false,
@@ -209,16 +210,16 @@ impl DeliveryRecord {
     }
 
     /// Encodes the records of one target or node as one value of the store. An acknowledged gap is
-    /// followed by a [spare](Self::spare) record for older releases.
+    /// followed by a [rollback record](Self::rollback_record) for older releases.
     pub(crate) fn encode_all(all: &[Self]) -> Vec<u8> {
         let mut w = Writer::new();
         for record in all {
             w.field(RECORD_TAG, |w| record.encode(w));
             w.field(RING_TAG, |w| record.encode_ring_and_flags(w));
 
-            if let Some(spare) = record.spare() {
-                w.field(RECORD_TAG, |w| spare.encode(w));
-                w.field_bytes(SPARE_TAG, &[]);
+            if let Some(rollback_record) = record.rollback_record() {
+                w.field(RECORD_TAG, |w| rollback_record.encode(w));
+                w.field_bytes(ROLLBACK_RECORD_TAG, &[]);
             }
         }
         w.finish()
@@ -227,10 +228,10 @@ impl DeliveryRecord {
     /// For an acknowledged gap, a second record with an unused key, which only older releases read.
     ///
     /// They send the outage after a gap with the key of the latest record. If that key were
-    /// acknowledged at the pager, the outage would wake nobody after a rollback. The spare is 1 ms
-    /// later, so they use its key instead. If no outage follows, a pager ignores the recovery of
+    /// acknowledged at the pager, the outage would wake nobody after a rollback. This record is 1
+    /// ms later, so they use its key instead. If no outage follows, a pager ignores the recovery of
     /// the unused key.
-    fn spare(&self) -> Option<Self> {
+    fn rollback_record(&self) -> Option<Self> {
         (self.is_gap && self.is_acknowledged).then(|| Self {
             sent_at: Wall(self.sent_at.0.saturating_add(1)),
             group: hash64(&self.group.to_le_bytes()).max(1),
@@ -254,19 +255,19 @@ impl DeliveryRecord {
         w.number(u64::from(self.delivery_count));
         w.number(self.group);
 
-        // The recipients and the doubt are optional. A reader finds the doubt by its position, so a
-        // doubt needs the list of recipients before it, even if that list is empty.
-        if self.is_partly_delivered() || self.doubt.is_some() {
+        // The recipients and the uncertain delivery are optional. A reader finds the latter by its
+        // position, so it needs the list of recipients before it, even if that list is empty.
+        if self.is_partly_delivered() || self.uncertain_delivery.is_some() {
             w.number(u64::from(self.reached_is_for_recovery));
             w.number(self.reached.len() as u64);
             for recipient in &self.reached {
                 w.number(*recipient);
             }
         }
-        if let Some(doubt) = self.doubt {
-            w.signed(doubt.at.0);
-            w.number(doubt.attempts.into());
-            w.number(doubt.level.into());
+        if let Some(uncertain_delivery) = self.uncertain_delivery {
+            w.signed(uncertain_delivery.at.0);
+            w.number(uncertain_delivery.attempts.into());
+            w.number(uncertain_delivery.level.into());
         }
     }
 
@@ -314,7 +315,7 @@ impl DeliveryRecord {
         let delivery_count = r.small("times")?;
         let group = r.number()?;
 
-        // The remaining values are written only after a partial or doubtful delivery.
+        // The remaining values are written only after a partial or uncertain delivery.
         let reached_is_for_recovery = !r.is_empty() && r.number()? == 1;
         let mut reached = Vec::new();
         if !r.is_empty() {
@@ -323,9 +324,9 @@ impl DeliveryRecord {
                 reached.push(r.number()?);
             }
         }
-        let mut doubt = None;
+        let mut uncertain_delivery = None;
         if !r.is_empty() {
-            doubt = Some(Doubt {
+            uncertain_delivery = Some(UncertainDelivery {
                 at: Wall(r.signed()?),
                 attempts: r.small("attempts")?,
                 level: r.small("level")?,
@@ -343,7 +344,7 @@ impl DeliveryRecord {
             group,
             reached_is_for_recovery,
             reached,
-            doubt,
+            uncertain_delivery,
             // These three are defaults for records from older releases, which do not store them.
             // `Ring::Own` means that the pager has already rung, so it does not ring again.
             ring: Ring::Own(began),
@@ -353,14 +354,14 @@ impl DeliveryRecord {
     }
 
     /// Decodes the records of one value, which is a list of tagged fields. Skips those that are
-    /// damaged, unknown or [spare](Self::spare).
+    /// damaged, unknown or a [rollback record](Self::rollback_record).
     fn decode_value(value: &[u8]) -> impl Iterator<Item = Self> {
         let mut fields = tagged_fields(value).peekable();
         std::iter::from_fn(move || Self::decode_next(&mut fields))
     }
 
     /// Takes the next record from `fields`. Skips damaged records, unknown kinds of incident, and
-    /// *spares*, which are copies that only older releases read.
+    /// rollback records, which are copies that only older releases read.
     fn decode_next<'a>(
         fields: &mut Peekable<impl Iterator<Item = (u64, Reader<'a>)>>,
     ) -> Option<Self> {
@@ -370,9 +371,10 @@ impl DeliveryRecord {
                 continue;
             };
 
-            // The next field may mark the record as a spare, or hold the record's ring and flags.
-            match fields.next_if(|(tag, _)| *tag == SPARE_TAG || *tag == RING_TAG) {
-                Some((SPARE_TAG, _)) => continue,
+            // The next field may mark the record as a rollback record, or hold the record's ring
+            // and flags.
+            match fields.next_if(|(tag, _)| *tag == ROLLBACK_RECORD_TAG || *tag == RING_TAG) {
+                Some((ROLLBACK_RECORD_TAG, _)) => continue,
                 Some((_, ring_field)) => record.set_ring_and_flags(ring_field),
                 None => {}
             }
@@ -393,7 +395,7 @@ impl DeliveryRecord {
     /// has it. `is_restored` keeps this record's value.
     fn merge_concurrent(&mut self, other: &Self) {
         self.level = self.level.max(other.level);
-        self.doubt = self.doubt.max(other.doubt);
+        self.uncertain_delivery = self.uncertain_delivery.max(other.uncertain_delivery);
         self.sent_at = self.sent_at.max(other.sent_at);
         self.delivery_count = self.delivery_count.max(other.delivery_count);
         // Rings are ordered as `Own` < `Shared` < `Recheck`, and then by their time.
@@ -459,7 +461,7 @@ mod tests {
         group: 7,
         reached: Vec::new(),
         reached_is_for_recovery: false,
-        doubt: None,
+        uncertain_delivery: None,
         ring: Ring::Own(Wall(8)),
         is_gap: false,
         is_acknowledged: false,

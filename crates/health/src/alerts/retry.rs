@@ -145,7 +145,7 @@ impl Retries {
 
     /// Whether an alert is unlikely to be delivered soon.
     pub(super) fn is_stuck(&self, alert: &Alert) -> bool {
-        alert.doubt().is_some() || self.get(alert).is_some_and(Retry::is_stuck)
+        alert.uncertain_delivery().is_some() || self.get(alert).is_some_and(Retry::is_stuck)
     }
 
     /// Whether a recovery has been rejected too often to try again.

@@ -5,11 +5,12 @@
 //! to the back for a while. If all nodes fail, they take turns.
 //!
 //! Three facts about the sink as a whole are stored in the same way, so that all nodes learn of
-//! them. These *marks* use names that no node can have: [`REJECTED_MARK`], [`THROTTLED_MARK`] and
-//! [`FAILING_MARK`]. Those names are in no order of senders, so a mark never changes which node
-//! sends.
+//! them. Their keys are names that no node can have: [`SINK_REJECTED_KEY`], [`SINK_THROTTLED_KEY`]
+//! and [`SINK_FAILING_KEY`]. Those names are in no order of senders, so such an entry never changes
+//! which node sends.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
@@ -21,25 +22,25 @@ use crate::timing::PASSED_OVER_FOR;
 
 /// The sink's latest rejection of a message is stored like a node's failure, under this placeholder
 /// name.
-pub(super) const REJECTED_MARK: &str = "";
+pub(super) const SINK_REJECTED_KEY: &str = "";
 /// The placeholder node name under which a pause requested by the sink is stored. Storing the pause
 /// under the sender's own name would make another node take over.
-pub(super) const THROTTLED_MARK: &str = " ";
+pub(super) const SINK_THROTTLED_KEY: &str = " ";
 /// A failure is stored under this placeholder node name once all nodes have failed to reach a sink.
 /// The sink then stays marked as failing even if a new node joins that has not tried the sink yet.
-pub(super) const FAILING_MARK: &str = "  ";
+pub(super) const SINK_FAILING_KEY: &str = "  ";
 
 /// The tags of the stored fields.
 mod tag {
     pub(super) const AT: u64 = 1;
     pub(super) const WHY: u64 = 2;
     pub(super) const TIMES: u64 = 3;
-    pub(super) const SPARES_SINK: u64 = 4;
+    pub(super) const IS_SINK_CONSIDERED_WORKING: u64 = 4;
     pub(super) const SINCE: u64 = 5;
 }
 
 /// A node's failure to reach a sink.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Failure {
     /// The time of the last attempt.
     pub at: Wall,
@@ -49,8 +50,22 @@ pub struct Failure {
     pub why: Private,
     /// The number of consecutive failures.
     pub times: u32,
-    /// The failure concerns only some messages or one node, so the sink does not count as failing.
-    pub(crate) spares_sink: bool,
+    /// The sink does not count as failing, because the failure concerns only some messages or one
+    /// node, or because nothing is left to send.
+    pub(crate) is_sink_considered_working: bool,
+}
+
+// Written by hand, because the label `spares_sink` is part of the output of this public type.
+impl fmt::Debug for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Failure")
+            .field("at", &self.at)
+            .field("since", &self.since)
+            .field("why", &self.why)
+            .field("times", &self.times)
+            .field("spares_sink", &self.is_sink_considered_working)
+            .finish()
+    }
 }
 
 impl Failure {
@@ -61,14 +76,14 @@ impl Failure {
             since,
             why: why.into(),
             times: 1,
-            spares_sink: false,
+            is_sink_considered_working: false,
         }
     }
 
     /// A failure that makes one node give way to the others, but does not mark the sink as failing.
     pub(super) fn of_node(at: Wall, since: Wall, why: &str) -> Self {
         Self {
-            spares_sink: true,
+            is_sink_considered_working: true,
             ..Self::of_sink(at, since, why)
         }
     }
@@ -79,7 +94,10 @@ impl Failure {
         w.field(tag::AT, |w| w.signed(self.at.0));
         w.field_bytes(tag::WHY, self.why.for_node().as_bytes());
         w.field_number(tag::TIMES, u64::from(self.times));
-        w.field_number(tag::SPARES_SINK, u64::from(self.spares_sink));
+        w.field_number(
+            tag::IS_SINK_CONSIDERED_WORKING,
+            u64::from(self.is_sink_considered_working),
+        );
         w.field(tag::SINCE, |w| w.signed(self.since.0));
         w.finish()
     }
@@ -91,7 +109,7 @@ impl Failure {
         let mut at = Wall(0);
         let mut why = Private::default();
         let mut times = 1;
-        let mut spares_sink = false;
+        let mut is_sink_considered_working = false;
         let mut since = None;
 
         while let Some((tag, mut field)) = r.field()? {
@@ -99,7 +117,9 @@ impl Failure {
                 tag::AT => at = Wall(field.signed()?),
                 tag::WHY => why = field.rest_text()?.into(),
                 tag::TIMES => times = field.small("times")?,
-                tag::SPARES_SINK => spares_sink = field.number()? == 1,
+                tag::IS_SINK_CONSIDERED_WORKING => {
+                    is_sink_considered_working = field.number()? == 1
+                }
                 tag::SINCE => since = Some(Wall(field.signed()?)),
                 _ => {}
             }
@@ -110,7 +130,7 @@ impl Failure {
             since: since.unwrap_or(at),
             why,
             times,
-            spares_sink,
+            is_sink_considered_working,
         })
     }
 }
@@ -139,7 +159,7 @@ impl Failures {
         let newest = self
             .0
             .iter()
-            .filter(|(node, _)| ***node != *REJECTED_MARK)
+            .filter(|(node, _)| ***node != *SINK_REJECTED_KEY)
             .map(|(_, (failure, _))| failure)
             .max_by_key(|failure| failure.at)?;
         let is_current = delivered_at.is_none_or(|at| newest.since >= at);
@@ -195,7 +215,10 @@ impl Failures {
     /// The failure of the node that currently sends, if all nodes in `order` have failed to reach
     /// the sink.
     pub(super) fn shared_by_all(&self, order: &[Arc<str>]) -> Option<&Failure> {
-        let fails = |node: &Arc<str>| self.get(node).is_some_and(|failure| !failure.spares_sink);
+        let fails = |node: &Arc<str>| {
+            self.get(node)
+                .is_some_and(|failure| !failure.is_sink_considered_working)
+        };
         let failure = self.get(self.sender(order)?)?;
         order.iter().all(fails).then_some(failure)
     }
@@ -218,7 +241,7 @@ mod tests {
                 since: Wall(7),
                 why: "refused".into(),
                 times: 1,
-                spares_sink: turn == 4,
+                is_sink_considered_working: turn == 4,
             };
             assert_eq!(Failure::decode(&failure.encode()), Ok(failure.clone()));
             failures.set(&order[turn % 3], Some(failure), Time(turn as u64));

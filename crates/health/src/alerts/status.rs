@@ -83,7 +83,7 @@ impl Alerts {
             name: Arc::clone(name),
             sender: delivery.sender().cloned(),
             failure: delivery.failure_of_sink().cloned(),
-            rejected: delivery.failures.get(sender::REJECTED_MARK).cloned(),
+            rejected: delivery.failures.get(sender::SINK_REJECTED_KEY).cloned(),
             is_avoided: self.must_avoid_switch(delivery),
         }
     }

@@ -3,12 +3,12 @@
 
 mod acknowledgements;
 mod delivery;
-mod doubt;
 mod flapping;
 mod groups;
 mod hours;
 mod sharing;
 mod suppression;
+mod uncertain_delivery;
 mod warnings;
 
 use super::*;

@@ -4,10 +4,10 @@
 //! own next check. The first warning therefore waits for one interval, and all that are due by then
 //! are sent with it. The recoveries after the renewal wait for each other in the same way.
 //!
-//! The alerts that wait for each other form a [`Collection`]. An [`Alert`] with [`Act::Begins`]
-//! reports a warning, and one with [`Act::Ends`] its recovery. Warnings that were sent in one
-//! message form a *group*, which is *open* while any of them lasts. A [`Delivery`] is the state of
-//! one sink.
+//! The alerts that wait for each other form a [`WarningCategory`]. An [`Alert`] with
+//! [`Act::Begins`] reports a warning, and one with [`Act::Ends`] its recovery. Warnings that were
+//! sent in one message form a *group*, which is *open* while any of them lasts. A [`Delivery`] is
+//! the state of one sink.
 //!
 //! An *evaluation* is one search for the alerts that are due. It finds a waiting alert again each
 //! time, so only the start of each wait has to be remembered.
@@ -21,7 +21,7 @@ use super::{Act, Alerts, Kind, Sink};
 use crate::timing::{GATHER, WARNING_WAIT_MAX};
 
 /// The warnings, or their recoveries, that wait for each other.
-pub(super) type Collection = (Act, Kind);
+pub(super) type WarningCategory = (Act, Kind);
 
 impl Alerts {
     /// Removes from `alerts` the warnings and recoveries that still wait for others of their kind.
@@ -43,73 +43,77 @@ impl Alerts {
         // Forget the start of each wait that is no longer needed, so that a later one starts anew.
         delivery
             .warnings_waiting_since
-            .retain(|collection, _| waits.contains_key(collection));
+            .retain(|warning_category, _| waits.contains_key(warning_category));
 
         let still_waiting = self.run_wait_timers(delivery, &waits, now);
         alerts.retain(|alert| {
             let is_waiting = self
-                .collection(delivery, alert)
-                .is_some_and(|collection| still_waiting.contains(&collection));
+                .warning_category(delivery, alert)
+                .is_some_and(|warning_category| still_waiting.contains(&warning_category));
             !is_waiting
         });
     }
 
-    /// Runs a timer for each collection of warnings in `waits`: starts the timer if it is new, and
+    /// Runs a timer for each category of warnings in `waits`: starts the timer if it is new, and
     /// schedules an evaluation for its end. Returns the collections that must still wait.
     fn run_wait_timers(
         &mut self,
         delivery: &mut Delivery,
-        waits: &BTreeMap<Collection, Duration>,
+        waits: &BTreeMap<WarningCategory, Duration>,
         now: Time,
-    ) -> BTreeSet<Collection> {
+    ) -> BTreeSet<WarningCategory> {
         let mut still_waiting = BTreeSet::new();
-        for (&collection, &wait) in waits {
+        for (&warning_category, &wait) in waits {
             let began = *delivery
                 .warnings_waiting_since
-                .entry(collection)
+                .entry(warning_category)
                 .or_insert(now);
             let until = began + wait;
             if now < until {
                 self.evaluate_at(until);
-                still_waiting.insert(collection);
+                still_waiting.insert(warning_category);
             }
         }
         still_waiting
     }
 
-    /// How long each collection, such as all new certificate warnings, waits for more alerts.
+    /// How long each category, such as all new certificate warnings, waits for more alerts.
     ///
-    /// That is the shortest `warning_wait` of its alerts. A collection that expects no more alerts
+    /// That is the shortest `warning_wait` of its alerts. A category that expects no more alerts
     /// has no entry.
     fn shortest_waits(
         &self,
         delivery: &Delivery,
         alerts: &[Alert],
-    ) -> BTreeMap<Collection, Duration> {
+    ) -> BTreeMap<WarningCategory, Duration> {
         let mut waits = BTreeMap::new();
         for alert in alerts {
-            let Some(collection) = self.collection(delivery, alert) else {
+            let Some(warning_category) = self.warning_category(delivery, alert) else {
                 continue;
             };
             // More warnings may always come. More recoveries come only while another warning of the
             // group still lasts.
-            let (act, _kind) = collection;
+            let (act, _kind) = warning_category;
             let expects_more = act == Act::Begins || delivery.is_open(alert.record.group);
             if !expects_more {
                 continue;
             }
 
             let wait = self.warning_wait(alert);
-            let shortest = waits.entry(collection).or_insert(wait);
+            let shortest = waits.entry(warning_category).or_insert(wait);
             *shortest = wait.min(*shortest);
         }
         waits
     }
 
-    /// Returns the alert's *collection*: the warnings or recoveries of one kind that wait to be
-    /// sent together, such as all new certificate warnings. Returns `None` for outages, reminders
-    /// and retries.
-    pub(super) fn collection(&self, delivery: &Delivery, alert: &Alert) -> Option<Collection> {
+    /// Returns the alert's category: the warnings or recoveries of one kind that wait to be sent
+    /// together, such as all new certificate warnings. Returns `None` for outages, reminders and
+    /// retries.
+    pub(super) fn warning_category(
+        &self,
+        delivery: &Delivery,
+        alert: &Alert,
+    ) -> Option<WarningCategory> {
         let kind = alert.record.kind;
         if kind == Kind::Outage || delivery.is_attempted(alert) {
             return None;

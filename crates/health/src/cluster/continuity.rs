@@ -198,7 +198,7 @@ impl Continuity {
     }
 
     /// The time of the start, or of the end of the latest sleep.
-    pub(crate) fn woke(&self) -> Time {
+    pub(crate) fn woke_at(&self) -> Time {
         self.slept.max(self.started)
     }
 
@@ -210,7 +210,7 @@ impl Continuity {
     /// Whether this node has been awake, and has reached the member with this hash, since `from`.
     pub(crate) fn covers(&self, from: Time, member: u64) -> bool {
         let returned = self.members.get(&member).and_then(|it| it.returned);
-        returned.is_some_and(|at| at.max(self.woke()) <= from)
+        returned.is_some_and(|at| at.max(self.woke_at()) <= from)
     }
 
     /// Whether this node has had the time to read what was sent to it, or to a peer, before `now`.

@@ -58,7 +58,7 @@ impl Heartbeats {
         let obstacle = self.obstacle(cx, &name).filter(|_| !status.is_outage());
         let is_settled = self.is_settled(cx);
         let is_listening = obstacle.is_none() && is_settled && cx.continuity.is_current(cx.now);
-        let awake = cx.now.since(cx.continuity.woke());
+        let awake = cx.now.since(cx.continuity.woke_at());
         let waited = match status.state {
             State::Unknown => awake.min(cx.now.since(defined)),
             State::Up | State::Down | State::Paused => Duration::ZERO,

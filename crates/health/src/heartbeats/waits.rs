@@ -85,7 +85,7 @@ impl Heartbeats {
     }
 
     /// Keeps a failure that was reported during maintenance from causing an outage after a later success.
-    pub(crate) fn excuse_failure(&mut self, cx: &mut Context<'_>, slot: Slot) {
+    pub(crate) fn discount_failure(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let name = cx.row(slot).shared_name();
         if let Some(job) = self.jobs.get_mut(&name)
             && job.record.pending_failure().is_some()

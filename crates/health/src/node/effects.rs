@@ -15,8 +15,6 @@
 //! - A *streak* is a run of check results that has not changed the status yet. A target's
 //!   *counters* count it.
 //! - A *gap* is a time in which no node can check a target.
-//! - To *touch* a target is to mark it, so that its incident or its overall state is evaluated
-//!   again.
 //! - A target with `from.each` has a hidden *per-zone check* for each zone. Its *overall* state is
 //!   computed from theirs.
 //! - A *job* is a program that sends heartbeats to a `push` target.
@@ -118,10 +116,11 @@ impl Node {
                 self.incidents.holds.check_failed(cx, slot);
             }
             // A *gap* is a time in which no node can check a target. Review the affected incidents.
-            Effect::GapChanged(slot) => self.incidents.touch(slot),
+            Effect::GapChanged(slot) => self.incidents.queue_for_examination(slot),
             Effect::AllGapsChanged => {
                 let rows = self.shared.targets.rows().iter();
-                self.incidents.touch_all(rows.map(|(slot, _)| slot));
+                self.incidents
+                    .queue_all_for_examination(rows.map(|(slot, _)| slot));
             }
             Effect::Warnings(slot, warnings) => {
                 self.with_incidents(|incidents, cx| incidents.store_warnings(cx, slot, &warnings));
@@ -154,7 +153,9 @@ impl Node {
 
                 // If `target` is one zone's check of a parent target, update the parent's warnings.
                 if let Some(entry) = self.shared.targets.get(&target) {
-                    self.with_verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, entry.slot));
+                    self.with_verdicts(|verdicts, cx| {
+                        verdicts.queue_overall_update_of(cx, entry.slot)
+                    });
                 }
 
                 // If `target` has been deleted, let its warnings expire.
@@ -175,13 +176,13 @@ impl Node {
 
         while let Some(effect) = self.incidents.holds.poll() {
             match effect {
-                Effect::Changed(slot) => self.incidents.touch(slot),
+                Effect::Changed(slot) => self.incidents.queue_for_examination(slot),
                 Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
                 Effect::SetResumed(slot, end) => self.set_resumed_if_owner(slot, end),
                 // A maintenance window of a job has ended. The job is `unknown` until its next run.
-                Effect::Excuse(slot, end) => {
-                    self.with_heartbeats(|heartbeats, cx| heartbeats.excuse_failure(cx, slot));
-                    self.with_verdicts(|verdicts, cx| verdicts.excuse_job(cx, slot, end));
+                Effect::DiscountJobFailure(slot, end) => {
+                    self.with_heartbeats(|heartbeats, cx| heartbeats.discount_failure(cx, slot));
+                    self.with_verdicts(|verdicts, cx| verdicts.discount_job_failure(cx, slot, end));
                 }
             }
         }
@@ -288,7 +289,7 @@ impl Node {
         self.with_verdicts(|verdicts, cx| verdicts.merge_concurrent_statuses(cx, slot));
 
         // If the target is checked separately from each zone, recompute its overall status.
-        self.verdicts.touch_overall(slot);
+        self.verdicts.queue_overall_update(slot);
 
         self.inject_takeover_defects(slot);
     }

@@ -315,18 +315,18 @@ impl Recorder {
     ) {
         let slot = row.slot;
         let last_transition_at = row.since();
-        let is_excused_by_maintenance = is_maintained_or_held(node, row, is_maintained);
+        let is_excluded_by_maintenance = is_maintained_or_held(node, row, is_maintained);
         self.notes.push(Note::Resumed {
             slot,
             at: responsible_since(node, row, taken_over_at),
             since: last_transition_at,
             // No result is expected from a job that has yet to send its first heartbeat.
-            is_excused: is_excused_by_maintenance || row.awaits_first_heartbeat(),
+            is_excused: is_excluded_by_maintenance || row.awaits_first_heartbeat(),
         });
 
         // A target that keeps being passed from node to node goes unchecked. Record that now,
         // because no node owns the target for long enough to notice.
-        if node.is_passed_around(row) && !is_excused_by_maintenance {
+        if node.is_passed_around(row) && !is_excluded_by_maintenance {
             self.notes.push(Note::Unchecked(slot));
         }
     }

@@ -6,8 +6,8 @@
 //!
 //! A target's *slot* is its index on this node. Its *row* holds its definition and status. To save
 //! memory, the row does not copy their bytes, but shares the store's allocations. While none of the
-//! zones that may check a target has a live node, its row is *masked*: replaced with one that shows
-//! `unknown` (`zones.rs`). The mask is lifted before the real row changes.
+//! zones that may check a target has a live node, its row is overridden with one that shows
+//! `unknown` (`zones.rs`). The override is removed before the real row changes.
 //!
 //! Other terms:
 //!
@@ -100,7 +100,7 @@ impl Node {
 
         self.heartbeats.define(slot, new_definition);
         self.incidents.definition_changed(slot, new_definition);
-        self.unmask_and_change_zones(slot, name, old_definition, new_definition);
+        self.prepare_for_new_definition(slot, name, old_definition, new_definition);
         self.apply_winner(slot, old_winner, new_winner, is_standby_of_job);
         self.clean_up_orphans(name, is_responsible_for_cleanup);
 
@@ -129,11 +129,11 @@ impl Node {
         }
     }
 
-    /// Prepares a target for a new definition: restores its real row if that is *masked* as
+    /// Prepares a target for a new definition: restores its real row if that is overridden as
     /// `unknown`, and applies any change of the zones from which the target is checked.
     ///
     /// `old` is `None` for a new target, and `new` is `None` for a target that is being removed.
-    fn unmask_and_change_zones(
+    fn prepare_for_new_definition(
         &mut self,
         slot: Slot,
         name: &Arc<str>,
@@ -147,15 +147,15 @@ impl Node {
         // If the target has an open outage, let the new zones decide when the outage ends.
         let is_redefined = old.is_some() && new.is_some();
         if have_zones_changed && is_redefined {
-            self.incidents.relocate(slot, name);
+            self.incidents.note_zones_changed(slot, name);
         }
 
-        self.unmask(slot);
+        self.restore_real_row(slot);
 
         if have_zones_changed {
             let members = self.shared.cluster.members();
             let targets = &mut self.shared.targets;
-            let new_zones = targets.relocate(members, slot, old_from, new_from);
+            let new_zones = targets.change_zones(members, slot, old_from, new_from);
             // A target that is being removed needs no owner.
             if new.is_some() {
                 self.restrict_owners_to(slot, new_zones);
@@ -187,8 +187,8 @@ impl Node {
         self.incidents.holds.row_changed(&row);
         self.shared.targets.put(row.clone());
         self.shared.staging.change(slot, Some(row));
-        self.incidents.touch(slot);
-        self.with_verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, slot));
+        self.incidents.queue_for_examination(slot);
+        self.with_verdicts(|verdicts, cx| verdicts.queue_overall_update_of(cx, slot));
     }
 
     /// Creates the row of a new target, emits the events of any status that it already has, and
@@ -291,7 +291,7 @@ impl Node {
     /// Changes only a target's title, which its checks, votes and timers do not depend on.
     fn retitle(&mut self, slot: Slot, after: &Winner) {
         let bytes = shared_or_encoded_definition(&mut self.shared.cluster.store, after);
-        if let Some(real_row) = self.shared.targets.masked_mut(slot) {
+        if let Some(real_row) = self.shared.targets.overridden_row_mut(slot) {
             *real_row = real_row.with_definition(Arc::clone(&bytes), provenance(after));
         }
         self.put_row(self.row(slot).with_definition(bytes, provenance(after)));
@@ -389,12 +389,13 @@ impl Node {
         }
     }
 
-    /// Stores a row that sets or lifts a mask.
+    /// Stores a row that sets or removes the override as `unknown`.
     fn put_row_and_refresh_checksum(&mut self, row: Row) {
         let slot = row.slot;
         self.put_row(row);
-        // The checksum of an owner's targets includes the node that wrote each status. A row that is masked
-        // as `unknown` (its zones have no live node) does not name that node, so update the checksum.
+        // The checksum of an owner's targets includes the node that wrote each status. A row that
+        // is overridden as `unknown` (its zones have no live node) does not name that node, so
+        // update the checksum.
         self.with_scheduler(|scheduler, cx| scheduler.refresh_assignment(cx, slot));
     }
 }

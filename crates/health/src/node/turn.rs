@@ -14,8 +14,6 @@
 //! - A target's *owner* checks it, and its *standbys* would take over. This node's *role* says
 //!   whether it checks the target, and why. In a *handover*, a former owner keeps checking for a
 //!   while.
-//! - A *lapse* is a period in which no node may have checked a target, as after its owner has died.
-//!   The checks that were due in it count as missed.
 //! - A node *yields* a target that it cannot check, which passes it to the next node. A *gap* is a
 //!   time in which no node can check a target.
 //!
@@ -54,7 +52,7 @@ use crate::config::ConfigSync;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::heartbeats::Heartbeats;
-use crate::schedule::{Lapse, Scheduler, Start};
+use crate::schedule::{Scheduler, Start, UncheckedPeriod};
 use crate::verdicts::Verdicts;
 
 impl Node {
@@ -107,7 +105,7 @@ impl Node {
         let has_slept = interruption == Some(Interruption::Sleep);
         if has_slept {
             // This writes to the store, so it comes before the cluster is advanced.
-            self.excuse_heartbeats_missed_in_sleep();
+            self.discount_heartbeats_missed_in_sleep();
         }
 
         self.advance_cluster();
@@ -120,7 +118,7 @@ impl Node {
         }
         if has_slept {
             // Test the network, which may not be back yet.
-            self.verdicts.woke(now);
+            self.verdicts.handle_wake_up(now);
         }
 
         // After a restart, give jobs more time for the heartbeats that were due in the downtime.
@@ -129,7 +127,7 @@ impl Node {
 
     /// Gives jobs more time for their heartbeats after this node's machine has slept. Otherwise,
     /// healthy jobs would be reported as late.
-    fn excuse_heartbeats_missed_in_sleep(&mut self) {
+    fn discount_heartbeats_missed_in_sleep(&mut self) {
         if !self.shared.is_booting {
             // To a job, a sleeping node is the same as one that refuses its requests.
             self.with_heartbeats(Heartbeats::requests_refused);
@@ -248,20 +246,24 @@ impl Node {
 
     /// Starts or stops checking a target, as its present owner and standbys require. A node takes
     /// no role before it has caught up with its cluster.
-    pub(super) fn update_role(&mut self, slot: Slot, lapse: Option<Lapse>) {
+    pub(super) fn update_role(&mut self, slot: Slot, unchecked_period: Option<UncheckedPeriod>) {
         if self.shared.members().is_ready() {
-            self.update_mask(slot);
-            self.scheduler
-                .update_role(&mut self.shared.context(), &self.verdicts, slot, lapse);
+            self.update_unknown_override(slot);
+            self.scheduler.update_role(
+                &mut self.shared.context(),
+                &self.verdicts,
+                slot,
+                unchecked_period,
+            );
             self.apply_scheduler_effects();
         }
     }
 
     fn review_roles(&mut self) {
         while self.scheduler.is_reviewing()
-            && let Some((slot, lapse)) = self.with_scheduler(Scheduler::next_review)
+            && let Some((slot, unchecked_period)) = self.with_scheduler(Scheduler::next_review)
         {
-            self.update_role(slot, Some(lapse));
+            self.update_role(slot, Some(unchecked_period));
         }
     }
 

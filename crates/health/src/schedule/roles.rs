@@ -14,8 +14,8 @@
 //! - A node *yields* a target that it cannot check, for example for lack of a network, so that the
 //!   next node becomes the owner. It *must retry* the target, as an active standby, if all nodes
 //!   have yielded it or if the owner is *draining*, which means giving up all its targets.
-//! - A [`Lapse`] is a period in which a target may have gone unchecked. A node that takes the
-//!   target over makes up for the last check if it was due in that period.
+//! - An [`UncheckedPeriod`] is a period in which a target may have gone unchecked. A node that
+//!   takes the target over makes up for the last check if it was due in that period.
 //! - A *streak* consists of the consecutive results that have not changed a target's status yet.
 //! - A *round* is a pass over an owner's targets, after which it tells its peers that they are
 //!   fresh.
@@ -29,7 +29,7 @@ use ownership::Change;
 
 use super::checks::renew_ticket;
 use super::watermarks::name_index;
-use super::{Effect, Lapse, Scheduler};
+use super::{Effect, Scheduler, UncheckedPeriod};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::{ActiveCheck, Role};
@@ -162,14 +162,14 @@ fn last_start_to_remember(active: &ActiveCheck) -> Time {
 }
 
 impl Scheduler {
-    /// Returns the *lapse*, the period in which a target may have gone unchecked, after a `change`
-    /// of its owners. Returns `None` if the change cannot affect this node's role.
-    pub(crate) fn lapse_after(
+    /// Returns the period in which a target may have gone unchecked, after a `change` of its
+    /// owners. Returns `None` if the change cannot affect this node's role.
+    pub(crate) fn unchecked_period_after(
         &self,
         cx: &mut Context<'_>,
         verdicts: &Verdicts,
         change: &Change,
-    ) -> Option<Lapse> {
+    ) -> Option<UncheckedPeriod> {
         let slot = change.slot;
         let former_owner = change.before.first();
         if !may_have_role(cx, verdicts, slot) {
@@ -180,24 +180,24 @@ impl Scheduler {
         }
 
         if is_urgent_after_yield(cx, verdicts, slot, former_owner) {
-            // Let the lapse span all of the past, so that the last due check counts as missed.
-            return Some(Lapse {
+            // Let the period span all of the past, so that the last due check counts as missed.
+            return Some(UncheckedPeriod {
                 from: NodeTime(0),
                 until: cx.clock.node(cx.now),
             });
         }
-        Some(Lapse::of(cx, &self.suspects, former_owner))
+        Some(UncheckedPeriod::of(cx, &self.suspects, former_owner))
     }
 
     /// Updates this node's role for a target from the target's owner and standbys. If the node
     /// starts to check the target or becomes its owner, it makes up for a check that was missed
-    /// during `lapse`.
+    /// during `unchecked_period`.
     pub(crate) fn update_role(
         &mut self,
         cx: &mut Context<'_>,
         verdicts: &Verdicts,
         slot: Slot,
-        lapse: Option<Lapse>,
+        unchecked_period: Option<UncheckedPeriod>,
     ) {
         let me = own_index(cx);
         let [owner, ..] = cx.owned(slot).owner_and_standbys;
@@ -212,8 +212,10 @@ impl Scheduler {
         match cx.active[slot.index()].role {
             Role::Owner if should_own => {}
             Role::Owner => self.begin_handover(cx, slot),
-            _ if should_own => self.become_owner(cx, slot, lapse),
-            Role::None if should_stand_by => self.set_role(cx, slot, Role::ActiveStandby, lapse),
+            _ if should_own => self.become_owner(cx, slot, unchecked_period),
+            Role::None if should_stand_by => {
+                self.set_role(cx, slot, Role::ActiveStandby, unchecked_period)
+            }
             Role::ActiveStandby if !should_stand_by => self.stop_checking(cx, slot),
             // A handover ends by its timer.
             Role::None | Role::ActiveStandby | Role::HandingOver => {}
@@ -239,8 +241,13 @@ impl Scheduler {
         verdicts.must_check_despite_yield(cx, slot)
     }
 
-    fn become_owner(&mut self, cx: &mut Context<'_>, slot: Slot, lapse: Option<Lapse>) {
-        self.set_role(cx, slot, Role::Owner, lapse);
+    fn become_owner(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        unchecked_period: Option<UncheckedPeriod>,
+    ) {
+        self.set_role(cx, slot, Role::Owner, unchecked_period);
         self.continue_streak(cx, slot);
         self.join_round(cx, slot);
         self.effects.push_back(Effect::Acquired(slot));
@@ -259,43 +266,50 @@ impl Scheduler {
     }
 
     /// Gives this node a role for the target, and makes up for a check that was missed during
-    /// `lapse`. If the node had no role before, it starts to check the target.
-    fn set_role(&mut self, cx: &mut Context<'_>, slot: Slot, role: Role, lapse: Option<Lapse>) {
+    /// `unchecked_period`. If the node had no role before, it starts to check the target.
+    fn set_role(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        role: Role,
+        unchecked_period: Option<UncheckedPeriod>,
+    ) {
         let active = &mut cx.active[slot.index()];
         if active.role == Role::None {
-            return self.start_checking(cx, slot, role, lapse);
+            return self.start_checking(cx, slot, role, unchecked_period);
         }
         active.role = role;
 
         // This node already checks the target, but may have begun only after the last due time. If
         // no node ran the check at that time and the interval is long, queue the check now.
         let is_interval_long = active.interval > SHORT_INTERVAL_MAX;
-        if is_interval_long && self.missed_due_time(cx, slot, lapse).is_some() {
+        if is_interval_long && self.missed_due_time(cx, slot, unchecked_period).is_some() {
             self.catch_up(cx.active, slot);
         }
     }
 
-    /// When the target's last check was due, if `lapse` means that this node must make up for it.
+    /// When the target's last check was due, if `unchecked_period` means that this node must make
+    /// up for it.
     fn missed_due_time(
         &self,
         cx: &Context<'_>,
         slot: Slot,
-        lapse: Option<Lapse>,
+        unchecked_period: Option<UncheckedPeriod>,
     ) -> Option<NodeTime> {
-        let lapse = lapse?;
+        let unchecked_period = unchecked_period?;
         // A recent streak from the previous owner shows that it has completed that check.
         let streak_age = self.streaks.age(cx.now, cx.row(slot).name());
-        lapse.missed_due_time(cx, slot, streak_age)
+        unchecked_period.missed_due_time(cx, slot, streak_age)
     }
 
     /// Starts to check a target for which this node had no role. Also makes up for a check that
-    /// was missed during `lapse`.
+    /// was missed during `unchecked_period`.
     fn start_checking(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
         role: Role,
-        lapse: Option<Lapse>,
+        unchecked_period: Option<UncheckedPeriod>,
     ) {
         let row = cx.row(slot);
         let definition = row.scheduled();
@@ -308,7 +322,7 @@ impl Scheduler {
         }
 
         self.schedule(slot, &definition);
-        if let Some(due) = self.missed_due_time(cx, slot, lapse) {
+        if let Some(due) = self.missed_due_time(cx, slot, unchecked_period) {
             self.missed_due_times.push((due, slot));
         }
         self.effects
@@ -435,7 +449,7 @@ impl Scheduler {
     ///
     /// `None` means that there is nothing more to do in this turn. A later call resumes any
     /// unfinished [`RoleReview`].
-    pub(crate) fn next_review(&mut self, cx: &mut Context<'_>) -> Option<(Slot, Lapse)> {
+    pub(crate) fn next_review(&mut self, cx: &mut Context<'_>) -> Option<(Slot, UncheckedPeriod)> {
         // Wait while targets are moving, because `cx.owned` may still list their previous owners.
         while !cx.cluster.ownership.has_moves()
             && let Some(RoleReview { suspect, next_slot }) = self.role_reviews.front_mut()
@@ -459,7 +473,10 @@ impl Scheduler {
                 next_slot.0 += 1;
 
                 if is_under_review(cx, slot, suspect_index, me) {
-                    return Some((slot, Lapse::of(cx, &self.suspects, suspect.as_ref())));
+                    return Some((
+                        slot,
+                        UncheckedPeriod::of(cx, &self.suspects, suspect.as_ref()),
+                    ));
                 }
             }
 

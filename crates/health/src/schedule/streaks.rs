@@ -34,11 +34,11 @@ use base::{Duration, NodeId, Slot, Time};
 use model::{Onset, State};
 
 use super::Scheduler;
-use super::lapse::is_newer_than_last_due;
+use super::unchecked_period::is_newer_than_last_due;
 use crate::cluster::Streak;
 use crate::context::Context;
 use crate::targets::{ActiveCheck, ActiveChecks, Counters, Role, Row};
-use crate::timing::{CURRENT_FOR, DELAY_MAX, NEWS_MAX, SAVE_AFTER};
+use crate::timing::{CURRENT_FOR, DELAY_MAX, PROPAGATION_MAX, SAVE_AFTER};
 
 /// The maximum number of streaks kept for targets that other nodes own.
 const KEPT_MAX: usize = 100_000;
@@ -201,7 +201,7 @@ fn interval_of(row: &Row) -> Duration {
 
 /// Whether a streak of this age may still be used. An older one probably lacks the results of later checks.
 fn is_recent_enough(interval: Duration, age: Duration) -> bool {
-    age < NEWS_MAX.max(interval * 2)
+    age < PROPAGATION_MAX.max(interval * 2)
 }
 
 /// Whether losing a streak of `failures` failed checks would delay the verdict by more than [`DELAY_MAX`].

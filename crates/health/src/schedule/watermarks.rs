@@ -27,7 +27,7 @@ use model::State;
 use ownership::Change;
 
 use super::{Effect, Scheduler};
-use crate::cluster::{Basis, Dated, EXCEPTIONS_MAX, NOBODY, OwnWatermark, Owned, Stamp};
+use crate::cluster::{Basis, Dated, EXCEPTIONS_MAX, NOBODY, OwnWatermark, Owned, RoundNumber};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::{ActiveCheck, Row};
@@ -35,8 +35,8 @@ use crate::targets::{ActiveCheck, Row};
 /// A search for hanging targets, whose unfinished checks or verdicts keep a watermark from advancing.
 #[derive(Debug, Default)]
 pub(super) struct HangingSearch {
-    /// The number of the unfinished round. A target has this stamp once it is done with the round.
-    round: Stamp,
+    /// The number of the unfinished round. A target has this number once it is done with the round.
+    round: RoundNumber,
     wanted: Wanted,
     /// The targets found so far, at most one more than a watermark can list as exceptions.
     slots: Vec<Slot>,
@@ -82,7 +82,7 @@ impl HangingSearch {
 
     /// Whether the round waits for this target, and this search is meant to find it.
     fn is_hanging(&self, cx: &Context<'_>, slot: Slot, active: &ActiveCheck) -> bool {
-        active.stamp != self.round
+        active.last_completed_round != self.round
             && (self.wanted == Wanted::AllUnfinished || !active.counters.is_at_rest())
             && active.counters.state != State::Paused
             && !cx
@@ -337,7 +337,7 @@ impl Scheduler {
         self.progress.scan.revisit(slot);
         let is_watermarked = is_watermarked(cx.row(slot), owned);
         let active = &mut cx.active[slot.index()];
-        active.stamp = Stamp::default();
+        active.last_completed_round = RoundNumber::default();
         if is_watermarked {
             cx.freshness.rounds.join(cx.now, slot, active.interval);
         }
@@ -351,7 +351,7 @@ impl Scheduler {
         self.streaks.failing.remove(&slot);
         if is_watermarked(row, cx.owned(slot)) {
             let rounds = &mut cx.freshness.rounds;
-            rounds.leave(cx.now, slot, active.interval, active.stamp);
+            rounds.leave(cx.now, slot, active.interval, active.last_completed_round);
         }
     }
 

@@ -12,7 +12,7 @@ use model::{Onset, Rule};
 
 use super::rows::grow_to;
 use super::streak::Counters;
-use crate::cluster::{Carried, Stamp};
+use crate::cluster::{Carried, RoundNumber};
 use crate::uplink::PathId;
 
 /// The per-target state that every check reads or updates.
@@ -56,7 +56,7 @@ pub(crate) struct ActiveCheck {
     pub(crate) role: Role,
     /// The last round in which a check of this target left no verdict pending. A round is one pass over an
     /// owner's targets of one interval, from which `freshness/rounds.rs` derives a watermark.
-    pub(crate) stamp: Stamp,
+    pub(crate) last_completed_round: RoundNumber,
     /// The start time of the last check that had a result.
     pub(crate) checked: Carried,
     /// The start time of the last check that passed or left no verdict pending.

@@ -1,8 +1,8 @@
 //! Tracks the zones that targets need, and which of them have a live node.
 //!
-//! A target whose zones have no live node is *masked*: this node shows it as `unknown`, but does not store
-//! that status. The zone may only be disconnected. Its nodes then go on writing the real status, which must
-//! win when they return. See `docs/internals/zones.md`.
+//! A target whose zones have no live node is overridden: this node shows it as `unknown`, but does
+//! not store that status. The zone may only be disconnected. Its nodes then go on writing the real
+//! status, which must win when they return. See `docs/internals/zones.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,9 +33,9 @@ pub(super) struct ZoneIndex {
     /// The next target in `everywhere` whose per-zone checks must be updated because `all` has changed.
     next_to_define: Option<Slot>,
     /// The next target that may have to be shown as `unknown`, or restored, because `live` has changed.
-    next_to_mask: Option<Slot>,
+    next_to_override: Option<Slot>,
     /// The actual rows of the targets that are shown as `unknown` because their zones have no live node.
-    masked: BTreeMap<Slot, Row>,
+    overridden_rows: BTreeMap<Slot, Row>,
 }
 
 /// The definition of the check that a target with `each` has in one zone.
@@ -68,8 +68,8 @@ impl Targets {
     }
 
     /// The actual rows of the targets that are shown as `unknown` because their zones have no live node.
-    pub(crate) const fn masked(&self) -> &BTreeMap<Slot, Row> {
-        &self.zones.masked
+    pub(crate) const fn overridden_rows(&self) -> &BTreeMap<Slot, Row> {
+        &self.zones.overridden_rows
     }
 
     pub(crate) const fn members_changed(&mut self) {
@@ -82,7 +82,7 @@ impl Targets {
     }
 
     /// Records a change of the zones that a target is checked from, and returns the new zones.
-    pub(crate) fn relocate(
+    pub(crate) fn change_zones(
         &mut self,
         members: &Members,
         slot: Slot,
@@ -134,12 +134,12 @@ impl Targets {
         let live = eligible.flat_map(|it| [Arc::clone(&it.zone), own_zone(&it.name)]);
         let live = Some(live.collect());
         if cluster.members().is_ready() && self.zones.live != live {
-            (self.zones.live, self.zones.next_to_mask) = (live, Some(Slot(0)));
+            (self.zones.live, self.zones.next_to_override) = (live, Some(Slot(0)));
         }
     }
 
     pub(crate) const fn is_reviewing_zones(&self) -> bool {
-        self.zones.next_to_define.is_some() || self.zones.next_to_mask.is_some()
+        self.zones.next_to_define.is_some() || self.zones.next_to_override.is_some()
     }
 
     /// The next target with `each: all` whose per-zone checks must be updated, if this turn allows another.
@@ -150,8 +150,8 @@ impl Targets {
     }
 
     /// The next target whose zones may have lost or regained their live nodes, if this turn allows another.
-    pub(crate) fn next_to_mask(&mut self, cluster: &mut Cluster) -> Option<Slot> {
-        let cursor = &mut self.zones.next_to_mask;
+    pub(crate) fn next_to_override(&mut self, cluster: &mut Cluster) -> Option<Slot> {
+        let cursor = &mut self.zones.next_to_override;
         let next = cluster.ownership.restricted_from((*cursor)?).next();
         advance(cursor, next, &mut cluster.slice)
     }
@@ -166,8 +166,13 @@ impl Targets {
 
     /// Saves a target's row, and returns an `unknown` row to show while its zones have no live node. Returns
     /// `None` if the target's row is already saved.
-    pub(crate) fn mask(&mut self, slot: Slot, zones: &Zones, since: Wall) -> Option<Row> {
-        if self.zones.masked.contains_key(&slot) {
+    pub(crate) fn override_as_unknown(
+        &mut self,
+        slot: Slot,
+        zones: &Zones,
+        since: Wall,
+    ) -> Option<Row> {
+        if self.zones.overridden_rows.contains_key(&slot) {
             return None;
         }
 
@@ -190,18 +195,18 @@ impl Targets {
         }
 
         let shown = row.with_status(&status, &None);
-        self.zones.masked.insert(slot, row);
+        self.zones.overridden_rows.insert(slot, row);
         Some(shown)
     }
 
-    /// The saved row of a masked target.
-    pub(crate) fn masked_mut(&mut self, slot: Slot) -> Option<&mut Row> {
-        self.zones.masked.get_mut(&slot)
+    /// The saved row of a target that is overridden as `unknown`.
+    pub(crate) fn overridden_row_mut(&mut self, slot: Slot) -> Option<&mut Row> {
+        self.zones.overridden_rows.get_mut(&slot)
     }
 
-    /// Undoes [`Self::mask`], and returns the saved row.
-    pub(crate) fn unmask(&mut self, slot: Slot) -> Option<Row> {
-        self.zones.masked.remove(&slot)
+    /// Undoes [`Self::override_as_unknown`], and returns the saved row.
+    pub(crate) fn restore_real_row(&mut self, slot: Slot) -> Option<Row> {
+        self.zones.overridden_rows.remove(&slot)
     }
 
     /// The zones that targets need and that have no live node, each with the cause.

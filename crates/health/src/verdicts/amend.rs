@@ -11,9 +11,9 @@
 //! - When a maintenance window, a silence or a dependency's outage has ended, the owner stores that
 //!   time in the status as `resumed`, once it has acted on the end.
 //!
-//! [`Verdicts::excuse_job`] sets `resumed` too, but may need a transition. A *job* is a program
-//! that sends heartbeats to a `push` target. An *outage* is the state `down`, or `unknown` because
-//! too few voters have confirmed a failure (an *unconfirmed* outage).
+//! [`Verdicts::discount_job_failure`] sets `resumed` too, but may need a transition. A *job* is a
+//! program that sends heartbeats to a `push` target. An *outage* is the state `down`, or `unknown`
+//! because too few voters have confirmed a failure (an *unconfirmed* outage).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -120,7 +120,7 @@ impl Verdicts {
 
     /// Shows a job as `unknown` until its first run after the maintenance window that closed at
     /// `end`. Forgets the job's failures, so that those during the window cause no alert later.
-    pub(crate) fn excuse_job(&mut self, cx: &mut Context<'_>, slot: Slot, end: Wall) {
+    pub(crate) fn discount_job_failure(&mut self, cx: &mut Context<'_>, slot: Slot, end: Wall) {
         // Failures that were counted, or are being voted on, must not make the job `down` later.
         self.drop_vote_round(slot);
         cx.active[slot.index()].counters = Counters::new(State::Unknown);

@@ -14,8 +14,8 @@
 //!
 //! This node is *cut off* if it receives too little from its peers to know their results. Its
 //! *uplink* is its connection to the network as a whole, and a *path* is the way to a part of it. A
-//! target is *masked*, which shows it as `unknown`, while its zones have no live node. An *outage*
-//! is the state `down`, or `unknown` because too few voters have confirmed a failure.
+//! target is overridden as `unknown` while its zones have no live node. An *outage* is the state
+//! `down`, or `unknown` because too few voters have confirmed a failure.
 //!
 //! The alerts ask for a target's gap whenever it may have changed. In a *review*, which
 //! [`Effect::AllGapsChanged`] requests, they ask for that of every target.
@@ -133,10 +133,10 @@ impl Verdicts {
     /// The owners whose watermarks have been overdue for longer than a restart would explain.
     fn long_overdue_owners(&self, cx: &Context<'_>) -> Vec<Arc<str>> {
         // Every watermark is overdue after this node has slept, so count only the time since it woke.
-        let woke = cx.continuity.woke();
+        let woke_at = cx.continuity.woke_at();
         self.overdue_since
             .iter()
-            .filter(|(_, since)| cx.now.since(woke.max(**since)) >= RESTART)
+            .filter(|(_, since)| cx.now.since(woke_at.max(**since)) >= RESTART)
             .map(|(name, _)| Arc::clone(name))
             .collect()
     }
@@ -148,8 +148,8 @@ impl Verdicts {
             return false;
         }
 
-        // The first test looks only at watermarks. The second also spares a target whose status was
-        // written recently, because a watermark can take two intervals to cover a new target.
+        // The first test looks only at watermarks. The second also exempts a target whose status
+        // was written recently, because a watermark can take two intervals to cover a new target.
         let view = cx.view();
         let row = cx.row(slot);
         let last_check_age = view.last_check_by_watermarks(row).map(|at| at.age(cx.now));
@@ -188,7 +188,7 @@ impl Verdicts {
         }
 
         // A sleeping machine receives nothing, so count only the time since it woke.
-        let awake_for = cx.now.since(cx.continuity.woke());
+        let awake_for = cx.now.since(cx.continuity.woke_at());
         since_last_packet.min(awake_for)
     }
 
@@ -269,7 +269,7 @@ impl Verdicts {
             return None;
         }
 
-        let lacks_live_node = cx.is_masked(slot);
+        let lacks_live_node = cx.is_overridden_as_unknown(slot);
         if lacks_live_node {
             // The nodes in the target's zones may only seem dead because this node is disconnected.
             if self.uplink.is_disconnected() {
@@ -287,7 +287,7 @@ impl Verdicts {
         let cause = self.gap_cause_at_current_owner(cx, slot);
 
         // Include the time for which earlier owners got no result either.
-        self.yields.cause_with_relay(cx.now, slot, cause)
+        self.yields.cause_with_chain(cx.now, slot, cause)
     }
 
     /// Why a target's current owner delivers no results, or `None` if nothing suggests that.
@@ -314,7 +314,10 @@ impl Verdicts {
         let mut causes = Vec::new();
         for &check in zone_checks {
             // A live zone that sees an outage cannot confirm an overall `up`.
-            if row.state() == State::Up && cx.row(check).is_outage() && !cx.is_masked(check) {
+            if row.state() == State::Up
+                && cx.row(check).is_outage()
+                && !cx.is_overridden_as_unknown(check)
+            {
                 continue;
             }
 
@@ -385,14 +388,14 @@ impl Verdicts {
     ///
     /// For example, with `down_if: all`, a shop is `down` while it fails in `eu` and `us` has no
     /// live node. It turns `up` when a node in `us` returns, although nothing has recovered.
-    pub(crate) fn lasting_failure(
+    pub(crate) fn ongoing_zone_failure(
         &self,
         cx: &Context<'_>,
         slot: Slot,
         outage_began: Wall,
     ) -> Option<Reason> {
         let checks = self.overalls.zone_checks(slot).iter();
-        let mut zones = checks.map(|&check| cx.unmasked_row(check));
+        let mut zones = checks.map(|&check| cx.real_row(check));
 
         // If several zones fail, only the first is considered.
         let failing_zone = zones.clone().find(|zone| zone.is_outage())?;

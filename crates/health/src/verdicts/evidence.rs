@@ -47,12 +47,12 @@ use paths::has_room_for_test;
 use symptoms::{failed_at_proxy, is_timeout, symptom_of};
 
 /// Why a check's result is treated as inconclusive, whatever a test of its path would show.
-struct Excuse {
+struct InconclusiveCause {
     reason: InconclusiveReason,
     detail: Arc<str>,
 }
 
-impl Excuse {
+impl InconclusiveCause {
     /// This node cannot judge the target, but another node may be able to.
     fn node_cannot_check(detail: Arc<str>) -> Self {
         Self {
@@ -112,10 +112,12 @@ fn reported_result(result: CheckResult, proof: Proof) -> CheckResult {
 fn failure_that_may_be_own_fault(
     result: CheckResult,
     proof: Proof,
-    excuse: Option<&Excuse>,
+    inconclusive_cause: Option<&InconclusiveCause>,
 ) -> Option<Reason> {
     match result {
-        CheckResult::Failed(reason) if proof != Proof::Given || excuse.is_some() => Some(reason),
+        CheckResult::Failed(reason) if proof != Proof::Given || inconclusive_cause.is_some() => {
+            Some(reason)
+        }
         // This node's name servers do not respond.
         CheckResult::Inconclusive(InconclusiveReason::NameServer) => Some(Reason::NameServer),
         _ => None,
@@ -238,7 +240,7 @@ impl Verdicts {
     }
 
     /// Overrides a check's `result` in two cases: the target has `ignore_uplink`, or the check has
-    /// an [`Excuse`], whose text is then stored in `probed.detail`.
+    /// an [`InconclusiveCause`], whose text is then stored in `probed.detail`.
     ///
     /// An overridden result needs no network test, so it is returned with `Proof::Given`.
     fn apply_overrides(
@@ -248,23 +250,27 @@ impl Verdicts {
         result: CheckResult,
         proof: Proof,
     ) -> (CheckResult, Proof) {
-        let excuse = match result {
-            CheckResult::Passed => self.excuse_for_pass(cx, probed),
-            CheckResult::Failed(reason) => self.excuse_for_failure(cx, probed, reason),
+        let inconclusive_cause = match result {
+            CheckResult::Passed => self.inconclusive_cause_of_pass(cx, probed),
+            CheckResult::Failed(reason) => self.inconclusive_cause_of_failure(cx, probed, reason),
             CheckResult::Inconclusive(_) => None,
         };
 
         // With `ignore_uplink`, the user wants a failure even if this node may be to blame.
-        if let Some(reason) = failure_that_may_be_own_fault(result, proof, excuse.as_ref())
+        if let Some(reason) =
+            failure_that_may_be_own_fault(result, proof, inconclusive_cause.as_ref())
             && cx.row(probed.slot).definition().ignore_uplink
         {
             return (CheckResult::Failed(reason), Proof::Given);
         }
 
-        // With an excuse, such as an unreachable proxy, the check says nothing about the target.
-        if let Some(excuse) = excuse {
-            probed.detail = Some(excuse.detail);
-            return (CheckResult::Inconclusive(excuse.reason), Proof::Given);
+        // With a cause such as an unreachable proxy, the check says nothing about the target.
+        if let Some(inconclusive_cause) = inconclusive_cause {
+            probed.detail = Some(inconclusive_cause.detail);
+            return (
+                CheckResult::Inconclusive(inconclusive_cause.reason),
+                Proof::Given,
+            );
         }
         (result, proof)
     }

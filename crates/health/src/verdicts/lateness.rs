@@ -6,9 +6,8 @@
 //! since 12:00:00".
 //!
 //! A target is *stale* if its last known check is older than about two intervals and the timeout. A
-//! watermark is *late* if it is so old that all its targets are stale. An owner is *excused* at a
-//! time at which no watermark can be expected of it, and the age of its watermark then counts only
-//! from that time.
+//! watermark is *late* if it is so old that all its targets are stale. Lateness counts only from
+//! the last time at which no watermark could be expected of the owner.
 //!
 //! A watermark's [`Basis`] says what it promises: `Settled` that the checks have left no verdict
 //! pending, and `Progress` only that they had results.
@@ -28,7 +27,7 @@ impl Verdicts {
 
     /// Whether [`Self::late_owners`] is current. A watermark may have arrived since an earlier review.
     pub(crate) fn is_lateness_current(&self, now: Time) -> bool {
-        self.watermarks_reviewed == now
+        self.watermarks_reviewed_at == now
     }
 
     /// Finds the nodes that are late in reporting their checks. Such a report is a *watermark*: "I
@@ -41,8 +40,8 @@ impl Verdicts {
         cx: &Context<'_>,
         has_alert: impl Fn(&str) -> bool,
     ) -> Vec<LogEvent> {
-        self.excused_watermarks = self.current_excuses(cx);
-        self.watermarks_reviewed = cx.now;
+        self.lateness_baselines = self.current_lateness_baselines(cx);
+        self.watermarks_reviewed_at = cx.now;
         let late_before = std::mem::take(&mut self.late_watermarks);
         let send_spacing = cx.freshness.spacing(cx.cluster);
 
@@ -58,9 +57,10 @@ impl Verdicts {
 
             let key = (owner, interval);
             let age = watermark.at.age(cx.now);
-            let excused_at = self.excused_watermarks.get(&key).copied();
-            let unexcused_age = unexcused_age(cx, owner, age, excused_at, || has_alert(&name));
-            let is_late = are_all_targets_stale(unexcused_age, interval, send_spacing);
+            let baseline = self.lateness_baselines.get(&key).copied();
+            let age_counted_as_lateness =
+                age_counted_as_lateness(cx, owner, age, baseline, || has_alert(&name));
+            let is_late = are_all_targets_stale(age_counted_as_lateness, interval, send_spacing);
             if is_late {
                 self.late_watermarks.insert(key);
             }
@@ -87,24 +87,24 @@ impl Verdicts {
         events
     }
 
-    /// Returns, for each owner and check interval, when the owner last had an excuse for not
-    /// reporting its checks. An owner is excused while it has no targets with that interval. This
-    /// node is also excused when it has just woken from sleep.
-    fn current_excuses(&self, cx: &Context<'_>) -> BTreeMap<(NodeId, Duration), Time> {
-        let has_just_woken = self.watermarks_reviewed < cx.continuity.woke();
+    /// Returns, for each owner and check interval, the time from which lateness is measured: the
+    /// last time at which no watermark could be expected. That is now if the owner has no targets
+    /// with that interval, or if it is this node and has just woken from sleep.
+    fn current_lateness_baselines(&self, cx: &Context<'_>) -> BTreeMap<(NodeId, Duration), Time> {
+        let has_just_woken = self.watermarks_reviewed_at < cx.continuity.woke_at();
 
-        let mut excuses = BTreeMap::new();
+        let mut baselines = BTreeMap::new();
         for (&(owner, interval, _basis), _watermark) in cx.freshness.watermarks.held() {
             let key = (owner, interval);
             let name = cx.members().name_of(owner);
             let was_asleep = owner == cx.members().me && has_just_woken;
             if was_asleep || !has_targets(cx, &name, interval) {
-                excuses.insert(key, cx.now);
-            } else if let Some(&earlier) = self.excused_watermarks.get(&key) {
-                excuses.insert(key, earlier);
+                baselines.insert(key, cx.now);
+            } else if let Some(&earlier) = self.lateness_baselines.get(&key) {
+                baselines.insert(key, earlier);
             }
         }
-        excuses
+        baselines
     }
 }
 
@@ -115,12 +115,12 @@ fn has_targets(cx: &Context<'_>, owner: &str, interval: Duration) -> bool {
 }
 
 /// Returns how much of the `age` of an owner's last report (its watermark) counts as lateness.
-/// `excused_at` is the last time at which no report could be expected of the owner.
-fn unexcused_age(
+/// `baseline` is the last time at which no report could be expected of the owner.
+fn age_counted_as_lateness(
     cx: &Context<'_>,
     owner: NodeId,
     age: Duration,
-    excused_at: Option<Time>,
+    baseline: Option<Time>,
     has_alert: impl FnOnce() -> bool,
 ) -> Duration {
     let mut counted = age;
@@ -133,7 +133,7 @@ fn unexcused_age(
         counted = counted.min(uptime);
     }
 
-    if let Some(at) = excused_at {
+    if let Some(at) = baseline {
         counted = counted.min(cx.now.since(at));
     }
     counted

@@ -139,7 +139,7 @@ impl Overalls {
     }
 
     /// Schedules an evaluation of a target, if it has `each`.
-    pub(super) fn touch(&mut self, slot: Slot) {
+    pub(super) fn queue_update(&mut self, slot: Slot) {
         if self.contains(slot) {
             self.due.insert(slot);
         }
@@ -260,18 +260,18 @@ impl Verdicts {
     }
 
     /// Schedules an evaluation of a target's overall status, if the target has per-zone checks (`each`).
-    pub(crate) fn touch_overall(&mut self, slot: Slot) {
-        self.overalls.touch(slot);
+    pub(crate) fn queue_overall_update(&mut self, slot: Slot) {
+        self.overalls.queue_update(slot);
     }
 
     /// Schedules an evaluation of the overall status to which the changed row in `slot` belongs, if any.
-    pub(crate) fn touch_overall_of(&mut self, cx: &mut Context<'_>, slot: Slot) {
+    pub(crate) fn queue_overall_update_of(&mut self, cx: &mut Context<'_>, slot: Slot) {
         if self.overalls.by_target.is_empty() {
             return;
         }
         let (name, _zone) = split_zone(cx.row(slot).name());
         if let Some(entry) = cx.known(name) {
-            self.overalls.touch(entry.slot);
+            self.overalls.queue_update(entry.slot);
         }
     }
 
@@ -291,7 +291,7 @@ impl Verdicts {
             // The evaluation has written too late for the write to be sent while this input is
             // handled, so it would wait for the next input. Schedule a second evaluation, only to
             // make the node run again at once and send the write.
-            self.overalls.touch(slot);
+            self.overalls.queue_update(slot);
         }
     }
 
@@ -392,7 +392,7 @@ impl Verdicts {
         unreported_for: Duration,
     ) -> ZoneState<'a> {
         // A zone without a live node is shown as `unknown`. Use the state from before that.
-        let last_seen_row = cx.row_behind_mask(check.slot).unwrap_or(check);
+        let last_seen_row = cx.real_row_if_overridden(check.slot).unwrap_or(check);
         let state = last_seen_row.state();
         let (reason, trace_id) = if state == State::Up {
             (Reason::None, None)
@@ -421,8 +421,8 @@ impl Verdicts {
     }
 
     /// Whether a per-zone check is still being run: its owner's watermarks are recent, and it has
-    /// no gap. A masked check has a gap. A node without peers needs no watermarks, because it runs
-    /// every check itself.
+    /// no gap. A check that is overridden as `unknown` has a gap. A node without peers needs no
+    /// watermarks, because it runs every check itself.
     fn has_current_results(&self, cx: &Context<'_>, check: &Row) -> bool {
         let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, cx.now, || cx.wall());
         is_recent && self.gap_cause(cx, check.slot).is_none()
@@ -449,7 +449,7 @@ fn rate_stale_data(
 
     // Wait for a live node to reach a verdict, or for a dead node to restart.
     let verdict_time = settings.verdict_time(check);
-    let has_live_node = !cx.is_masked(check.slot);
+    let has_live_node = !cx.is_overridden_as_unknown(check.slot);
     let wait_max = if has_live_node { verdict_time } else { RESTART };
 
     // `stale_for` can restart again and again, for example with each new owner. Limit

@@ -18,7 +18,7 @@ use super::{Verdicts, Why};
 use crate::cluster::{Vote, Votes};
 use crate::context::Context;
 use crate::targets::Role;
-use crate::timing::NEWS_MAX;
+use crate::timing::PROPAGATION_MAX;
 
 impl Verdicts {
     /// Counts a failure of a target that is already down, if it is of another kind than the stored reason.
@@ -60,7 +60,11 @@ impl Verdicts {
     /// Whether packets from a quorum have arrived recently. A node on the minority side of a partition must
     /// not write a transition, because the status with more transitions wins when the partition heals.
     fn has_recent_quorum(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let since = Time(cx.now.0.saturating_sub(crate::timing::micros(NEWS_MAX)));
+        let since = Time(
+            cx.now
+                .0
+                .saturating_sub(crate::timing::micros(PROPAGATION_MAX)),
+        );
         // No voter has been asked how large the cluster is, so only this node's own count applies.
         let members_reported_by_voters = 0;
         cx.quorum_of(slot).is_met(since, members_reported_by_voters)

@@ -56,15 +56,16 @@ fn withhold_verdict(active: &mut ActiveCheck, counters_before: Counters, new_sta
 /// Counts a target's settled check in the current *check round*, which is one sweep over this
 /// node's targets of one interval. The settled watermark advances when all have been counted.
 fn count_in_check_round(cx: &mut Context<'_>, slot: Slot) {
-    // `stamp` is the round in which the target was last counted, so that it counts once in each.
+    // `last_completed_round` is the round in which the target was last counted, so that it counts
+    // once in each.
     let active = &mut cx.active[slot.index()];
     let check_rounds = &mut cx.freshness.rounds;
-    active.stamp = check_rounds.rested(
+    active.last_completed_round = check_rounds.rested(
         cx.now,
         slot,
         active.interval,
         active.last_start,
-        active.stamp,
+        active.last_completed_round,
     );
 }
 

@@ -15,7 +15,7 @@
 //! a conclusive result ([`Verdicts::must_check_despite_yield`]).
 //!
 //! A target for which no node gets a result has a *gap*, which `coverage.rs` derives from the state
-//! in this file. In a large cluster, it takes long until every node has yielded. A [`Relay`]
+//! in this file. In a large cluster, it takes long until every node has yielded. A [`YieldChain`]
 //! therefore measures how long the target has been passed from owner to owner, so that its gap is
 //! reported sooner.
 //!
@@ -67,7 +67,7 @@ struct Yield {
 /// Tracks a target that one owner after another yields for lack of a result. This allows the target's gap to
 /// be reported before every node has yielded the target.
 #[derive(Debug)]
-struct Relay {
+struct YieldChain {
     /// The time of the first yield, and its cause.
     began: Time,
     cause: Cause,
@@ -77,7 +77,7 @@ struct Relay {
     is_gap: bool,
 }
 
-impl Relay {
+impl YieldChain {
     /// How long the target has had no result: the time before the first yield, plus the time since.
     fn without_result_for(&self, now: Time) -> Duration {
         self.cause.without_result_for + now.since(self.began)
@@ -94,7 +94,7 @@ pub(crate) struct Yields {
     /// Maps each target whose checks here are inconclusive to the time of the first such check, and the
     /// cause.
     inconclusive: BTreeMap<Slot, (Time, Cause)>,
-    relays: BTreeMap<Slot, Relay>,
+    chains: BTreeMap<Slot, YieldChain>,
     /// Targets for which this node, as a standby, has reached a verdict since the last inconclusive check.
     standby_verdicts: BTreeSet<Slot>,
     /// The extra checks that run ahead of the schedule, sorted by due time.
@@ -115,9 +115,9 @@ impl Yields {
         known.map_or(Duration::ZERO, |(since, _)| now.since(*since))
     }
 
-    /// Forgets a target's [`Relay`], and returns whether it had one.
-    pub(super) fn end_relay(&mut self, slot: Slot) -> bool {
-        self.relays.remove(&slot).is_some()
+    /// Forgets a target's [`YieldChain`], and returns whether it had one.
+    pub(super) fn end_chain(&mut self, slot: Slot) -> bool {
+        self.chains.remove(&slot).is_some()
     }
 
     /// Returns why a target has no results, taking into account the earlier owners that gave it up.
@@ -125,23 +125,23 @@ impl Yields {
     ///
     /// For example, node A gets no result for a shop from 10:00 and passes it to B, which passes it
     /// to C. The time without a result then counts from 10:00, and not from when C took over.
-    pub(super) fn cause_with_relay(
+    pub(super) fn cause_with_chain(
         &self,
         now: Time,
         slot: Slot,
         cause: Option<Cause>,
     ) -> Option<Cause> {
-        let Some(relay) = self.relays.get(&slot) else {
+        let Some(chain) = self.chains.get(&slot) else {
             return cause;
         };
         let mut cause = match cause {
             Some(cause) => cause,
             // The target has been passed around for long enough to count as unchecked.
-            None if relay.is_gap => relay.cause.clone(),
+            None if chain.is_gap => chain.cause.clone(),
             None => return None,
         };
 
-        let across_all_owners = relay.without_result_for(now);
+        let across_all_owners = chain.without_result_for(now);
         cause.without_result_for = cause.without_result_for.max(across_all_owners);
         Some(cause)
     }
@@ -266,14 +266,14 @@ impl Verdicts {
         )
     }
 
-    /// Ends a target's gap, because the target has a result again. Forgets its relay and its
-    /// inconclusive checks, and takes it back if [`Self::end_yield_if_able`] allows that.
+    /// Ends a target's gap, because the target has a result again. Forgets its chain of yields and
+    /// its inconclusive checks, and takes it back if [`Self::end_yield_if_able`] allows that.
     pub(super) fn end_gap(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.end_yield_if_able(cx, slot);
 
-        let had_relay = self.yields.end_relay(slot);
+        let had_chain = self.yields.end_chain(slot);
         let was_inconclusive = self.yields.forget_inconclusive(slot);
-        if had_relay || was_inconclusive {
+        if had_chain || was_inconclusive {
             self.effects.push_back(Effect::GapChanged(slot));
         }
     }

@@ -96,7 +96,7 @@ pub(super) struct Attempt {
 
 impl Attempt {
     /// This attempt if it was at the bulletin `id`, or else an empty one without failures.
-    pub(super) fn for_bulletin(&self, id: u64) -> Self {
+    pub(super) fn if_for_bulletin_or_default(&self, id: u64) -> Self {
         if self.id == id {
             self.clone()
         } else {

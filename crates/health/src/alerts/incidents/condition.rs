@@ -8,8 +8,8 @@
 //!   target, and does not change the status. Either is an *incident*.
 //! - An incident is *pending* while the node lacks the evidence to begin or end it. *Sinks*, the
 //!   destinations of notifications, then get neither an alert nor a recovery.
-//! - A [`Watch`] is the state of the wait for that evidence. While a target has one, it is examined
-//!   again when it has a result or the wait ends.
+//! - A [`ResultWait`] is the state of the wait for that evidence. While a target has one, it is
+//!   examined again when it has a result or the wait ends.
 //! - The *uplink* is this node's own connection to the network.
 //!
 //! `targets/facts.rs` collects the [`Facts`]. Start reading at [`decide_condition`].
@@ -36,7 +36,7 @@ pub(super) struct Facts {
     /// A result or a pause has changed the status since `notified_start`.
     pub(super) has_changed_since_notified: bool,
     /// The target is up, but a zone that saw the notified outage has not recovered.
-    pub(super) lasting_failure: Option<Reason>,
+    pub(super) ongoing_zone_failure: Option<Reason>,
     /// A link that still loses packets has caused the notified gap.
     pub(super) is_lossy: bool,
 }
@@ -74,7 +74,7 @@ pub(super) enum Gap {
 
 /// What is remembered about a target while a result may change its incident.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Watch {
+pub(super) struct ResultWait {
     /// When the wait ends without a result.
     pub(super) until: Option<Time>,
     /// The last check on this node has passed, although the outage continues.
@@ -83,8 +83,8 @@ pub(super) struct Watch {
     steady_at: Option<Time>,
 }
 
-impl Watch {
-    /// A watch that waits for a result at most `until` this time.
+impl ResultWait {
+    /// A wait for a result that lasts at most `until` this time.
     fn ending_at(until: Time) -> Self {
         Self {
             until: Some(until),
@@ -127,18 +127,18 @@ impl Condition {
     }
 }
 
-/// Returns a target's condition and its next watch. `watch` is the previous one.
+/// Returns a target's condition and its next wait. `wait` is the previous one.
 pub(super) fn decide_condition(
     facts: &Facts,
-    watch: Watch,
+    wait: ResultWait,
     now: Time,
-) -> (Condition, Option<Watch>) {
+) -> (Condition, Option<ResultWait>) {
     if let Some(outage) = facts.outage {
-        during_outage(facts, outage, watch, now)
+        during_outage(facts, outage, wait, now)
     } else if let Gap::Lasting { since, returned_at } = facts.gap {
         during_gap(facts, since, returned_at, now)
     } else {
-        without_outage_or_lasting_gap(facts, watch, now)
+        without_outage_or_lasting_gap(facts, wait, now)
     }
 }
 
@@ -149,11 +149,11 @@ pub(super) fn decide_condition(
 fn during_outage(
     facts: &Facts,
     outage: OutageFacts,
-    watch: Watch,
+    wait: ResultWait,
     now: Time,
-) -> (Condition, Option<Watch>) {
-    match wait_for_confirmation(facts, outage, watch, now) {
-        Some(next_watch) => (Condition::PendingOutage, Some(next_watch)),
+) -> (Condition, Option<ResultWait>) {
+    match wait_for_confirmation(facts, outage, wait, now) {
+        Some(next_wait) => (Condition::PendingOutage, Some(next_wait)),
         None => (Condition::Outage, None),
     }
 }
@@ -163,23 +163,23 @@ fn during_outage(
 fn wait_for_confirmation(
     facts: &Facts,
     outage: OutageFacts,
-    watch: Watch,
+    wait: ResultWait,
     now: Time,
-) -> Option<Watch> {
+) -> Option<ResultWait> {
     let needs_confirmation = outage.may_be_outdated && !facts.is_confirmed;
     if !needs_confirmation {
         return None;
     }
 
     let time_to_recover = facts.interval * u32::from(facts.rise);
-    let deadline = match watch.until {
+    let deadline = match wait.until {
         Some(running_deadline) => running_deadline,
         None if outage.is_newly_learned => now + confirmation_wait(outage, time_to_recover),
         None => return None,
     };
 
-    // If this node no longer checks the target, use the result that the watch has kept.
-    let last_check_passed = outage.last_check_passed.unwrap_or(watch.last_check_passed);
+    // If this node no longer checks the target, use the result that the wait has kept.
+    let last_check_passed = outage.last_check_passed.unwrap_or(wait.last_check_passed);
 
     // While checks pass, the target gets extra time to be marked as up.
     let extra_time = if last_check_passed {
@@ -189,9 +189,9 @@ fn wait_for_confirmation(
     };
 
     let is_waiting = now < deadline + extra_time;
-    is_waiting.then_some(Watch {
+    is_waiting.then_some(ResultWait {
         last_check_passed,
-        ..Watch::ending_at(deadline)
+        ..ResultWait::ending_at(deadline)
     })
 }
 
@@ -212,74 +212,75 @@ fn during_gap(
     since: Wall,
     returned_at: Option<Time>,
     now: Time,
-) -> (Condition, Option<Watch>) {
+) -> (Condition, Option<ResultWait>) {
     let result_due = returned_at.map(|at| at + RETRY_AFTER + facts.timeout);
     match result_due {
-        Some(until) if now < until => (Condition::PendingGap(since), Some(Watch::ending_at(until))),
+        Some(until) if now < until => (
+            Condition::PendingGap(since),
+            Some(ResultWait::ending_at(until)),
+        ),
         _ => (Condition::Gap(since), None),
     }
 }
 
-/// The condition of a target that has neither an outage nor a lasting gap, and a [`Watch`] if it
-/// must be examined again at its next result.
+/// The condition of a target that has neither an outage nor a lasting gap, and a [`ResultWait`] if
+/// it must be examined again at its next result.
 ///
 /// If sinks were notified of an incident, `Clear` sends them a recovery. That needs proof that the
 /// incident is over, and a mere lack of bad news is not enough.
 fn without_outage_or_lasting_gap(
     facts: &Facts,
-    watch: Watch,
+    wait: ResultWait,
     now: Time,
-) -> (Condition, Option<Watch>) {
+) -> (Condition, Option<ResultWait>) {
     let Some(began) = facts.notified_start else {
-        return (Condition::Clear, watch_to_close_gap(facts));
+        return (Condition::Clear, wait_that_closes_gap(facts));
     };
     if !facts.has_changed_since_notified {
-        return clear_once_results_are_steady(facts, watch, now);
+        return clear_once_results_are_steady(facts, wait, now);
     }
 
     // A result or a pause has ended the incident, unless one of the zones still fails.
-    let condition = match facts.lasting_failure {
+    let condition = match facts.ongoing_zone_failure {
         Some(reason) => Condition::StillDown(began, reason),
         None => Condition::Clear,
     };
-    (condition, watch_to_close_gap(facts))
+    (condition, wait_that_closes_gap(facts))
 }
 
 /// Decides whether to send the recovery for an incident that has left the status unchanged. Also
-/// returns a [`Watch`] if the target must be examined again at its next result.
+/// returns a [`ResultWait`] if the target must be examined again at its next result.
 ///
 /// For example, a shop stays `up` while no node can check it. Only a new result or a pause ends
 /// that gap. If the link loses packets, one result may be luck, so more results must follow.
 fn clear_once_results_are_steady(
     facts: &Facts,
-    watch: Watch,
+    wait: ResultWait,
     now: Time,
-) -> (Condition, Option<Watch>) {
-    let steady_at = watch
-        .steady_at
-        .unwrap_or(now + time_to_rule_out_luck(facts));
+) -> (Condition, Option<ResultWait>) {
+    let steady_at = wait.steady_at.unwrap_or(now + time_to_rule_out_luck(facts));
     let may_be_luck = facts.is_lossy && now < steady_at;
     if facts.is_confirmed && !may_be_luck {
-        return (Condition::Clear, watch_to_close_gap(facts));
+        return (Condition::Clear, wait_that_closes_gap(facts));
     }
 
-    // A gap that is not an incident yet has its own timer, so the target needs no watch.
+    // A gap that is not an incident yet has its own timer, so the target needs no wait.
     if facts.gap == Gap::Young {
         return (Condition::AwaitingResult, None);
     }
 
-    let next_watch = Watch {
+    let next_wait = ResultWait {
         // Without a recent result, the wait for steady results starts again.
         steady_at: facts.is_confirmed.then_some(steady_at),
-        ..Watch::default()
+        ..ResultWait::default()
     };
-    (Condition::AwaitingResult, Some(next_watch))
+    (Condition::AwaitingResult, Some(next_wait))
 }
 
-/// A watch without a time limit, if the cause of the target's gap is gone. The target is then
+/// A wait without a time limit, if the cause of the target's gap is gone. The target is then
 /// examined again at its first result, which closes the gap.
-fn watch_to_close_gap(facts: &Facts) -> Option<Watch> {
-    (facts.gap == Gap::Ending).then(Watch::default)
+fn wait_that_closes_gap(facts: &Facts) -> Option<ResultWait> {
+    (facts.gap == Gap::Ending).then(ResultWait::default)
 }
 
 /// How long [`Facts::is_confirmed`] must stay true on a lossy link, where one result may be luck.
@@ -327,12 +328,13 @@ mod tests {
             is_confirmed: has("confirmed"),
             notified_start: has("notified").then_some(BEGAN),
             has_changed_since_notified: has("changed"),
-            lasting_failure: has("zone").then_some(Reason::Refused),
+            ongoing_zone_failure: has("zone").then_some(Reason::Refused),
             is_lossy: has("lossy"),
         }
     }
 
-    /// Each row has steps of (second, facts, condition, whether the target is watched afterwards).
+    /// Each row has steps of (second, facts, condition, whether the target still waits for a
+    /// result).
     #[test]
     fn the_table_of_conditions() {
         let pending = (0, "down old news", PendingOutage, true);
@@ -367,14 +369,14 @@ mod tests {
             &[lossy, (1, "notified confirmed", Clear, false)],
         ];
         for row in rows {
-            let mut watch = None;
-            for &(second, words, expected, is_watched) in row {
+            let mut wait = None;
+            for &(second, words, expected, is_waiting) in row {
                 let now = Time::ZERO + Duration::from_secs(second);
-                let found = decide_condition(&facts(words), watch.unwrap_or_default(), now);
-                watch = found.1;
+                let found = decide_condition(&facts(words), wait.unwrap_or_default(), now);
+                wait = found.1;
                 assert_eq!(
-                    (found.0, watch.is_some()),
-                    (expected, is_watched),
+                    (found.0, wait.is_some()),
+                    (expected, is_waiting),
                     "{second} s of {row:?}"
                 );
             }

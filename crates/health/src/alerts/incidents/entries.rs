@@ -41,7 +41,7 @@ impl Incidents {
     ) {
         let key_bytes = key.to_bytes();
         if matches!(key, Key::Delivery(..)) {
-            value = self.keep_unseen_deliveries(cx, &key_bytes, value);
+            value = self.keep_unapplied_deliveries(cx, &key_bytes, value);
         }
 
         let version = cx.cluster.write(cx.now, key_bytes.clone(), value);
@@ -54,7 +54,7 @@ impl Incidents {
     ///
     /// For example, a peer has just recorded that it sent "shop is down". If this node's write
     /// erased that record, no node would send "shop is up".
-    fn keep_unseen_deliveries(
+    fn keep_unapplied_deliveries(
         &mut self,
         cx: &Context<'_>,
         key: &Vec<u8>,
@@ -65,7 +65,7 @@ impl Incidents {
         peer_entries.retain(|entry| Some(entry.version.origin) != store.origin());
 
         self.note_seen_peer_entries(cx, key, &peer_entries);
-        self.with_unseen_deliveries(key, &peer_entries, value)
+        self.with_unapplied_deliveries(key, &peer_entries, value)
     }
 
     /// Remembers which of the peers' entries under `key` the alerts state machine has already seen.
@@ -98,9 +98,10 @@ impl Incidents {
     /// alerts state machine has not seen.
     ///
     /// A write replaces all entries that the store has for the key, but the state machine sees a
-    /// peer's entry only once it is on this node's disk. If an unseen record were overwritten, no
-    /// node would know that the sink has received that alert, and its recovery would never be sent.
-    fn with_unseen_deliveries(
+    /// peer's entry only once it is on this node's disk. If a record that it has not applied yet
+    /// were overwritten, no node would know that the sink has received that alert, and its recovery
+    /// would never be sent.
+    fn with_unapplied_deliveries(
         &self,
         key: &[u8],
         peer_entries: &[Held<'_>],
@@ -110,16 +111,16 @@ impl Incidents {
             .seen_peer_entries
             .get(key)
             .map_or(&[][..], Vec::as_slice);
-        let unseen: Vec<&[u8]> = peer_entries
+        let unapplied: Vec<&[u8]> = peer_entries
             .iter()
             .filter(|entry| !seen.contains(&entry.version))
             .filter_map(|entry| entry.value)
             .collect();
-        if unseen.is_empty() {
+        if unapplied.is_empty() {
             return value;
         }
         Some(DeliveryRecord::merge(
-            unseen.into_iter().chain(value.as_deref()),
+            unapplied.into_iter().chain(value.as_deref()),
         ))
     }
 
@@ -217,7 +218,7 @@ impl Incidents {
 
         let may_be_forgotten = !self.alerts.has_outage_or_record(subject);
         if may_be_forgotten {
-            self.touch_named(cx, subject);
+            self.queue_named_target(cx, subject);
         }
     }
 
@@ -230,7 +231,7 @@ impl Incidents {
 
         let has_fully_recovered = !self.alerts.has_outage_or_record(subject);
         if has_fully_recovered {
-            self.touch_named(cx, subject);
+            self.queue_named_target(cx, subject);
         }
     }
 
@@ -244,7 +245,7 @@ impl Incidents {
             None => self.warnings.remove(target),
         };
 
-        self.touch_named(cx, target);
+        self.queue_named_target(cx, target);
         let warnings = merged.unwrap_or_default();
         self.effects
             .push_back(Effect::Warned(Arc::clone(target), warnings));
@@ -277,9 +278,9 @@ impl Incidents {
         }
     }
 
-    fn touch_named(&mut self, cx: &mut Context<'_>, name: &str) {
+    fn queue_named_target(&mut self, cx: &mut Context<'_>, name: &str) {
         if let Some(entry) = cx.known(name) {
-            self.touch(entry.slot);
+            self.queue_for_examination(entry.slot);
         }
     }
 

@@ -48,7 +48,7 @@ impl Incidents {
         if self.has_sinks && self.long_pauses.refresh(pauses, cx.wall()) {
             let rows = cx.targets.rows().iter();
             let suspended = rows.filter(|(_, row)| row.is_suspended());
-            self.touched.extend(suspended.map(|(slot, _)| slot));
+            self.to_examine.extend(suspended.map(|(slot, _)| slot));
         }
     }
 

@@ -12,8 +12,8 @@
 //!
 //! So that a restart does not postpone the incidents, each node has a store entry with one
 //! [`Summary`] per reason. The next process *inherits* those, and its new gaps continue them. The
-//! entry also has *extras*: other values that are stored in the same form, such as the start of a
-//! node's absence.
+//! entry also has other times that are stored in the same form, such as the start of a node's
+//! absence.
 //!
 //! A *slot* is a target's index on this node, and a *job* is a target that sends heartbeats instead
 //! of being probed. `now` is the monotonic clock, and `wall` the wall clock.
@@ -27,7 +27,9 @@ use base::{Duration, Slot, Time, Wall};
 use model::{Definition, ProbeSpec};
 
 use crate::alerts::{AlertReason, after};
-use crate::timing::{DOMAIN_GAP_GRACE, GAP_GRACE, JOB_GAP_GRACE, NEWS_MAX, PEER_TIMEOUT, STARTUP};
+use crate::timing::{
+    DOMAIN_GAP_GRACE, GAP_GRACE, JOB_GAP_GRACE, PEER_TIMEOUT, PROPAGATION_MAX, STARTUP,
+};
 use crate::verdicts::{Cause, is_cut_off_detail};
 
 /// The gap of a late job may join another one halfway through its grace period.
@@ -38,7 +40,7 @@ const DOMAIN_JOINS_AFTER: Duration = DOMAIN_GAP_GRACE.checked_div(2).unwrap();
 /// because all targets become reachable at the same time when an uplink returns.
 const LOST_PATH_JOINS_AFTER: Duration = JOB_GAP_GRACE;
 /// How long after its wait has run out a young gap from before a restart can still be continued.
-const CONTINUE_MARGIN: Duration = NEWS_MAX;
+const CONTINUE_MARGIN: Duration = PROPAGATION_MAX;
 
 /// The key under which a node stores, next to its gaps, the time at which `zone` lost its last live node.
 pub(crate) fn zone_loss_key(zone: &str) -> Arc<str> {
@@ -47,7 +49,7 @@ pub(crate) fn zone_loss_key(zone: &str) -> Arc<str> {
 
 /// The key under which a node stores, next to its gaps, that a member has been absent since its own start.
 /// The value is the member's id instead of a time.
-pub(crate) fn unseen_member_key(name: &str) -> Arc<str> {
+pub(crate) fn disk_only_member_key(name: &str) -> Arc<str> {
     format!("unseen {name}").into()
 }
 
@@ -384,15 +386,15 @@ impl Gaps {
 
     /// Drops the inherited summaries that have expired, and returns the new value of this node's
     /// store entry if it has changed since the last call. The value is empty if there are no
-    /// summaries and no `extras`.
+    /// summaries and no `other_times`.
     pub(crate) fn take_change(
         &mut self,
         now: Time,
-        extras: Vec<(Arc<str>, Wall)>,
+        other_times: Vec<(Arc<str>, Wall)>,
     ) -> Option<Vec<u8>> {
         self.inherited.retain(|_, inherited| inherited.until > now);
 
-        let encoded = self.encode(extras);
+        let encoded = self.encode(other_times);
         if encoded == self.stored {
             return None;
         }
@@ -400,9 +402,9 @@ impl Gaps {
         Some(encoded)
     }
 
-    /// Encodes the summaries of the open and inherited gaps, and the `extras`, sorted by key.
-    fn encode(&self, extras: Vec<(Arc<str>, Wall)>) -> Vec<u8> {
-        let extras: Vec<_> = extras
+    /// Encodes the summaries of the open and inherited gaps, and the `other_times`, sorted by key.
+    fn encode(&self, other_times: Vec<(Arc<str>, Wall)>) -> Vec<u8> {
+        let other_times: Vec<_> = other_times
             .into_iter()
             .map(|(key, since)| (key, Summary::of_extra(since)))
             .collect();
@@ -415,7 +417,7 @@ impl Gaps {
         for (reason, summary) in &self.summaries {
             summaries.insert(reason.description(), summary);
         }
-        for (key, summary) in &extras {
+        for (key, summary) in &other_times {
             summaries.insert(Cow::Borrowed(key), summary);
         }
 

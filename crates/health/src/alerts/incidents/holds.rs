@@ -22,8 +22,8 @@
 //!   be checked early, so its hold waits for its next run.
 //! - A *gap* is a time in which no node can check a target.
 //! - A *candidate* is a target that an end can affect: a job, or a target with an outage or a gap.
-//! - A target is *excused* if its time on hold follows a maintenance window, and so does not count
-//!   as downtime. For that, holds are kept even without sinks.
+//! - A hold that follows a maintenance window is excluded from downtime. For that, holds are kept
+//!   even without sinks.
 //! - A target that is checked from each zone has one *per-zone check* for each, with its own row.
 //! - A *subject* describes a target to the alerts state machine. For a *pending* incident in it,
 //!   sinks get neither an alert nor a recovery.
@@ -45,16 +45,16 @@ use crate::alerts::{Alerts, Condition, Kind, PENDING, Subject, after};
 use crate::context::Context;
 use crate::heartbeats::Heartbeats;
 use crate::targets::{OpenRow, Row};
-use crate::timing::NEWS_MAX;
+use crate::timing::PROPAGATION_MAX;
 use crate::verdicts::Verdicts;
 use release::Hold;
-use suppressions::{End, EndTime, Suppressions};
+use suppressions::{EndTime, HoldTrigger, Suppressions};
 
 /// The work of examining a target, where matching it against one suppression counts as 1.
 const TARGET_COST: usize = 16;
 
 /// How long a recovery is remembered, for dependents whose own outages this node learns of later.
-const RECOVERY_KEPT_FOR: Duration = NEWS_MAX;
+const RECOVERY_KEPT_FOR: Duration = PROPAGATION_MAX;
 
 /// An action that [`Holds`] requests from the rest of the node.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ pub(crate) enum Effect {
     /// Set `resumed` in the target's status.
     SetResumed(Slot, Option<Wall>),
     /// Make a job `unknown` until its first run after the maintenance window that ended at this time.
-    Excuse(Slot, Wall),
+    DiscountJobFailure(Slot, Wall),
 }
 
 /// The components that [`Holds`] reads.
@@ -84,11 +84,12 @@ struct Candidate {
     outage_began: Option<Wall>,
     /// When the gap began.
     gap_began: Option<Wall>,
-    /// Ends are numbered as this node learns of them. Those up to this [`End::number`] have been
-    /// applied to the target.
+    /// Triggers are numbered as this node learns of them. Those up to this [`HoldTrigger::number`]
+    /// have been applied to the target.
     applied_up_to: u64,
-    /// A window has excused the job's run, but the job is still suppressed by another one.
-    is_excused: bool,
+    /// A window has excluded the job's run from downtime, but the job is still suppressed by
+    /// another one.
+    is_excluded_from_downtime: bool,
     /// The time of the last recheck that has been applied.
     rechecked_at: Option<Wall>,
     /// When the next recheck is due, on the monotonic clock, so that a wrong wall clock cannot
@@ -103,7 +104,7 @@ impl Candidate {
     }
 
     /// Whether `end` is later than `since`, and has not been applied to the target yet.
-    fn is_new_end(&self, end: &End, since: Wall) -> bool {
+    fn is_new_end(&self, end: &HoldTrigger, since: Wall) -> bool {
         let is_applied = end.number <= self.applied_up_to;
         !is_applied && end.at > since
     }
@@ -112,7 +113,7 @@ impl Candidate {
 /// The recovery of a target or of one of its dependencies.
 #[derive(Clone, Copy, Debug)]
 struct Recovery {
-    end: End,
+    end: HoldTrigger,
     /// The target that recovered had only a gap, not an outage.
     is_from_gap: bool,
 }
@@ -250,7 +251,7 @@ impl Holds {
     /// recovered.
     fn holds_partial_warning(&self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
         let checks = verdicts.overalls().zone_checks(slot);
-        let is_down = |check: &Slot| cx.unmasked_row(*check).is_outage();
+        let is_down = |check: &Slot| cx.real_row(*check).is_outage();
         let is_any_held = checks.iter().any(|check| self.is_held(*check));
         is_any_held || !checks.iter().any(is_down)
     }
@@ -260,10 +261,10 @@ impl Holds {
     }
 
     /// Whether the target is on hold after a maintenance window, so that its time is not downtime.
-    pub(crate) fn is_excused(&self, slot: Slot) -> bool {
+    pub(crate) fn is_excluded_from_downtime(&self, slot: Slot) -> bool {
         self.holds
             .get(&slot)
-            .is_some_and(|hold| hold.blocks_alert && hold.is_excused)
+            .is_some_and(|hold| hold.blocks_alert && hold.is_excluded_from_downtime)
     }
 
     /// Queues the targets that an ended suppression or a newly scheduled recheck may affect, and
@@ -435,10 +436,10 @@ fn mark_partial_warning_pending(subject: &mut Subject) {
 }
 
 /// A target's row with its stored status, or `None` if the target has been removed. The usual row
-/// does not always have that status: it is *masked* as `unknown` while the target's zones have no
+/// does not always have that status: it is overridden as `unknown` while the target's zones have no
 /// live node.
 fn row_with_stored_status<'a>(cx: &Context<'a>, slot: Slot) -> Option<&'a Row> {
-    cx.row_behind_mask(slot)
+    cx.real_row_if_overridden(slot)
         .or_else(|| cx.targets.rows().get(slot))
 }
 

@@ -13,7 +13,6 @@
 //! - A node is *isolated* if no target responds to it, although its peers reach them.
 //! - A *dropped* member has been dead for so long that `membership` has forgotten it. A store entry
 //!   keeps its incident open.
-//! - An *unseen* member is one that a restarted node knows only from its disk.
 //! - A *gap* is a time in which no node can check a target.
 //! - The *uplink* is this node's own connection to the network.
 
@@ -24,7 +23,7 @@ use base::{Duration, NodeId, Wall};
 
 use super::Incidents;
 use super::absences::{Why, name_in_id};
-use super::gaps::{Gaps, unseen_member_key};
+use super::gaps::{Gaps, disk_only_member_key};
 use crate::alerts::{self, Key, Subject, UsableSinks};
 use crate::context::Context;
 use crate::timing::RESTART;
@@ -282,7 +281,11 @@ impl Incidents {
 
     /// Returns the ids under which peers remember a member that is being forgotten. Live peers withdraw their
     /// entries about it when those ids are retired. The entries of the others are deleted here.
-    pub(crate) fn forget_unseen(&mut self, cx: &mut Context<'_>, name: &str) -> Vec<NodeId> {
+    pub(crate) fn forget_member_remembered_by_peers(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &str,
+    ) -> Vec<NodeId> {
         let (peers, ids): (Vec<_>, Vec<_>) = remembered_by(cx, name).into_iter().unzip();
         for peer in peers {
             if cx.members().living(&peer).is_none() {
@@ -387,7 +390,7 @@ fn has_lossy_peer(cx: &Context<'_>) -> bool {
 /// or their zones seem to have no live node.
 fn gaps_report_disconnection(cx: &Context<'_>, verdicts: &Verdicts) -> bool {
     let has_target_without_uplink = verdicts.yields().lack_uplink();
-    let has_target_in_lost_zone = !cx.targets.masked().is_empty();
+    let has_target_in_lost_zone = !cx.targets.overridden_rows().is_empty();
     has_target_without_uplink || has_target_in_lost_zone
 }
 
@@ -403,9 +406,9 @@ pub(super) fn is_remembered_by_peer(cx: &Context<'_>, name: &str) -> bool {
     !remembered_by(cx, name).is_empty()
 }
 
-/// The peers for which `name` is an unseen member, each with that member's id. Empty if this node
-/// knows the member itself. `membership` does not announce an unseen member, so a node that has
-/// joined since would otherwise think that it was removed.
+/// The peers that have restarted and know the member `name` only from their disks, each with that
+/// member's id. Empty if this node knows the member itself. `membership` does not announce such a
+/// member, so a node that has joined since would otherwise think that it was removed.
 fn remembered_by(cx: &Context<'_>, name: &str) -> Vec<(Arc<str>, NodeId)> {
     if cx.members().knows(name) {
         return Vec::new();
@@ -421,12 +424,13 @@ fn remembered_by(cx: &Context<'_>, name: &str) -> Vec<(Arc<str>, NodeId)> {
         .collect()
 }
 
-/// The id that `peer` has stored, next to its gaps, for the unseen member `name`.
+/// The id that `peer` has stored, next to its gaps, for the member `name`, which it knows only from
+/// its disk.
 fn remembered_id(cx: &Context<'_>, peer: &Arc<str>, name: &str) -> Option<NodeId> {
     let key = Key::Gaps(Arc::clone(peer)).to_bytes();
     let gaps = Gaps::decode(cx.now, cx.cluster.store.get(&key)?);
 
     // The id is stored in place of a time.
-    let Wall(id) = gaps.restored_time(&unseen_member_key(name))?;
+    let Wall(id) = gaps.restored_time(&disk_only_member_key(name))?;
     Some(NodeId(id.cast_unsigned()))
 }

@@ -7,17 +7,16 @@
 //! `targets/review.rs` has the work that depends on time. Start reading at
 //! [`Incidents::update_subjects`].
 //!
-//! - To *touch* a target is to mark it for examination. A turn examines one *slice* of the touched
-//!   targets, and the rest is the *backlog*.
+//! - A turn examines one *slice* of the queued targets, and the rest is the *backlog*.
 //! - A *gap* is a time in which no node can check a target. Once it has lasted long enough, it is
 //!   an incident like an outage. Its [`Cause`] says why.
 //! - A *pending* incident lacks evidence, so *sinks* (the destinations of notifications) get
-//!   neither an alert nor a recovery. A [`Watch`] is the state of the wait for that evidence.
+//!   neither an alert nor a recovery. A [`ResultWait`] is the state of the wait for that evidence.
 //! - A target's *owner* is the node that writes its status. A target that is checked from each zone
 //!   has one *per-zone check* for each, with a row of its own. The owner *reports* a failure in a
 //!   zone through the target's status or a warning.
-//! - A target whose zones have no live node is shown as `unknown`. Alerts use its *unmasked* row,
-//!   with the stored status, so that an ongoing outage does not alert a second time.
+//! - A target whose zones have no live node is shown as `unknown`. Alerts use its real row, with
+//!   the stored status, so that an ongoing outage does not alert a second time.
 //! - A [`Defect`] is a deliberate bug, which the simulator turns on to prove that it would be
 //!   found.
 
@@ -30,17 +29,17 @@ use base::{Duration, Slot, Time, Wall};
 use model::{InconclusiveReason, Onset, split_zone};
 
 use super::Incidents;
-use super::condition::{Condition, Facts, Watch, decide_condition};
+use super::condition::{Condition, Facts, ResultWait, decide_condition};
 use crate::alerts::{self, Subject};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::{OpenRow, Pauses};
-use crate::timing::OLD_NEWS;
+use crate::timing::OUTAGE_OUTDATED_AFTER;
 use crate::verdicts::{Cause, Verdicts};
-use facts::last_incident_boundary;
+use facts::earliest_start_of_current_incident;
 
 /// The least time between two examinations of a target whose owner's report is awaited.
-const REEXAMINE_MIN: Duration = OLD_NEWS.checked_div(2).unwrap();
+const REEXAMINE_MIN: Duration = OUTAGE_OUTDATED_AFTER.checked_div(2).unwrap();
 
 /// What the examination of a target has found.
 #[derive(Debug)]
@@ -102,8 +101,8 @@ impl AwaitedReport {
 }
 
 impl Incidents {
-    /// Tells the alerts state machine about the removed targets, and about one batch of the
-    /// *touched* targets: those marked for examination. Also updates the gaps for the journal.
+    /// Tells the alerts state machine about the removed targets, and about one batch of the targets
+    /// that are queued for examination. Also updates the gaps for the journal.
     pub(super) fn update_subjects(
         &mut self,
         cx: &mut Context<'_>,
@@ -117,7 +116,7 @@ impl Incidents {
             }
         }
 
-        for slot in self.take_touched(cx) {
+        for slot in self.take_queued_targets(cx) {
             // Without a sink, only gaps matter, because the journal records them.
             if !self.has_sinks && !self.may_have_gap(cx, verdicts, slot) {
                 self.forget_gap(slot);
@@ -125,7 +124,7 @@ impl Incidents {
             }
 
             let subject = self.examine_target(cx, verdicts, pauses, slot);
-            self.update_finding(slot, subject.as_ref());
+            self.update_journal_gap(slot, subject.as_ref());
             let Some(subject) = subject else {
                 continue;
             };
@@ -142,18 +141,18 @@ impl Incidents {
         }
     }
 
-    /// Takes one slice from the end of `touched`, and returns the targets to examine, each once.
-    fn take_touched(&mut self, cx: &Context<'_>) -> Vec<Slot> {
-        let left_over = self.touched.len().saturating_sub(self.slice);
-        let touched = if left_over == 0 {
+    /// Takes one slice from the end of `to_examine`, and returns the targets to examine, each once.
+    fn take_queued_targets(&mut self, cx: &Context<'_>) -> Vec<Slot> {
+        let left_over = self.to_examine.len().saturating_sub(self.slice);
+        let to_examine = if left_over == 0 {
             // Take the buffer too, so that a large allocation is not kept.
-            std::mem::take(&mut self.touched)
+            std::mem::take(&mut self.to_examine)
         } else {
-            self.touched.split_off(left_over)
+            self.to_examine.split_off(left_over)
         };
 
         // Drop the removed targets, and replace each per-zone check with its target.
-        let mut targets: Vec<Slot> = touched
+        let mut targets: Vec<Slot> = to_examine
             .into_iter()
             .filter_map(|slot| alerting_target(cx, slot))
             .collect();
@@ -209,8 +208,8 @@ impl Incidents {
     /// Describes a target and its current incident for the alerts state machine. Returns `None` if
     /// there is nothing to tell.
     ///
-    /// Also updates the target's *gap* (a period without results) and its *watch* (a wait for a
-    /// check that decides the incident).
+    /// Also updates the target's *gap* (a period without results) and its wait for a result that
+    /// decides the incident.
     fn examine_target(
         &mut self,
         cx: &Context<'_>,
@@ -222,9 +221,9 @@ impl Incidents {
 
         // Save the gap's start before the gap is updated. An outage that follows keeps this start.
         let previous_gap_start = self.gaps.incident_start(slot);
-        let previous_watch = self.watches.remove(&slot).unwrap_or_default();
+        let previous_wait = self.result_waits.remove(&slot).unwrap_or_default();
 
-        let row = cx.unmasked_row(slot);
+        let row = cx.real_row(slot);
         let has_no_verdict_yet = row.transition() == 0;
         let has_nothing_to_report =
             has_no_verdict_yet && !self.alerts.is_tracked(row.name()) && gap_cause.is_none();
@@ -240,9 +239,9 @@ impl Incidents {
             slot,
             &row,
             gap_cause.as_ref(),
-            previous_watch,
+            previous_wait,
         );
-        let condition = self.update_condition(slot, &facts, previous_watch, cx.now);
+        let condition = self.update_condition(slot, &facts, previous_wait, cx.now);
         self.forget_zone_change_once_recovered(slot, condition, &facts);
 
         let mut subject = self.describe(cx, pauses, &row);
@@ -324,18 +323,18 @@ impl Incidents {
         }
     }
 
-    /// Decides a target's condition, and stores its next watch, if it needs one. The caller has
-    /// taken `previous_watch` out of `watches`.
+    /// Decides a target's condition, and stores its next wait, if it needs one. The caller has
+    /// taken `previous_wait` out of `result_waits`.
     fn update_condition(
         &mut self,
         slot: Slot,
         facts: &Facts,
-        previous_watch: Watch,
+        previous_wait: ResultWait,
         now: Time,
     ) -> Condition {
-        let (condition, next_watch) = decide_condition(facts, previous_watch, now);
-        if let Some(next_watch) = next_watch {
-            self.watches.insert(slot, next_watch);
+        let (condition, next_wait) = decide_condition(facts, previous_wait, now);
+        if let Some(next_wait) = next_wait {
+            self.result_waits.insert(slot, next_wait);
         }
         condition
     }
@@ -389,7 +388,7 @@ impl Incidents {
         since: Wall,
         cause: Cause,
     ) -> Subject {
-        let first_missing_result_at = self.findings.backdated_start(slot, since);
+        let first_missing_result_at = self.journal_gaps.backdated_start(slot, since);
         let max_time_between_results = subject.falls_in;
         subject.onset = Some(gap_onset(first_missing_result_at, max_time_between_results));
 
@@ -421,7 +420,7 @@ fn with_gap_incident(
     cause: Cause,
     lost_zones: &[Arc<str>],
 ) -> Subject {
-    let not_before = last_incident_boundary(row);
+    let not_before = earliest_start_of_current_incident(row);
     subject.unchecked(since, not_before, cause.reason, cause.detail, lost_zones)
 }
 

@@ -11,14 +11,16 @@ use base::{Duration, Slot, Time};
 
 use crate::cluster::packet::EXCEPTIONS_MAX;
 
-/// The number of the last round that a target has completed. The caller keeps one `Stamp` per target.
+/// The number of the last round that a target has completed. The caller keeps one `RoundNumber` per
+/// target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Stamp(pub(crate) u32);
+pub(crate) struct RoundNumber(pub(crate) u32);
 
 /// The current round of the targets of one interval.
 #[derive(Debug)]
 struct Class {
-    /// The number of the current round. It is never 0, because 0 is the `Stamp` of a new target.
+    /// The number of the current round. It is never 0, because 0 is the `RoundNumber` of a new
+    /// target.
     round: u32,
     began: Time,
     /// When the latest target was added.
@@ -60,12 +62,18 @@ impl Rounds {
     }
 
     /// Removes a target that this node no longer checks.
-    pub(crate) fn leave(&mut self, now: Time, slot: Slot, interval: Duration, stamp: Stamp) {
+    pub(crate) fn leave(
+        &mut self,
+        now: Time,
+        slot: Slot,
+        interval: Duration,
+        last_completed: RoundNumber,
+    ) {
         let Some(class) = self.classes.get_mut(&interval) else {
             return;
         };
         class.total -= 1;
-        if !class.exceptions.remove(&slot) && stamp.0 != class.round {
+        if !class.exceptions.remove(&slot) && last_completed.0 != class.round {
             class.remaining -= 1;
         }
         if class.total == 0 {
@@ -76,36 +84,36 @@ impl Rounds {
     }
 
     /// Records that a target's check has ended with no verdict pending. `began` is the start of the check.
-    /// Returns the new [`Stamp`] to store with the target.
+    /// Returns the new [`RoundNumber`] to store with the target.
     pub(crate) fn rested(
         &mut self,
         now: Time,
         slot: Slot,
         interval: Duration,
         began: Time,
-        stamp: Stamp,
-    ) -> Stamp {
+        last_completed: RoundNumber,
+    ) -> RoundNumber {
         let Some(class) = self.classes.get_mut(&interval) else {
-            return stamp;
+            return last_completed;
         };
 
         let in_round = began >= class.began;
         let is_behind = class.exceptions.contains(&slot);
-        let done = Stamp(class.round);
+        let done = RoundNumber(class.round);
         if is_behind {
             // If this check started before the watermark's time, the watermark cannot cover the target yet.
             if class.watermark.is_some_and(|watermark| began < watermark) {
-                return stamp;
+                return last_completed;
             }
             class.exceptions.remove(&slot);
             if !in_round {
                 // The check started after the watermark's time but before this round, so this round must wait
                 // for another check of the target.
                 class.remaining += 1;
-                return Stamp(0);
+                return RoundNumber(0);
             }
-        } else if !in_round || stamp == done {
-            return stamp;
+        } else if !in_round || last_completed == done {
+            return last_completed;
         } else {
             class.remaining -= 1;
         }
@@ -116,18 +124,18 @@ impl Rounds {
 
     /// Returns each check interval whose round of checks is overdue, with the round's number. The caller
     /// should exclude the targets that such a round is waiting for from the watermark.
-    pub(crate) fn overdue(&self, now: Time) -> Vec<(Duration, Stamp)> {
+    pub(crate) fn overdue(&self, now: Time) -> Vec<(Duration, RoundNumber)> {
         let is_late = |(interval, class): &(&Duration, &Class)| {
             class.remaining > 0 && now.since(class.began) > **interval * 2 + Duration::from_secs(1)
         };
         let late = self.classes.iter().filter(is_late);
-        late.map(|(interval, class)| (*interval, Stamp(class.round)))
+        late.map(|(interval, class)| (*interval, RoundNumber(class.round)))
             .collect()
     }
 
     /// Returns each check interval whose watermark is about to expire, with the number of its current round.
     /// An interval is included only if that round has lasted longer than the interval and is unfinished.
-    pub(crate) fn expiring(&self, now: Time) -> Vec<(Duration, Stamp)> {
+    pub(crate) fn expiring(&self, now: Time) -> Vec<(Duration, RoundNumber)> {
         let is_expiring = |(interval, class): &(&Duration, &Class)| {
             let is_old = |at| now.since(at) > **interval * 2 + Duration::from_secs(2);
             class.remaining > 0
@@ -136,7 +144,7 @@ impl Rounds {
         };
         let expiring = self.classes.iter().filter(is_expiring);
         expiring
-            .map(|(interval, class)| (*interval, Stamp(class.round)))
+            .map(|(interval, class)| (*interval, RoundNumber(class.round)))
             .collect()
     }
 
@@ -244,8 +252,8 @@ mod tests {
         rounds.join(at(0), Slot(0), SECOND);
         rounds.join(at(0), Slot(1), SECOND);
         assert_eq!(watermark(&rounds), None);
-        let a = rounds.rested(at(100), Slot(0), SECOND, at(90), Stamp(0));
-        let b = rounds.rested(at(600), Slot(1), SECOND, at(590), Stamp(0));
+        let a = rounds.rested(at(100), Slot(0), SECOND, at(90), RoundNumber(0));
+        let b = rounds.rested(at(600), Slot(1), SECOND, at(590), RoundNumber(0));
         let (first, exceptions) = watermark(&rounds).expect("both are done");
         assert!(first <= at(90) && exceptions <= 1);
         let a = rounds.rested(at(1_100), Slot(0), SECOND, at(1_090), a);
@@ -264,7 +272,7 @@ mod tests {
             let mut rng = Rng::new(seed);
             let mut rounds = Rounds::default();
             // For each slot: its stamp, and the start of its last check that left no verdict pending.
-            let mut slots: BTreeMap<Slot, (Stamp, Option<Time>)> = BTreeMap::new();
+            let mut slots: BTreeMap<Slot, (RoundNumber, Option<Time>)> = BTreeMap::new();
             let mut now = Time(0);
             for _ in 0..400 {
                 now += Duration::from_millis(1 + rng.below(60));
@@ -272,23 +280,23 @@ mod tests {
                 match (slots.get_mut(&slot), rng.below(20)) {
                     (None, _) => {
                         rounds.join(now, slot, SECOND);
-                        slots.insert(slot, (Stamp(0), None));
+                        slots.insert(slot, (RoundNumber(0), None));
                     }
-                    (Some((stamp, _)), 0) => {
-                        rounds.leave(now, slot, SECOND, *stamp);
+                    (Some((last_completed, _)), 0) => {
+                        rounds.leave(now, slot, SECOND, *last_completed);
                         slots.remove(&slot);
                     }
-                    (Some((stamp, last)), 1..16) => {
+                    (Some((last_completed, last)), 1..16) => {
                         let micros = rng.below(50_000);
                         let began = Time(now.0.saturating_sub(micros));
-                        *stamp = rounds.rested(now, slot, SECOND, began, *stamp);
+                        *last_completed = rounds.rested(now, slot, SECOND, began, *last_completed);
                         *last = (*last).max(Some(began));
                     }
                     (Some(_), _) => {
                         for (interval, round) in rounds.overdue(now) {
                             let hang: Vec<Slot> = slots
                                 .iter()
-                                .filter(|(_, (stamp, _))| *stamp != round)
+                                .filter(|(_, (last_completed, _))| *last_completed != round)
                                 .map(|(slot, _)| *slot)
                                 .collect();
                             let exceptions = rounds.exceptions(interval);

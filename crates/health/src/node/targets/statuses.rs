@@ -26,15 +26,15 @@ impl Node {
             return self.status_of_unknown_target_stored(name);
         };
 
-        // While a target's zones have no live node, a *mask* shows it as `unknown`. Lift the mask
-        // during the change, so that the real status is updated.
-        self.unmask(slot);
+        // While a target's zones have no live node, it is overridden as `unknown`. Remove the
+        // override during the change, so that the real status is updated.
+        self.restore_real_row(slot);
         let (stored, _concurrent_writes) = self.shared.cluster.held_write(name);
         match stored {
             Some((entry, version)) => self.adopt_status(slot, name, &entry, version),
             None => self.reset_status(slot, name),
         }
-        self.update_mask(slot);
+        self.update_unknown_override(slot);
     }
 
     /// Handles a change to a status whose target is not defined, because the status arrived before
@@ -211,7 +211,7 @@ impl Node {
     /// [`Self::redefine`] applies the current pauses.
     fn pause_or_resume(&mut self, slot: Slot) {
         // Change the real row, not the `unknown` one shown while its zones have no live node.
-        self.unmask(slot);
+        self.restore_real_row(slot);
         let row = self.row(slot);
         let unchanged = Winner {
             definition: row.definition(),
@@ -219,7 +219,7 @@ impl Node {
             shadowed: row.shadowed(),
         };
         self.redefine(slot, &unchanged.clone(), unchanged);
-        self.update_mask(slot);
+        self.update_unknown_override(slot);
     }
 
     /// Writes the state `paused` for a target that has been paused, or `unknown` for a target that

@@ -6,8 +6,8 @@
 //! each of `eu` and `us` has two. The target's *overall* status is computed from theirs.
 //!
 //! While none of a target's zones has a live node, nobody checks it, so its stored status cannot be
-//! trusted. Its *row*, the definition and status that this node shows, is then *masked*: replaced
-//! with one that shows `unknown`.
+//! trusted. Its *row*, the definition and status that this node shows, is then overridden with one
+//! that shows `unknown`.
 //!
 //! A *slot* is a target's index on this node. A definition's *source* is the config file or the
 //! API. A change of zones can affect every target, so the *review* that applies it is spread over
@@ -60,7 +60,7 @@ impl Node {
 
         // Show the target as `unknown` if none of its new zones has a live node.
         if self.shared.targets.is_live(slot) {
-            self.update_mask(slot);
+            self.update_unknown_override(slot);
         }
     }
 
@@ -160,42 +160,51 @@ impl Node {
     /// Shows a target as `unknown` if its zones have lost their last live node, and shows its real
     /// state again if they have regained one.
     fn update_targets_limited_to_zones(&mut self) {
-        while let Some(slot) = self.shared.targets.next_to_mask(&mut self.shared.cluster) {
-            self.update_mask(slot);
+        while let Some(slot) = self
+            .shared
+            .targets
+            .next_to_override(&mut self.shared.cluster)
+        {
+            self.update_unknown_override(slot);
         }
     }
 
     /// Shows a target as `unknown` while none of its zones has a live node, and restores its real
-    /// row afterwards. This *mask* replaces only the local row, not the stored status.
-    pub(in crate::node) fn update_mask(&mut self, slot: Slot) {
+    /// row afterwards. This override replaces only the local row, not the stored status.
+    pub(in crate::node) fn update_unknown_override(&mut self, slot: Slot) {
         if Defect::UncheckedKeepsState.is_in(self.shared.defect) {
-            return self.unmask(slot);
+            return self.restore_real_row(slot);
         }
 
         let shared = &self.shared;
         match shared.targets.lost_zones_of(&shared.cluster, slot) {
-            Some(lost_zones) => self.mask(slot, &lost_zones),
-            None => self.unmask(slot),
+            Some(lost_zones) => self.override_as_unknown(slot, &lost_zones),
+            None => self.restore_real_row(slot),
         }
     }
 
-    /// Shows a target as `unknown` because of `lost_zones`. Does nothing if it is already masked.
-    fn mask(&mut self, slot: Slot, lost_zones: &Zones) {
+    /// Shows a target as `unknown` because of `lost_zones`. Does nothing if it is already
+    /// overridden.
+    fn override_as_unknown(&mut self, slot: Slot, lost_zones: &Zones) {
         let wall = self.shared.context().wall();
-        let Some(masked_row) = self.shared.targets.mask(slot, lost_zones, wall) else {
+        let Some(unknown_row) = self
+            .shared
+            .targets
+            .override_as_unknown(slot, lost_zones, wall)
+        else {
             return;
         };
         if Defect::MaskIsStored.is_in(self.shared.defect) {
-            self.store_mask(slot, &masked_row);
+            self.store_unknown_override(slot, &unknown_row);
         }
-        self.put_row_and_refresh_checksum(masked_row);
+        self.put_row_and_refresh_checksum(unknown_row);
     }
 
     /// Implements the injected bug `MaskIsStored`: writes a status with enough transitions to beat the real
     /// one.
-    fn store_mask(&mut self, slot: Slot, masked_row: &Row) {
+    fn store_unknown_override(&mut self, slot: Slot, unknown_row: &Row) {
         const TRANSITIONS: u32 = 8;
-        if masked_row.transition() >= TRANSITIONS {
+        if unknown_row.transition() >= TRANSITIONS {
             return;
         }
         let mut status = self.row(slot).status();
@@ -205,9 +214,9 @@ impl Node {
         self.with_verdicts(|verdicts, cx| verdicts.write_entry(cx, slot, status, None));
     }
 
-    /// Undoes [`Self::update_mask`]. Call it before changing the target's row.
-    pub(super) fn unmask(&mut self, slot: Slot) {
-        if let Some(row) = self.shared.targets.unmask(slot) {
+    /// Undoes [`Self::update_unknown_override`]. Call it before changing the target's row.
+    pub(super) fn restore_real_row(&mut self, slot: Slot) {
+        if let Some(row) = self.shared.targets.restore_real_row(slot) {
             self.put_row_and_refresh_checksum(row);
         }
     }

@@ -48,7 +48,10 @@ fn an_alert_that_is_delivered_during_a_backlog_is_not_repeated_after_a_restart()
     harness.set("t0", REFUSED);
     harness.run_for(5 * SECOND);
     let message = harness.alerts.pop().expect("t0 is down");
-    harness.node.incidents.touch_all((0..60).map(Slot));
+    harness
+        .node
+        .incidents
+        .queue_all_for_examination((0..60).map(Slot));
     harness.handle(Input::Alerted(message.id, alerts::Answer::Delivered));
     harness.handle(Input::Stop);
 

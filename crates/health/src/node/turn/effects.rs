@@ -283,11 +283,11 @@ impl Node {
 
         // Review the target's incident if a time without checks (a *gap*) may have begun or ended.
         if self.does_gap_depend_on_owner(change, was_yielded_by_all) {
-            self.incidents.touch(slot);
+            self.incidents.queue_for_examination(slot);
         }
 
         // Show the target as `unknown` if none of its zones has a live node.
-        self.update_mask(slot);
+        self.update_unknown_override(slot);
 
         let cx = &mut self.shared.context();
         self.log_limiter.owners_changed(cx, &self.verdicts, change);
@@ -300,11 +300,13 @@ impl Node {
 
     /// Starts or stops checking a target, if a `change` of its owners can affect this node.
     fn update_role_if_affected(&mut self, change: &Change) {
-        // The *lapse* is the period in which the target may have gone unchecked. It is `None` if
-        // the change cannot affect this node.
+        // There is no unchecked period if the change cannot affect this node.
         let cx = &mut self.shared.context();
-        if let Some(lapse) = self.scheduler.lapse_after(cx, &self.verdicts, change) {
-            self.update_role(change.slot, Some(lapse));
+        if let Some(unchecked_period) =
+            self.scheduler
+                .unchecked_period_after(cx, &self.verdicts, change)
+        {
+            self.update_role(change.slot, Some(unchecked_period));
         }
     }
 

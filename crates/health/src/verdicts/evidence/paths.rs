@@ -93,7 +93,7 @@ impl Verdicts {
     /// Handles the end of a sleep of this machine. The failures that were waiting for a test are
     /// dropped, and their targets are checked again. All paths are tested, because the network may
     /// not be back yet.
-    pub(crate) fn woke(&mut self, now: Time) {
+    pub(crate) fn handle_wake_up(&mut self, now: Time) {
         for slot in std::mem::take(&mut self.unproven).into_keys() {
             self.yields.retry_at(now, slot);
         }
@@ -276,7 +276,7 @@ impl Verdicts {
     /// depends on whether this node is connected, since it may only have lost contact with the
     /// zones.
     fn review_gaps_of_empty_zones(&mut self, cx: &Context<'_>) {
-        let in_empty_zones = cx.targets.masked().keys();
+        let in_empty_zones = cx.targets.overridden_rows().keys();
         self.effects
             .extend(in_empty_zones.map(|slot| Effect::GapChanged(*slot)));
     }

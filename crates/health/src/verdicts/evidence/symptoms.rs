@@ -5,15 +5,15 @@
 //! - A [`Symptom`] says how this node's network could have caused a failure: by `Silence` (no
 //!   response at all), a `Stall` (a response, then packet loss), a `Refusal` (by an offline router)
 //!   or in an `Unknown` way. A failure without a symptom, such as a 404, needs no proof.
-//! - An [`Excuse`] makes a check *inconclusive* (neither passed nor failed) without a test of its
-//!   path.
+//! - An [`InconclusiveCause`] makes a check *inconclusive* (neither passed nor failed) without a
+//!   test of its path.
 
 use std::sync::Arc;
 
 use model::outcome::Probed;
 use model::{CheckResult, Connection, InconclusiveReason, PROMPT, Reason};
 
-use super::Excuse;
+use super::InconclusiveCause;
 use crate::context::Context;
 use crate::uplink::{self, Path, PathId, Symptom};
 use crate::verdicts::Verdicts;
@@ -126,11 +126,15 @@ pub(super) fn is_timeout(result: CheckResult) -> bool {
 
 impl Verdicts {
     /// Returns why a pass must not end the target's outage, or `None` if the pass counts.
-    pub(super) fn excuse_for_pass(&self, cx: &Context<'_>, probed: &Probed) -> Option<Excuse> {
+    pub(super) fn inconclusive_cause_of_pass(
+        &self,
+        cx: &Context<'_>,
+        probed: &Probed,
+    ) -> Option<InconclusiveCause> {
         // The name did not resolve, so the probe fell back to the last known address. Users still
         // cannot reach the target by its name.
         if probed.transit.is_address_stale && cx.row(probed.slot).is_outage() {
-            return Some(Excuse {
+            return Some(InconclusiveCause {
                 reason: InconclusiveReason::NameServer,
                 detail: STALE_ADDRESS.into(),
             });
@@ -138,19 +142,20 @@ impl Verdicts {
 
         // A target may fail only from other nodes, such as those on another continent.
         let detail = self.outage_elsewhere(cx, probed.slot);
-        detail.map(Excuse::node_cannot_check)
+        detail.map(InconclusiveCause::node_cannot_check)
     }
 
     /// Returns why a failure is inconclusive without any test of its path: the proxy has failed, or
     /// this node has no route to the target. Returns `None` otherwise.
-    pub(super) fn excuse_for_failure(
+    pub(super) fn inconclusive_cause_of_failure(
         &self,
         cx: &Context<'_>,
         probed: &Probed,
         reason: Reason,
-    ) -> Option<Excuse> {
+    ) -> Option<InconclusiveCause> {
         if failed_at_proxy(probed) {
-            return describe_proxy_failure(probed, reason).map(Excuse::node_cannot_check);
+            return describe_proxy_failure(probed, reason)
+                .map(InconclusiveCause::node_cannot_check);
         }
 
         // A *foreign* path works for peers but has never worked for this node, as with the private
@@ -158,6 +163,6 @@ impl Verdicts {
         let path_id = cx.active[probed.slot.index()].path;
         let path = self.uplink.get(path_id);
         let has_no_route = reason.is_timeout() && path.is_some_and(Path::is_foreign);
-        has_no_route.then(|| Excuse::node_cannot_check(NO_ROUTE.into()))
+        has_no_route.then(|| InconclusiveCause::node_cannot_check(NO_ROUTE.into()))
     }
 }

@@ -147,7 +147,7 @@ impl Verdicts {
                 Some(UP)
             }
             Some(State::Down) => reason_of_outage(zones).map(|reason| (State::Down, reason)),
-            Some(_up) if self.is_recovery_doubtful(cx, slot, down_if, zones, status) => None,
+            Some(_up) if self.is_recovery_uncertain(cx, slot, down_if, zones, status) => None,
             Some(_up) => Some(UP),
         }
     }
@@ -168,7 +168,7 @@ impl Verdicts {
     }
 
     /// Whether a target that now looks `up` from its zones might not really have recovered.
-    fn is_recovery_doubtful(
+    fn is_recovery_uncertain(
         &self,
         cx: &Context<'_>,
         slot: Slot,

@@ -158,11 +158,11 @@ impl Verdicts {
         }
     }
 
-    /// Requests the retries that are due, expires relays, and may probe one yielded target. Call it
-    /// once a second.
+    /// Requests the retries that are due, expires chains of yields, and may probe one yielded
+    /// target. Call it once a second.
     pub(in crate::verdicts) fn retry_inconclusive(&mut self, cx: &mut Context<'_>) {
         self.request_due_retries(cx.now);
-        self.expire_relays(cx.now);
+        self.expire_chains(cx.now);
 
         // The uplink is *contradicted* if peers keep reaching targets that time out here. This node
         // may then have yielded all its targets, and no regular check would notice when its network

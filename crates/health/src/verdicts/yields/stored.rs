@@ -2,8 +2,8 @@
 //!
 //! - A node *yields* a target to pass it on to the next node, and *takes it back* by deleting the
 //!   entry.
-//! - A [`Relay`] measures how long a target has been passed from owner to owner, so that its *gap*
-//!   (the time without a result) is reported sooner.
+//! - A [`YieldChain`] measures how long a target has been passed from owner to owner, so that its
+//!   *gap* (the time without a result) is reported sooner.
 
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use std::sync::Arc;
 use base::wire::{Reader, Writer};
 use base::{Duration, Slot, Time};
 
-use super::{Relay, Yield, YieldReason, Yields};
+use super::{Yield, YieldChain, YieldReason, Yields};
 use crate::context::Context;
-use crate::timing::{PASS_ON_MAX, PASSED_OVER_FOR, RELAY_MAX};
+use crate::timing::{PASS_ON_MAX, PASSED_OVER_FOR, YIELD_CHAIN_MAX};
 use crate::verdicts::cause::Cause;
 use crate::verdicts::{Effect, Verdicts};
 
@@ -80,8 +80,8 @@ fn update_ownership(cx: &mut Context<'_>, slot: Slot, node: &Arc<str>, has_yield
 
 impl Verdicts {
     /// Applies a change in the store: `node` has yielded `target`, or has taken it back. `key` is
-    /// the yield's key in the store. Updates the tables of yields, the target's [`Relay`] and its
-    /// owner.
+    /// the yield's key in the store. Updates the tables of yields, the target's [`YieldChain`] and
+    /// its owner.
     pub(crate) fn yield_stored(
         &mut self,
         cx: &mut Context<'_>,
@@ -119,12 +119,12 @@ impl Verdicts {
         };
 
         // A stored cause means that the node got no results. Track how long the target is passed
-        // from owner to owner for that reason (a `Relay`).
+        // from owner to owner for that reason (a `YieldChain`).
         if is_new_yield
             && let Some((gap_cause, without_result_for)) =
                 cx.cluster.store.get(key).and_then(decode_cause)
         {
-            self.add_yield_to_relay(cx, slot, gap_cause, without_result_for);
+            self.add_yield_to_chain(cx, slot, gap_cause, without_result_for);
         }
 
         let has_yielded = true;
@@ -145,8 +145,8 @@ impl Verdicts {
         };
 
         // The node probably has a result again, so the target is no longer being passed on.
-        let had_relay = self.yields.end_relay(slot);
-        if had_relay {
+        let had_chain = self.yields.end_chain(slot);
+        if had_chain {
             self.effects.push_back(Effect::GapChanged(slot));
         }
 
@@ -155,10 +155,10 @@ impl Verdicts {
     }
 
     /// Notes that one more owner has given up on a target for lack of a result. If owners keep
-    /// passing the target on (a [`Relay`]) for too long, it counts as unchecked: it has a gap.
+    /// passing the target on (a [`YieldChain`]) for too long, it counts as unchecked: it has a gap.
     ///
     /// `without_result_for` is how long that owner had no result, or `None` if it never had one.
-    fn add_yield_to_relay(
+    fn add_yield_to_chain(
         &mut self,
         cx: &Context<'_>,
         slot: Slot,
@@ -166,14 +166,14 @@ impl Verdicts {
         without_result_for: Option<Duration>,
     ) {
         let now = cx.now;
-        let relay = match self.yields.relays.entry(slot) {
+        let chain = match self.yields.chains.entry(slot) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
-                // Only an owner that knows when the results stopped can begin a relay.
+                // Only an owner that knows when the results stopped can begin a chain of yields.
                 let Some(without_result_for) = without_result_for else {
                     return;
                 };
-                entry.insert(Relay {
+                entry.insert(YieldChain {
                     began: now,
                     cause: Cause {
                         without_result_for,
@@ -185,13 +185,13 @@ impl Verdicts {
             }
         };
 
-        // Keep the relay for as long as the next owner needs to check the target and give up too.
+        // Keep the chain for as long as the next owner needs to check the target and give up too.
         let definition = cx.row(slot).definition();
-        relay.expires_at = now + PASS_ON_MAX + definition.timeout;
+        chain.expires_at = now + PASS_ON_MAX + definition.timeout;
 
         // Report a gap only after clearly more time than an ordinary outage takes to detect.
         let time_to_detect_outage = definition.interval * u32::from(definition.rule.fall - 1);
-        relay.is_gap = relay.without_result_for(now) > time_to_detect_outage + RELAY_MAX;
+        chain.is_gap = chain.without_result_for(now) > time_to_detect_outage + YIELD_CHAIN_MAX;
         self.effects.push_back(Effect::GapChanged(slot));
     }
 
@@ -216,12 +216,13 @@ impl Verdicts {
         }
     }
 
-    /// Forgets the [`Relay`]s that no further yield has continued in time, which may end their targets' gaps.
-    pub(super) fn expire_relays(&mut self, now: Time) {
+    /// Forgets the [`YieldChain`]s that no further yield has continued in time, which may end their
+    /// targets' gaps.
+    pub(super) fn expire_chains(&mut self, now: Time) {
         let expired = self
             .yields
-            .relays
-            .extract_if(.., |_, relay| relay.expires_at <= now);
+            .chains
+            .extract_if(.., |_, chain| chain.expires_at <= now);
         self.effects
             .extend(expired.map(|(slot, _)| Effect::GapChanged(slot)));
     }

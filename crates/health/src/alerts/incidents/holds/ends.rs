@@ -1,13 +1,14 @@
-//! Finds the ends that affect a target, and puts its alert on hold.
+//! Finds the events that put a target's alert on hold.
 //!
-//! An *end* is any event that causes such a hold:
+//! Each [`HoldTrigger`] is the end of something that kept the alert back:
 //!
 //! - A *suppression* has ended: a maintenance window, a silence or an acknowledgement.
 //! - A dependency has recovered, whose outage had suppressed the target's alert.
 //! - A *recheck* is due. The target's outage was only added to an earlier alert, so that a pager
 //!   did not ring again (it *shared the ring*). Now it gets an alert of its own if it still fails.
 //!
-//! - A *candidate* is a target that an end can affect: a job, or a target with an outage or a gap.
+//! - A *candidate* is a target that a trigger can affect: a job, or a target with an outage or a
+//!   gap.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use base::{Duration, Slot, Time, Wall};
 use model::between;
 
 use super::release::Hold;
-use super::suppressions::{End, EndTime};
+use super::suppressions::{EndTime, HoldTrigger};
 use super::{Candidate, Holds, Recovery, Sources, pairs_with};
 use crate::alerts::{Kind, Subject, after};
 use crate::context::Context;
@@ -37,7 +38,7 @@ impl Holds {
     pub(super) fn record_recovery(&mut self, name: &str, before: &Candidate, time: EndTime) {
         if let Some(from) = before.incident_began() {
             let recovery = Recovery {
-                end: End::of_recovery(from, time),
+                end: HoldTrigger::of_recovery(from, time),
                 is_from_gap: before.outage_began.is_none(),
             };
             self.pass_on_recovery(name.into(), recovery);
@@ -49,7 +50,7 @@ impl Holds {
     /// Suppose that a shop depends on an API, which depends on a database. When the database
     /// recovers, this is called for the database, and then for the API if that still fails.
     fn pass_on_recovery(&mut self, name: Arc<str>, mut recovery: Recovery) {
-        // Skipping old news also stops a recovery from circling in a dependency cycle.
+        // Skipping a known recovery also stops it from circling in a dependency cycle.
         let latest = self.recoveries.get(&name);
         let is_already_known = latest.is_some_and(|latest| latest.end.at >= recovery.end.at);
         if is_already_known {
@@ -131,14 +132,21 @@ impl Holds {
             return;
         };
 
-        // The wait after a maintenance window is excused: it does not count as downtime. A new hold
-        // keeps the excuse of the hold that it replaces.
+        // The wait after a maintenance window is excluded from downtime. A new hold inherits that
+        // from the hold that it replaces.
         let has_window_ended = ends.iter().any(|end| end.is_window);
-        let is_excused = has_window_ended || self.is_excused(row.slot);
+        let is_excluded_from_downtime =
+            has_window_ended || self.is_excluded_from_downtime(row.slot);
 
         // Nodes may date the same end differently, so accept a report with an earlier date too.
         let earliest_accepted = self.earliest_time_of_end(latest, incident_began);
-        let hold = Hold::for_check(cx, row, latest, earliest_accepted, is_excused);
+        let hold = Hold::for_check(
+            cx,
+            row,
+            latest,
+            earliest_accepted,
+            is_excluded_from_downtime,
+        );
         self.begin_hold(row.slot, hold);
     }
 
@@ -151,14 +159,14 @@ impl Holds {
         slot: Slot,
         subject: &Subject,
         candidate: &mut Candidate,
-        ends: &mut Vec<End>,
+        ends: &mut Vec<HoldTrigger>,
     ) {
         while let Some(recheck_at) = self.take_due_recheck(cx, sources, slot, subject, candidate) {
             if candidate
                 .incident_began()
                 .is_some_and(|began| recheck_at > began)
             {
-                ends.push(End::of_recheck(recheck_at));
+                ends.push(HoldTrigger::of_recheck(recheck_at));
             }
         }
     }
@@ -190,7 +198,7 @@ impl Holds {
 
     /// The earliest time that another node may have given to `end`: when its cause began, but no
     /// earlier than just after the previous suppression that ended during the incident.
-    fn earliest_time_of_end(&self, end: &End, incident_began: Wall) -> Wall {
+    fn earliest_time_of_end(&self, end: &HoldTrigger, incident_began: Wall) -> Wall {
         let previous = self
             .suppressions
             .ended_after(incident_began)
@@ -217,7 +225,7 @@ impl Holds {
         subject: &Subject,
         candidate: &Candidate,
         since: Wall,
-    ) -> Vec<End> {
+    ) -> Vec<HoldTrigger> {
         let has_outage_or_gap = candidate.incident_began().is_some();
         let mut ends = Vec::new();
         for dependency in &candidate.dependencies {
@@ -254,7 +262,7 @@ impl Holds {
         subject: &Subject,
         candidate: &Candidate,
         since: Wall,
-    ) -> Vec<End> {
+    ) -> Vec<HoldTrigger> {
         let ended = self.suppressions.ended_after(since);
         let patterns = self.suppressions.quiet().patterns;
 

@@ -8,7 +8,7 @@
 use base::Wall;
 
 use super::release::Hold;
-use super::suppressions::{End, is_window};
+use super::suppressions::{HoldTrigger, is_window};
 use super::{Candidate, Holds, Sources};
 use crate::alerts::{Kind, Subject};
 use crate::context::Context;
@@ -21,7 +21,7 @@ impl Holds {
     ///
     /// For example, an hourly backup misses its 10:00 run during a maintenance window that ends at
     /// 10:30. The alert then waits until the first run after 10:30 is overdue. If no sink has been
-    /// notified, the missed run is also *excused*, which means that it does not count as downtime.
+    /// notified, the missed run is also excluded from downtime.
     pub(super) fn hold_job_if_run_is_explained(
         &mut self,
         cx: &Context<'_>,
@@ -34,10 +34,10 @@ impl Holds {
         // When the job began to fail or, if it is healthy, when its next run is due.
         let fails_from = candidate.outage_began.unwrap_or(failed_or_due_at(&runs));
 
-        // A job that is on schedule again loses the excuse for its earlier run.
+        // Once a job is on schedule again, the exclusion of its earlier run no longer applies.
         let is_on_schedule = fails_from > cx.wall();
         if is_on_schedule {
-            candidate.is_excused = false;
+            candidate.is_excluded_from_downtime = false;
         }
 
         let explanations = self.ends_explaining_run(row, subject, candidate, &runs);
@@ -50,7 +50,7 @@ impl Holds {
             .any(|end| end.is_window && end.cause_began <= fails_from);
         let was_notified = || sources.alerts.notified_outage_start(row.name()).is_some();
         if failed_during_maintenance && !was_notified() {
-            candidate.is_excused = true;
+            candidate.is_excluded_from_downtime = true;
         }
 
         // A job gets only one wait until it next succeeds, so begin the wait only after the last
@@ -72,7 +72,7 @@ impl Holds {
         subject: &Subject,
         candidate: &Candidate,
         runs: &Runs,
-    ) -> Vec<End> {
+    ) -> Vec<HoldTrigger> {
         let run_at = failed_or_due_at(runs);
 
         // Search from the run or from the start of the outage, whichever is earlier. A job is
@@ -88,14 +88,14 @@ impl Holds {
         ends
     }
 
-    /// Whether an active suppression selects a job. Once a window has excused the job's run, only
-    /// windows count.
+    /// Whether an active suppression selects a job. Once a window has excluded the job's run from
+    /// downtime, only windows count.
     fn is_still_suppressed(&mut self, subject: &Subject, candidate: &Candidate) -> bool {
         let active = self.suppressions.active();
         let patterns = self.suppressions.quiet().patterns;
         self.work_done += active.len();
         active.iter().any(|suppression| {
-            let counts = is_window(suppression) || !candidate.is_excused;
+            let counts = is_window(suppression) || !candidate.is_excluded_from_downtime;
             counts && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
         })
     }
@@ -111,7 +111,7 @@ impl Holds {
         sources: &Sources<'_>,
         row: &OpenRow,
         candidate: &mut Candidate,
-        end: &End,
+        end: &HoldTrigger,
     ) {
         // A job's hold stays in `holds` until the job succeeds, even after its alert was released.
         let earlier_hold = self
@@ -128,9 +128,9 @@ impl Holds {
             return;
         };
 
-        // The excuse applies to this hold only.
-        let is_excused = std::mem::take(&mut candidate.is_excused);
-        let mut hold = Hold::for_run(cx, end.at, deadline, is_excused);
+        // The exclusion from downtime applies to this hold only.
+        let is_excluded_from_downtime = std::mem::take(&mut candidate.is_excluded_from_downtime);
+        let mut hold = Hold::for_run(cx, end.at, deadline, is_excluded_from_downtime);
         hold.is_renewal = is_renewal;
         self.begin_hold(row.slot, hold);
     }
@@ -143,11 +143,17 @@ const fn failed_or_due_at(runs: &Runs) -> Wall {
 }
 
 /// Whether what has ended explains why a job has missed or failed its run at `run_at`.
-fn explains_missed_run(end: &End, run_at: Wall, runs: &Runs, candidate: &Candidate) -> bool {
+fn explains_missed_run(
+    end: &HoldTrigger,
+    run_at: Wall,
+    runs: &Runs,
+    candidate: &Candidate,
+) -> bool {
     // A run that was due before a suppression, and whose grace ends after it, has not been missed
     // during it.
     let was_down_before_end = candidate.outage_began.is_some_and(|began| began < end.at);
-    let was_affected = end.cause_began <= run_at || was_down_before_end || candidate.is_excused;
+    let was_affected =
+        end.cause_began <= run_at || was_down_before_end || candidate.is_excluded_from_downtime;
 
     // A dependency does not explain a failure that the job reported before its outage.
     let failed_before_dependency =

@@ -11,9 +11,9 @@
 //!   `resumed` when it begins to wait for the next run, and clears it after a success.
 //!
 //! To *release* a hold lets the alert go out, but keeps the hold. To *end* a hold removes it. A
-//! target is *excused* if its hold follows a maintenance window, so that the time is not downtime.
-//! A *gap* is a time in which no node can check a target. A target that is checked from each zone
-//! has one *per-zone check* for each, from which its owner derives the *overall* state.
+//! hold that follows a maintenance window is excluded from downtime. A *gap* is a time in which no
+//! node can check a target. A target that is checked from each zone has one *per-zone check* for
+//! each, from which its owner derives the *overall* state.
 //!
 //! An owner on an older release neither checks early nor sets `resumed`. The hold then ends when
 //! the owner's regular progress report (its *watermark*) shows a new check, or else at the time by
@@ -22,7 +22,7 @@
 use base::{Duration, Slot, Time, Wall};
 use model::{State, Status};
 
-use super::suppressions::End;
+use super::suppressions::HoldTrigger;
 use super::{Effect, Holds, Sources};
 use crate::alerts::after;
 use crate::context::Context;
@@ -49,7 +49,7 @@ pub(super) struct Hold {
     /// This node has confirmed the outage, so it writes `resumed` if it is the owner.
     is_confirmed: bool,
     /// The suppression was a maintenance window.
-    pub(super) is_excused: bool,
+    pub(super) is_excluded_from_downtime: bool,
     /// This wait for a run replaces an earlier one, whose end the status may still have.
     pub(super) is_renewal: bool,
 }
@@ -104,7 +104,12 @@ fn has_peer_seen_outage_continue(
 
 /// The lowest `resumed` in the status that counts as the owner's confirmation for `end`. The owner
 /// writes its own time of the end there, which may be earlier than this node's, down to `floor`.
-fn lowest_confirming_resumed(cx: &Context<'_>, row: &OpenRow, end: &End, floor: Wall) -> Wall {
+fn lowest_confirming_resumed(
+    cx: &Context<'_>,
+    row: &OpenRow,
+    end: &HoldTrigger,
+    floor: Wall,
+) -> Wall {
     let has_owner_same_time = end.is_time_agreed || cx.owns(row.slot);
     if has_owner_same_time {
         return end.at;
@@ -116,16 +121,16 @@ fn lowest_confirming_resumed(cx: &Context<'_>, row: &OpenRow, end: &End, floor: 
 
 impl Hold {
     /// A hold that delays an alert until the target fails a check after `end`, such as the end of a
-    /// silence. `is_excused` is set if the wait does not count as downtime.
+    /// silence. `is_excluded_from_downtime` is set if the wait does not count as downtime.
     ///
     /// The target's owner reports the failure by writing its own time of the end to
     /// [`Status::resumed`]. A time before `resumed_floor` is about an earlier end, and is ignored.
     pub(super) fn for_check(
         cx: &Context<'_>,
         row: &OpenRow,
-        end: &End,
+        end: &HoldTrigger,
         resumed_floor: Wall,
-        is_excused: bool,
+        is_excluded_from_downtime: bool,
     ) -> Self {
         let resumed_min = lowest_confirming_resumed(cx, row, end, resumed_floor);
         // Wait only as long as a working target needs to be marked as up.
@@ -136,7 +141,7 @@ impl Hold {
             wait: Wait::Check { until, resumed_min },
             blocks_alert: true,
             is_confirmed: false,
-            is_excused,
+            is_excluded_from_downtime,
             is_renewal: false,
         }
     }
@@ -146,7 +151,7 @@ impl Hold {
         cx: &Context<'_>,
         end: Wall,
         deadline: Wall,
-        is_excused: bool,
+        is_excluded_from_downtime: bool,
     ) -> Self {
         Self {
             cause_ended: end,
@@ -154,13 +159,13 @@ impl Hold {
             wait: Wait::Run(deadline),
             blocks_alert: true,
             is_confirmed: false,
-            is_excused,
+            is_excluded_from_downtime,
             is_renewal: false,
         }
     }
 
     /// Whether the awaited run was due during the outage of a dependency, whose recovery is `end`.
-    pub(super) fn awaited_run_during(&self, end: &End, grace: Duration) -> bool {
+    pub(super) fn awaited_run_during(&self, end: &HoldTrigger, grace: Duration) -> bool {
         let during = end.cause_began..=after(end.at, grace);
         end.is_recovery && matches!(self.wait, Wait::Run(deadline) if during.contains(&deadline))
     }
@@ -293,9 +298,9 @@ impl Holds {
             return;
         };
 
-        // The owner shows a job as `unknown` instead of down if maintenance excuses its run.
-        let is_excused = row.status.state == State::Unknown && !row.is_outage();
-        let hold = Hold::for_run(cx, owner_waits_since, deadline, is_excused);
+        // The owner shows a job as `unknown` instead of down if maintenance covers its run.
+        let is_excluded_from_downtime = row.status.state == State::Unknown && !row.is_outage();
+        let hold = Hold::for_run(cx, owner_waits_since, deadline, is_excluded_from_downtime);
         self.begin_hold(slot, hold);
     }
 
@@ -470,7 +475,7 @@ impl Holds {
     /// nothing if `status` says so already. Only the job's owner may call this.
     fn announce_wait(&mut self, slot: Slot, hold: Hold, status: &Status) {
         let is_announced = hold.is_announced_in(status);
-        let follows_maintenance = hold.is_excused;
+        let follows_maintenance = hold.is_excluded_from_downtime;
 
         if follows_maintenance {
             // A run that was missed during maintenance is no outage, so the status must also show
@@ -479,7 +484,7 @@ impl Holds {
             let is_up_to_date = is_announced && is_unknown_without_outage;
             if !is_up_to_date {
                 self.effects
-                    .push_back(Effect::Excuse(slot, hold.cause_ended));
+                    .push_back(Effect::DiscountJobFailure(slot, hold.cause_ended));
             }
         } else if !is_announced {
             self.effects

@@ -25,8 +25,8 @@ use crate::alerts::{Alerts, Quiet, Silence, after};
 /// has recovered, or a *recheck* is due. That is the check of a target whose outage has so far only
 /// been added to an earlier alert.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct End {
-    /// Counts the ends in the order in which this node learned of them.
+pub(super) struct HoldTrigger {
+    /// Counts the triggers in the order in which this node learned of them.
     pub(super) number: u64,
     /// When the suppression or outage began.
     pub(super) cause_began: Wall,
@@ -50,7 +50,7 @@ pub(super) enum EndTime {
     Local(Wall),
 }
 
-impl End {
+impl HoldTrigger {
     const fn new(cause_began: Wall, time: EndTime) -> Self {
         let (EndTime::Agreed(at) | EndTime::Local(at)) = time;
         Self {
@@ -93,9 +93,9 @@ pub(super) struct Suppressions {
     /// By name, since when each active suppression has been active, even if an edit has moved its
     /// start.
     active_since: BTreeMap<Arc<str>, Wall>,
-    /// Sorted by [`End::at`].
-    ended: Vec<(End, Arc<Silence>)>,
-    /// The last [`End::number`] that was given out.
+    /// Sorted by [`HoldTrigger::at`].
+    ended: Vec<(HoldTrigger, Arc<Silence>)>,
+    /// The last [`HoldTrigger::number`] that was given out.
     last_number: u64,
 }
 
@@ -159,14 +159,14 @@ impl Suppressions {
         // A silence until 10:00 expires at 10:00 on every node.
         for suppression in expired {
             let began = start_of(&suppression, was_active_since);
-            let end = End::new(began, EndTime::Agreed(suppression.until));
+            let end = HoldTrigger::new(began, EndTime::Agreed(suppression.until));
             self.add_end(end, suppression);
         }
 
         // A silence that is deleted early ends on each node when that node learns of the deletion.
         for suppression in cut_short {
             let began = start_of(&suppression, was_active_since);
-            let end = End::new(began, EndTime::Local(wall));
+            let end = HoldTrigger::new(began, EndTime::Local(wall));
             self.add_end(end, suppression);
         }
 
@@ -249,7 +249,7 @@ impl Suppressions {
         suppressions
     }
 
-    fn add_end(&mut self, mut end: End, suppression: Arc<Silence>) {
+    fn add_end(&mut self, mut end: HoldTrigger, suppression: Arc<Silence>) {
         end.number = self.next_number();
         end.is_window = is_window(&suppression);
         self.ended.push((end, suppression));
@@ -284,7 +284,7 @@ impl Suppressions {
     }
 
     /// The suppressions that have ended later than `since`.
-    pub(super) fn ended_after(&self, since: Wall) -> &[(End, Arc<Silence>)] {
+    pub(super) fn ended_after(&self, since: Wall) -> &[(HoldTrigger, Arc<Silence>)] {
         &self.ended[self.ended.partition_point(|(end, _)| end.at <= since)..]
     }
 }

@@ -12,12 +12,12 @@ use base::{Slot, Time, Wall};
 use model::{Reason, State, Transition};
 
 use crate::alerts::incidents::Incidents;
-use crate::alerts::incidents::condition::{Facts, Gap, OutageFacts, Watch};
+use crate::alerts::incidents::condition::{Facts, Gap, OutageFacts, ResultWait};
 use crate::alerts::{self, after};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::{OpenRow, Role};
-use crate::timing::{CLOCK_AHEAD, CONFIRM_MAX, OLD_NEWS};
+use crate::timing::{CLOCK_AHEAD, CONFIRM_MAX, OUTAGE_OUTDATED_AFTER};
 use crate::verdicts::{Cause, Verdicts};
 
 impl Incidents {
@@ -30,9 +30,9 @@ impl Incidents {
         slot: Slot,
         row: &OpenRow,
         gap_cause: Option<&Cause>,
-        previous_watch: Watch,
+        previous_wait: ResultWait,
     ) -> Facts {
-        let mut facts = self.collect_facts(cx, verdicts, slot, row, gap_cause, previous_watch);
+        let mut facts = self.collect_facts(cx, verdicts, slot, row, gap_cause, previous_wait);
         // The other facts decide whether the gap may close, so the gap comes last.
         facts.gap = self.update_gap(cx, slot, row, gap_cause, &facts);
         facts
@@ -47,7 +47,7 @@ impl Incidents {
         slot: Slot,
         row: &OpenRow,
         gap_cause: Option<&Cause>,
-        previous_watch: Watch,
+        previous_wait: ResultWait,
     ) -> Facts {
         let outage = row
             .is_outage()
@@ -58,15 +58,15 @@ impl Incidents {
             slot,
             outage.is_some(),
             gap_cause,
-            previous_watch,
+            previous_wait,
         );
 
         let notified_start = self.alerts.notified_outage_start(row.name());
-        let lasting_failure = notified_start
+        let ongoing_zone_failure = notified_start
             .and_then(|began| self.failure_that_prolongs_outage(cx, verdicts, slot, row, began));
         // A result or a pause has changed the state after the notified incident began.
         let has_changed_since_notified =
-            notified_start.is_some_and(|began| began < last_incident_boundary(row));
+            notified_start.is_some_and(|began| began < earliest_start_of_current_incident(row));
 
         // The incident is about this node's uplink, which still loses packets. A single result may
         // then be luck.
@@ -82,7 +82,7 @@ impl Incidents {
             is_confirmed,
             notified_start,
             has_changed_since_notified,
-            lasting_failure,
+            ongoing_zone_failure,
             is_lossy,
         }
     }
@@ -102,7 +102,7 @@ impl Incidents {
         if self.zones_changed_in_outage.contains(&slot) || row.is_paused() {
             return None;
         }
-        verdicts.lasting_failure(cx, slot, began)
+        verdicts.ongoing_zone_failure(cx, slot, began)
     }
 
     /// Collects the facts from which `condition.rs` decides whether the outage in a target's row
@@ -120,7 +120,7 @@ impl Incidents {
         // delay the verdict.
         let began = alerts::outage(&row.status).map_or(row.status.since, |outage| outage.began);
         let wall = cx.wall();
-        let outdated_at = after(began, OLD_NEWS);
+        let outdated_at = after(began, OUTAGE_OUTDATED_AFTER);
         let began_long_ago = outdated_at < wall;
         let is_from_wrong_clock = began > after(wall, CLOCK_AHEAD);
 
@@ -163,11 +163,15 @@ impl Incidents {
         let wall = cx.wall();
 
         // A gap may be dated back, but not into the previous incident.
-        let not_before = last_incident_boundary(row);
+        let not_before = earliest_start_of_current_incident(row);
 
         // The journal shows since when the target has had no result.
-        self.findings
-            .record_without_result_since(slot, wall, not_before, cause.without_result_for);
+        self.journal_gaps.record_without_result_since(
+            slot,
+            wall,
+            not_before,
+            cause.without_result_for,
+        );
 
         // A gap becomes an incident only once it has lasted for some time.
         let earliest_start = earliest_gap_start(cx, slot, not_before, wall);
@@ -237,18 +241,18 @@ fn is_status_confirmed(
     slot: Slot,
     has_outage: bool,
     gap_cause: Option<&Cause>,
-    watch: Watch,
+    wait: ResultWait,
 ) -> bool {
     // Only a check that has run since this node learned of an outage confirms it. A running wait
     // has that time, and otherwise it is now. Without an outage, any recent check will do.
-    let needs_check_since = has_outage.then(|| watch.needs_check_since().unwrap_or(cx.now));
+    let needs_check_since = has_outage.then(|| wait.needs_check_since().unwrap_or(cx.now));
     let has_result = gap_cause.is_none() && verdicts.has_result(cx, slot, needs_check_since);
     has_result || cx.row(slot).is_paused() || Defect::IncidentsNeedNoEvidence.is_in(cx.defect)
 }
 
 /// How far a new gap may be dated back if it continues a gap from before this node's restart. A
 /// result ends a gap, so if this node has had one for the target, the gap starts now, at `wall`.
-/// Otherwise, it may reach back to the target's [`last_incident_boundary`].
+/// Otherwise, it may reach back to the target's [`earliest_start_of_current_incident`].
 fn earliest_gap_start(cx: &Context<'_>, slot: Slot, boundary: Wall, wall: Wall) -> Wall {
     let last_settled_check = cx.active[slot.index()].passed_or_settled.get();
     let has_had_result_here = last_settled_check.is_some();
@@ -260,7 +264,7 @@ fn earliest_gap_start(cx: &Context<'_>, slot: Slot, boundary: Wall, wall: Wall) 
 ///
 /// For example, if a shop recovered at 10:00, a gap that is found at 10:05 cannot be dated before
 /// 10:00, and an alert with a start of 09:50 is about an earlier incident.
-pub(super) fn last_incident_boundary(row: &OpenRow) -> Wall {
+pub(super) fn earliest_start_of_current_incident(row: &OpenRow) -> Wall {
     // A permanent gap, such as a denied address, lasts until the config changes. Such a gap
     // continues any outage that it has interrupted, so go back to the last recovery.
     if row.status.permanent_gap_cause().is_some() {

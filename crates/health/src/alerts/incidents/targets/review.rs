@@ -1,11 +1,12 @@
 //! Does the work on the incidents of targets that depends on time.
 //!
-//! - To *touch* a target is to mark it for examination. A turn examines one *slice* of the touched
-//!   targets, and the rest is the *backlog*.
+//! - A turn examines one *slice* of the queued targets, and the rest is the *backlog*.
 //! - A *gap* is a time in which no node can check a target.
 //! - An *absence* is a time in which a node or a zone is missing.
 //! - A *pending* incident lacks evidence, so *sinks* (the destinations of notifications) get
-//!   neither an alert nor a recovery. A [`Watch`](crate::alerts::incidents::condition::Watch) is the state of the wait for that evidence.
+//!   neither an alert nor a recovery. A
+//!   [`ResultWait`](crate::alerts::incidents::condition::ResultWait) is the state of the wait for
+//!   that evidence.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use base::{NodeId, Slot, Time, Wall};
 use model::{State, split_zone};
 
 use crate::alerts::incidents::absences::name_in_id;
-use crate::alerts::incidents::gaps::{unseen_member_key, zone_loss_key};
+use crate::alerts::incidents::gaps::{disk_only_member_key, zone_loss_key};
 use crate::alerts::incidents::{Effect, Incidents};
 use crate::alerts::{self, Absences, Key};
 use crate::context::Context;
@@ -23,18 +24,18 @@ use crate::verdicts::Verdicts;
 
 impl Incidents {
     /// Does the work that depends on time: turns due gaps into incidents, stores the start times of
-    /// gaps and absences, requests early checks, and touches the targets whose waits are over.
+    /// gaps and absences, requests early checks, and queues the targets whose waits are over.
     /// Called once a second.
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.alerts
             .set_revision_pending(cx.cluster.revision.is_pending);
-        self.touched.extend(self.gaps.promote_due(cx.now));
+        self.to_examine.extend(self.gaps.promote_due(cx.now));
 
         self.update_zone_losses(cx.now);
         self.store_gaps_entry(cx);
 
         self.review_waiting_targets(cx, verdicts);
-        self.touch_overdue_reports(cx.now);
+        self.queue_targets_with_overdue_reports(cx.now);
         self.request_early_checks(cx);
     }
 
@@ -54,21 +55,21 @@ impl Incidents {
     /// Saves what this node knows about gaps and absences, for its peers and for its own restart.
     /// Gaps and absences share one store entry, which is written only if it has changed.
     fn store_gaps_entry(&mut self, cx: &mut Context<'_>) {
-        let mut extras = Vec::new();
-        self.add_absence_starts(cx, &mut extras);
-        self.add_zone_losses(&mut extras);
-        self.add_unseen_members(cx, &mut extras);
+        let mut other_times = Vec::new();
+        self.add_absence_starts(cx, &mut other_times);
+        self.add_zone_losses(&mut other_times);
+        self.add_disk_only_members(cx, &mut other_times);
 
-        if let Some(encoded) = self.gaps.take_change(cx.now, extras) {
+        if let Some(encoded) = self.gaps.take_change(cx.now, other_times) {
             let key = Key::Gaps(Arc::clone(&cx.members().name));
             let value = (!encoded.is_empty()).then_some(encoded);
             self.write_entry(cx, key, value);
         }
     }
 
-    /// Adds the start of each absence to `extras`, unless most nodes are alive. In that case, the
-    /// live peers remember the starts while this node restarts.
-    fn add_absence_starts(&self, cx: &Context<'_>, extras: &mut Vec<(Arc<str>, Wall)>) {
+    /// Adds the start of each absence to `other_times`, unless most nodes are alive. In that case,
+    /// the live peers remember the starts while this node restarts.
+    fn add_absence_starts(&self, cx: &Context<'_>, other_times: &mut Vec<(Arc<str>, Wall)>) {
         // Both counts include this node.
         let cluster_size = cx.members().others() + 1;
         let in_any_zone = None;
@@ -76,73 +77,73 @@ impl Incidents {
 
         let has_live_majority = live_nodes * 2 > cluster_size;
         if !has_live_majority {
-            extras.extend(self.absences.starts());
+            other_times.extend(self.absences.starts());
         }
     }
 
-    /// Adds the time of each recent loss of a zone to `extras`, so that the zone's nodes can read
-    /// the time when they return.
-    fn add_zone_losses(&self, extras: &mut Vec<(Arc<str>, Wall)>) {
+    /// Adds the time of each recent loss of a zone to `other_times`, so that the zone's nodes can
+    /// read the time when they return.
+    fn add_zone_losses(&self, other_times: &mut Vec<(Arc<str>, Wall)>) {
         for (key, (lost_at, _expiry)) in &self.zone_losses {
-            extras.push((Arc::clone(key), *lost_at));
+            other_times.push((Arc::clone(key), *lost_at));
         }
     }
 
-    /// Adds to `extras` each member that has an incident and is *unseen*: known to this node only
-    /// from its disk. Otherwise, a new peer that has never heard of the member would take it to be
+    /// Adds to `other_times` each member that has an incident and is known to this node only from
+    /// its disk. Otherwise, a new peer that has never heard of the member would take it to be
     /// removed, and end the incident.
-    fn add_unseen_members(&self, cx: &Context<'_>, extras: &mut Vec<(Arc<str>, Wall)>) {
+    fn add_disk_only_members(&self, cx: &Context<'_>, other_times: &mut Vec<(Arc<str>, Wall)>) {
         for (NodeId(id), name) in cx.members().unseen_members() {
             let has_incident = self.is_node_out(name);
             if has_incident {
                 // An extra can hold only a time, so the id is stored in that form.
                 let id_as_time = Wall(id.cast_signed());
-                extras.push((unseen_member_key(name), id_as_time));
+                other_times.push((disk_only_member_key(name), id_as_time));
             }
         }
     }
 
     /// Follows up on the targets whose alerts or recoveries wait for evidence. Requests early
-    /// checks, and adds a target to `touched`, the list to examine, if its wait may be over.
+    /// checks, and adds a target to `to_examine` if its wait may be over.
     ///
-    /// Nothing is added while `touched` has a backlog. No alert is sent during a backlog, and
+    /// Nothing is added while `to_examine` has a backlog. No alert is sent during a backlog, and
     /// adding the same targets every second could make the backlog endless.
     fn review_waiting_targets(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
         let has_backlog = self.has_backlog();
         if !has_backlog {
             let dependents = std::mem::take(&mut self.waiting_dependents);
-            self.touched.extend(dependents);
+            self.to_examine.extend(dependents);
         }
 
-        for (&slot, watch) in &self.watches {
+        for (&slot, wait) in &self.result_waits {
             let is_removed = cx.targets.rows().get(slot).is_none();
             if is_removed {
                 continue;
             }
 
-            // A watch without a deadline accepts any recent check, and so needs no early check.
-            let needs_check_since = watch.needs_check_since();
+            // A wait without a deadline accepts any recent check, and so needs no early check.
+            let needs_check_since = wait.needs_check_since();
             if needs_check_since.is_some_and(|since| needs_early_check(cx, slot, since)) {
                 self.effects.push_back(Effect::CheckSoon(slot));
             }
 
-            let has_expired = watch.until.is_some_and(|until| until <= cx.now);
+            let has_expired = wait.until.is_some_and(|until| until <= cx.now);
             if !has_backlog && (has_expired || verdicts.has_result(cx, slot, needs_check_since)) {
-                self.touched.push(slot);
+                self.to_examine.push(slot);
             }
         }
     }
 
-    /// Whether the last turn has left work undone, and touched targets remain. Targets that were
-    /// touched after a complete turn are no backlog.
+    /// Whether the last turn has left work undone, and queued targets remain. Targets that were
+    /// queued after a complete turn are no backlog.
     fn has_backlog(&self) -> bool {
-        self.backlog_at.is_some() && !self.touched.is_empty()
+        self.backlog_at.is_some() && !self.to_examine.is_empty()
     }
 
-    /// Touches the targets whose owners should have reported a zone's failure by now.
-    fn touch_overdue_reports(&mut self, now: Time) {
+    /// Queues the targets whose owners should have reported a zone's failure by now.
+    fn queue_targets_with_overdue_reports(&mut self, now: Time) {
         let overdue = self.reports_due.extract_if(.., |_, due| *due <= now);
-        self.touched.extend(overdue.map(|(slot, _)| slot));
+        self.to_examine.extend(overdue.map(|(slot, _)| slot));
     }
 
     /// Requests the early checks that [`Self::schedule_early_checks`] has scheduled.
@@ -190,8 +191,8 @@ impl Incidents {
         self.have_members_changed = true;
 
         for entry in self.alerts.outages().filter_map(|name| cx.known(name)) {
-            self.watches.entry(entry.slot).or_default().until = Some(cx.now + CONFIRM_MAX);
-            self.touched.push(entry.slot);
+            self.result_waits.entry(entry.slot).or_default().until = Some(cx.now + CONFIRM_MAX);
+            self.to_examine.push(entry.slot);
         }
     }
 }

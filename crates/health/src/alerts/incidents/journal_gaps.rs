@@ -6,7 +6,6 @@
 //! *absence*, in which a node or a zone is missing. For those, the journal asks
 //! [`Incidents::observed`] and [`Incidents::end_of`].
 //!
-//! - A *finding* is a gap that has lasted long enough to be an incident, kept for the journal.
 //! - A *topic* is the journal's key for an incident: its kind, and the name of the target, node or
 //!   zone.
 //! - A *subject* describes a target and its incidents to the alerts state machine.
@@ -33,7 +32,7 @@ const CATCH_UP_TAKES: Duration = BACKLOG;
 
 /// The gaps that have become incidents.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(super) struct JournalGaps {
     /// The gaps of at most [`GAPS_MAX`] targets.
     by_slot: BTreeMap<Slot, FoundGap>,
     /// For each open gap, when the target first had no result. That can be before the gap opened,
@@ -51,7 +50,7 @@ struct FoundGap {
     is_caused_by_own_connection: bool,
 }
 
-impl Findings {
+impl JournalGaps {
     pub(super) fn remove(&mut self, slot: Slot) {
         self.by_slot.remove(&slot);
         self.without_result_since.remove(&slot);
@@ -119,32 +118,32 @@ impl Findings {
 impl Incidents {
     /// Whether a target has a gap or a cause for one. An outage takes precedence over a gap.
     pub(super) fn may_have_gap(&self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
-        !cx.unmasked_row(slot).is_outage()
+        !cx.real_row(slot).is_outage()
             && (self.gaps.is_open(slot) || verdicts.gap_cause(cx, slot).is_some())
     }
 
     /// Drops all that is remembered about a target's gap.
     pub(super) fn forget_gap(&mut self, slot: Slot) {
         self.gaps.close(slot);
-        self.watches.remove(&slot);
-        self.findings.remove(slot);
+        self.result_waits.remove(&slot);
+        self.journal_gaps.remove(slot);
     }
 
     /// Updates what the journal is told about a target's gap, after the target has been examined.
     /// Only gaps that can be alerted on are kept, and at most [`GAPS_MAX`] of them.
-    pub(super) fn update_finding(&mut self, slot: Slot, subject: Option<&Subject>) {
-        self.findings.by_slot.remove(&slot);
+    pub(super) fn update_journal_gap(&mut self, slot: Slot, subject: Option<&Subject>) {
+        self.journal_gaps.by_slot.remove(&slot);
         if !self.gaps.is_open(slot) {
-            self.findings.without_result_since.remove(&slot);
+            self.journal_gaps.without_result_since.remove(&slot);
         }
 
-        let has_room = self.findings.by_slot.len() < GAPS_MAX;
+        let has_room = self.journal_gaps.by_slot.len() < GAPS_MAX;
         if let Some(subject) = subject
             && has_alertable_gap(subject)
             && has_room
         {
             let gap = self.describe_gap_for_journal(slot, subject);
-            self.findings.by_slot.insert(slot, gap);
+            self.journal_gaps.by_slot.insert(slot, gap);
         }
     }
 
@@ -168,7 +167,7 @@ impl Incidents {
         let opened = self.gaps.incident_start(slot).unwrap_or(subject.since);
         // `subject.since` is still the start of an earlier gap while the recovery from that one is
         // undelivered, so take the later time.
-        self.findings
+        self.journal_gaps
             .backdated_start(slot, opened.max(subject.since))
     }
 
@@ -178,7 +177,7 @@ impl Incidents {
     /// Gaps that exist only because this node is or has just been cut off are left out, since its
     /// peers probably check those targets.
     pub(crate) fn observed(&mut self, cx: &Context<'_>) -> Vec<Observed> {
-        self.findings.note_if_cut_off(cx);
+        self.journal_gaps.note_if_cut_off(cx);
 
         let absences = self
             .absences
@@ -189,10 +188,10 @@ impl Incidents {
                 cause: Cause::new(description),
             });
         let gaps = self
-            .findings
+            .journal_gaps
             .by_slot
             .values()
-            .filter_map(|gap| self.findings.gap_for_journal(cx, gap));
+            .filter_map(|gap| self.journal_gaps.gap_for_journal(cx, gap));
         absences.chain(gaps).collect()
     }
 
@@ -249,7 +248,7 @@ impl Incidents {
             return (!may_be_defined).then(|| (cx.wall(), Ending::Deleted));
         };
 
-        let row = cx.unmasked_row(slot);
+        let row = cx.real_row(slot);
         if row.is_paused() {
             return Some((cx.wall(), Ending::Paused));
         }
@@ -264,7 +263,7 @@ impl Incidents {
 
         // The gap may go on while it is open, awaits more results, or still has a cause.
         let may_go_on = self.gaps.is_open(slot)
-            || self.watches.contains_key(&slot)
+            || self.result_waits.contains_key(&slot)
             || verdicts.gap_cause(cx, slot).is_some();
         let is_checked = !may_go_on && verdicts.has_result(cx, slot, None);
         is_checked.then(|| (cx.wall(), Ending::Recovered))

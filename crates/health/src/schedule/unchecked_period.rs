@@ -2,7 +2,7 @@
 //!
 //! Suppose that a target is checked at every full hour. Its owner dies at 11:59:58, and this node
 //! takes it over at 12:00:03. Unless this node makes up for the check of 12:00, the target goes
-//! unchecked for two hours. The time from 11:59:58 to 12:00:03 is the [`Lapse`].
+//! unchecked for two hours. The time from 11:59:58 to 12:00:03 is the [`UncheckedPeriod`].
 //!
 //! - A target's *due times* are one interval apart, and the same on every node. They are given as
 //!   [`NodeTime`], in microseconds on the node clock, which follows the wall clock. `cx.clock`
@@ -27,13 +27,13 @@ use crate::timing::{
 
 /// How long after its due time a check may start and still be taken for the scheduled one.
 const START_DELAY_MAX: Duration = TICK;
-/// How far a lapse around a restart extends past the start of the process, which does not check at
-/// once.
+/// How far an unchecked period around a restart extends past the start of the process, which does
+/// not check at once.
 const START_MARGIN: Duration = TICK;
 
 /// A period in which no node may have been checking a target. Checks due in `(from, until]` count as missed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Lapse {
+pub(crate) struct UncheckedPeriod {
     pub(super) from: NodeTime,
     pub(super) until: NodeTime,
 }
@@ -109,7 +109,7 @@ fn was_run_here(cx: &Context<'_>, active: &ActiveCheck, due: NodeTime) -> bool {
         .is_some_and(|started| started + tolerance >= cx.clock.time(due))
 }
 
-impl Lapse {
+impl UncheckedPeriod {
     /// The period in which the targets that this node takes over from their `former` owner may have gone
     /// unchecked. `suspects` are the members that the failure detector suspects of being dead.
     pub(super) fn of(
@@ -180,7 +180,7 @@ impl Lapse {
             .then_some(last_due)
     }
 
-    /// Whether this lapse may have cost the check that was due at `last_due`, or its result.
+    /// Whether this period may have cost the check that was due at `last_due`, or its result.
     fn needs_making_up(
         self,
         cx: &Context<'_>,
@@ -188,16 +188,16 @@ impl Lapse {
         last_due: NodeTime,
         streak_age: Option<Duration>,
     ) -> bool {
-        let was_due_after_lapse = last_due > self.until;
-        if was_due_after_lapse {
+        let was_due_after_period = last_due > self.until;
+        if was_due_after_period {
             return false;
         }
-        let was_due_in_lapse = last_due > self.from;
-        if was_due_in_lapse {
+        let was_due_in_period = last_due > self.from;
+        if was_due_in_period {
             return true;
         }
 
-        // The check was due before the lapse, so only its result can have been lost. That matters
+        // The check was due before the period, so only its result can have been lost. That matters
         // only if the next check is far off.
         let (interval, _timeout) = row.interval_and_timeout();
         interval > DELAY_MAX && self.may_result_be_lost(cx, row, last_due, streak_age)
