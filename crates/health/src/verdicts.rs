@@ -146,6 +146,7 @@ pub(crate) struct Verdicts {
     /// For each (owner, check interval), the last time at which the owner was not expected to send a
     /// watermark. Lateness is measured from that time at the earliest.
     lateness_baselines: BTreeMap<(NodeId, Duration), Time>,
+    /// When [`Self::review_watermarks`] last ran.
     watermarks_reviewed_at: Time,
     /// The next slot in the scan for targets that members on older releases cannot probe.
     older_cursor: usize,

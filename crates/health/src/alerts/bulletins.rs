@@ -33,7 +33,7 @@ use crate::timing::{
     BULLETIN_TAKEOVER,
 };
 
-/// An older update is no longer news.
+/// An older update is not sent.
 pub const AGE_MAX_MS: i64 = BULLETIN_AGE_MAX.as_millis() as i64;
 /// A bulletin that some recipients have is given up after this many failures.
 const PARTIAL_ATTEMPTS: u32 = 8;
@@ -160,13 +160,13 @@ struct Waiting {
 
 impl Waiting {
     /// The wait for the bulletin `id`. The `previous` wait goes on, unless it was for another
-    /// bulletin, or some node has since recorded an attempt and so raised `serial`.
-    fn resume_or_start(previous: Option<Self>, id: u64, serial: u64, now: Time) -> Self {
+    /// bulletin, or some node has since recorded an attempt and so raised `attempt_count`.
+    fn resume_or_start(previous: Option<Self>, id: u64, attempt_count: u64, now: Time) -> Self {
         match previous {
-            Some(waiting) if waiting.id == id && waiting.serial == serial => waiting,
+            Some(waiting) if waiting.id == id && waiting.serial == attempt_count => waiting,
             _ => Self {
                 id,
-                serial,
+                serial: attempt_count,
                 since: now,
             },
         }
@@ -286,15 +286,18 @@ impl Subscription {
         let (Some(record), Some(timeout)) = (&self.record, snapshot.timeout) else {
             return;
         };
-        let Some((id, news)) = next_bulletin(record, snapshot) else {
+        let Some((id, content)) = next_bulletin(record, snapshot) else {
             return;
         };
 
-        let waiting = Waiting::resume_or_start(previous_wait, id, record.attempt.serial, now);
+        // The wait starts again whenever any node records an attempt.
+        let attempt_count = record.attempt.serial;
+        let waiting = Waiting::resume_or_start(previous_wait, id, attempt_count, now);
         self.waiting = Some(waiting);
 
-        let attempt = record.attempt.if_for_bulletin_or_default(id);
-        let own_turn = self.own_turn(news, &attempt, waiting.since, timeout);
+        // The record keeps only the latest attempt, which may have been at another bulletin.
+        let last_attempt = record.attempt.if_for_bulletin_or_default(id);
+        let own_turn = self.own_turn(content, &last_attempt, waiting.since, timeout);
         if now < own_turn {
             self.deadline = Some(own_turn);
             return;
@@ -305,16 +308,20 @@ impl Subscription {
             return;
         }
 
-        self.in_flight = Some((id, news));
-        let reached = attempt.reached;
-        self.outputs.push_back(Output::Send { id, news, reached });
+        self.in_flight = Some((id, content));
+        let recipients_to_skip = last_attempt.reached;
+        self.outputs.push_back(Output::Send {
+            id,
+            news: content,
+            reached: recipients_to_skip,
+        });
     }
 
-    /// When this node may send `news`, for which it has waited `since` this time. `attempt` has the
-    /// bulletin's earlier failures, and `timeout` is the longest that a delivery takes.
-    fn own_turn(&self, news: News, attempt: &Attempt, since: Time, timeout: Duration) -> Time {
+    /// When this node may send `content`, for which it has waited `since` this time. `attempt` has
+    /// the bulletin's earlier failures, and `timeout` is the longest that a delivery takes.
+    fn own_turn(&self, content: News, attempt: &Attempt, since: Time, timeout: Duration) -> Time {
         // Maintenance waits longer, because an operator may edit a window in several steps.
-        let delay = match news {
+        let delay = match content {
             News::Post(_) => BULLETIN_DELAY,
             News::Planned(..) | News::Withdrawn(_) => BULLETIN_SETTLE,
         };

@@ -476,19 +476,23 @@ impl Alerts {
     }
 
     /// Stops showing a sink as failing when nothing is left to send. Otherwise, only the next
-    /// delivery would clear the failures, and there may be none for days.
+    /// delivery would do that, and there may be none for days.
     fn reset_sink_status_when_idle(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+        // No alert is left to retry.
         delivery.retries = Retries::default();
+
+        // Keep any pause that the sink has requested, but stop showing it as an error.
         if let Some(pause) = &mut delivery.requested_pause {
-            // Keep the pause, but stop counting it as a failure of the sink.
             pause.failure.is_sink_considered_working = true;
         }
 
-        // A node with a lossy link keeps its failure, so that a peer remains the sender.
+        // Delete the stored entry that says that this node cannot reach the sink. A node with a
+        // lossy link keeps it, so that a peer remains the sender.
         if !self.is_deferring_to_peers(sink, delivery) {
             self.clear_own_failure(sink, delivery, now);
         }
 
+        // Delete the stored entries about the sink as a whole.
         for key in [SINK_REJECTED_KEY, SINK_THROTTLED_KEY, SINK_FAILING_KEY] {
             self.clear_failure(sink, delivery, now, key.into());
         }

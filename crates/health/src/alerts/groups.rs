@@ -453,7 +453,7 @@ impl Group {
         true
     }
 
-    /// How long `alert` may wait for more changes of this group; `None` if it must not wait.
+    /// Computes how long `alert` may wait for more changes of this group; `None` if it must not.
     /// `sink_delay` is the time by which the sink delays the first alert about an outage.
     fn allowed_wait_of_alert(
         &self,

@@ -140,9 +140,9 @@ impl Node {
         old: Option<&Definition>,
         new: Option<&Definition>,
     ) {
-        let old_from = old.and_then(|definition| definition.from.as_ref());
-        let new_from = new.and_then(|definition| definition.from.as_ref());
-        let have_zones_changed = old_from != new_from;
+        let old_locations = old.and_then(|definition| definition.from.as_ref());
+        let new_locations = new.and_then(|definition| definition.from.as_ref());
+        let have_zones_changed = old_locations != new_locations;
 
         // If the target has an open outage, let the new zones decide when the outage ends.
         let is_redefined = old.is_some() && new.is_some();
@@ -150,12 +150,13 @@ impl Node {
             self.incidents.note_zones_changed(slot, name);
         }
 
+        // The new definition must apply to the real row, not to an override.
         self.restore_real_row(slot);
 
         if have_zones_changed {
             let members = self.shared.cluster.members();
             let targets = &mut self.shared.targets;
-            let new_zones = targets.change_zones(members, slot, old_from, new_from);
+            let new_zones = targets.change_zones(members, slot, old_locations, new_locations);
             // A target that is being removed needs no owner.
             if new.is_some() {
                 self.restrict_owners_to(slot, new_zones);

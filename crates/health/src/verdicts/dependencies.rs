@@ -73,31 +73,42 @@ impl Verdicts {
         undecided.retain(|dependency| !dependency.is_outage());
         self.checks_of(&undecided)
             .into_iter()
-            .any(|check| self.may_go_down(cx, check, row, onset))
+            .any(|dependency| self.may_go_down(cx, dependency, row, onset))
     }
 
     /// Whether a dependency, such as a router, may yet go down and explain the outage of
     /// `dependent`, such as a shop behind that router.
     ///
-    /// `slot` is the dependency's check, or its check in one zone. `onset` says when the dependent
-    /// last passed and first failed.
-    fn may_go_down(&self, cx: &Context<'_>, slot: Slot, dependent: &OpenRow, onset: Onset) -> bool {
+    /// `dependency` is the slot of the dependency, or of its check in one zone. `onset` says when
+    /// the dependent last passed and first failed.
+    fn may_go_down(
+        &self,
+        cx: &Context<'_>,
+        dependency: Slot,
+        dependent: &OpenRow,
+        onset: Onset,
+    ) -> bool {
         // The dependency has an outage in this zone. Other zones may follow, unless the outage is
         // older than the dependent's last pass.
-        let check = cx.row(slot);
-        if check.is_outage() {
-            return check.since() >= onset.passed_at;
+        let dependency_row = cx.row(dependency);
+        if dependency_row.is_outage() {
+            return dependency_row.since() >= onset.passed_at;
         }
 
         // The dependency is already failing, here or on the peer that owns it.
-        let active = &cx.active[slot.index()];
-        let is_failing_here = active.has_failures() || active.counters.state == model::State::Down;
-        if is_failing_here || self.failing_for_according_to_owner(cx, slot).is_some() {
+        let dependency_results = &cx.active[dependency.index()];
+        let is_failing_here = dependency_results.has_failures()
+            || dependency_results.counters.state == model::State::Down;
+        if is_failing_here
+            || self
+                .failing_for_according_to_owner(cx, dependency)
+                .is_some()
+        {
             return true;
         }
 
         // The dependency has passed since the dependent's first failure, so it is not the cause.
-        let last_pass = active.last_passed().map(|at| cx.clock.wall(at));
+        let last_pass = dependency_results.last_passed().map(|at| cx.clock.wall(at));
         if last_pass.is_some_and(|at| at >= onset.failed_at) {
             return false;
         }
@@ -109,7 +120,7 @@ impl Verdicts {
         }
 
         // Only failures are reported, so assume a pass once a report would have arrived.
-        cx.wall() < failure_report_due(check, dependent, onset)
+        cx.wall() < failure_report_due(dependency_row, dependent, onset)
     }
 }
 

@@ -279,8 +279,9 @@ impl Incidents {
         is_kept
     }
 
-    /// Returns the ids under which peers remember a member that is being forgotten. Live peers withdraw their
-    /// entries about it when those ids are retired. The entries of the others are deleted here.
+    /// Helps to forget the member `name` if only peers know it, from their disks. Returns the ids
+    /// under which they remember it, for the caller to retire. Live peers then withdraw their
+    /// entries about the member. Dead peers cannot, so their entries are deleted here.
     pub(crate) fn forget_member_remembered_by_peers(
         &mut self,
         cx: &mut Context<'_>,

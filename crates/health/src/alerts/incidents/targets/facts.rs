@@ -39,7 +39,8 @@ impl Incidents {
     }
 
     /// Collects what `condition.rs` needs to know about a target. [`Facts::gap`] is left for the
-    /// caller to fill in. `gap_cause` is set if the target cannot be checked.
+    /// caller to fill in. `gap_cause` is set if the target cannot be checked. `previous_wait` is
+    /// the wait for a check result that the last examination of the target left running.
     fn collect_facts(
         &self,
         cx: &Context<'_>,
@@ -62,8 +63,10 @@ impl Incidents {
         );
 
         let notified_start = self.alerts.notified_outage_start(row.name());
+        // A zone that still fails can keep the notified outage open, although the target is up.
         let ongoing_zone_failure = notified_start
             .and_then(|began| self.failure_that_prolongs_outage(cx, verdicts, slot, row, began));
+
         // A result or a pause has changed the state after the notified incident began.
         let has_changed_since_notified =
             notified_start.is_some_and(|began| began < earliest_start_of_current_incident(row));
