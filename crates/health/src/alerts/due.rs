@@ -382,6 +382,7 @@ impl Evaluation<'_> {
 
         // Mark an unchecked target, so that it gets a new alert if it proves to be down.
         let is_only_unchecked = incident.kind == Kind::Outage && subject.is_unchecked;
+        // A sink with `repeat` (Alertmanager) has no keys, and sees one alert for both.
         let sink_tells_alerts_apart = self.sink.repeat.is_none();
         record.is_gap = is_only_unchecked && sink_tells_alerts_apart;
 

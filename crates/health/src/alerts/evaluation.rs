@@ -356,8 +356,8 @@ impl Alerts {
         }
     }
 
-    /// Drops the alerts about open incidents that a silence suppresses. If there is no time left to
-    /// match an alert against the silences, drops that alert too, and marks `due` as incomplete.
+    /// Drops the alerts about open incidents that a silence suppresses. Also drops those that cannot
+    /// be matched within this turn's work budget, and then marks `due` as incomplete.
     fn drop_silenced_alerts(&mut self, due: &mut Due) {
         due.alerts.retain(|alert| {
             if alert.act != Act::Begins {

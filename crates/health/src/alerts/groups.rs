@@ -356,8 +356,8 @@ impl Groups {
     }
 }
 
-/// Whether `subject` has an outage that is not confirmed yet, either now or in the `record` of what
-/// was sent. A confirmation would cause another alert.
+/// Whether `subject` has an outage that is confirmed neither now nor in the `record` of what was
+/// sent. A confirmation would cause another alert.
 fn awaits_confirmation(record: &DeliveryRecord, subject: &Subject) -> bool {
     subject
         .incident(Kind::Outage)

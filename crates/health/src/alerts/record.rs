@@ -255,6 +255,7 @@ impl DeliveryRecord {
         w.number(u64::from(self.delivery_count));
         w.number(self.group);
 
+        // New values must come last, because a release ignores trailing values that it does not know.
         // The recipients and the uncertain delivery are optional. A reader finds the latter by its
         // position, so it needs the list of recipients before it, even if that list is empty.
         if self.is_partly_delivered() || self.uncertain_delivery.is_some() {

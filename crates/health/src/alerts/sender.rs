@@ -10,7 +10,6 @@
 //! which node sends.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
@@ -40,7 +39,7 @@ mod tag {
 }
 
 /// A node's failure to reach a sink.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// The time of the last attempt.
     pub at: Wall,
@@ -53,19 +52,6 @@ pub struct Failure {
     /// The sink does not count as failing, because the failure concerns only some messages or one
     /// node, or because nothing is left to send.
     pub(crate) is_sink_considered_working: bool,
-}
-
-// Written by hand, because the label `spares_sink` is part of the output of this public type.
-impl fmt::Debug for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Failure")
-            .field("at", &self.at)
-            .field("since", &self.since)
-            .field("why", &self.why)
-            .field("times", &self.times)
-            .field("spares_sink", &self.is_sink_considered_working)
-            .finish()
-    }
 }
 
 impl Failure {

@@ -340,6 +340,7 @@ impl Scheduler {
         // Mark the check as wanted, even if it was cancelled earlier.
         active.is_queued = true;
 
+        // An entry in the queue of early checks does not count here, because it may wait for long.
         if active.is_in_due_queue {
             // The existing entry now stands for two due times, so one of them counts as skipped.
             self.totals.skipped += 1;

@@ -60,8 +60,9 @@ impl KeptStreak {
         now.since(self.since) + self.age_on_arrival
     }
 
-    /// Whether another node has recently reported failures of a target that can still go down.
-    fn is_failing_on_other_node(&self, cx: &Context<'_>) -> bool {
+    /// Whether a peer, or this node as a standby, has recently counted failures of a target that
+    /// can still go down.
+    fn has_recent_failures(&self, cx: &Context<'_>) -> bool {
         let was_just_received = !self.is_restored && cx.now.since(self.since) < CURRENT_FOR;
         if !was_just_received || self.streak.failures == 0 {
             return false;
@@ -247,6 +248,6 @@ impl Scheduler {
         }
 
         let mut kept_streaks = self.streaks.kept.values();
-        kept_streaks.any(|kept| kept.is_failing_on_other_node(cx))
+        kept_streaks.any(|kept| kept.has_recent_failures(cx))
     }
 }

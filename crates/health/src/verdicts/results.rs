@@ -314,6 +314,7 @@ impl Verdicts {
     ) {
         if self.has_outdated_up(cx, slot, inconclusive) {
             // A disconnected node leaves the target to its peers, which may reach the registry.
+            // The outdated `up` then stays, so the watermark must not advance and call it fresh.
             let has_peers = cx.members().others() > 0;
             let is_disconnected = has_peers && !is_in_contact(cx);
             if is_disconnected {
@@ -423,7 +424,7 @@ impl Verdicts {
     /// - Progress: "All my targets have been checked since 10:00."
     /// - Settled: the same, and "their stored statuses are up to date."
     pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        // Every check counts as progress.
+        // Progress advances even while a verdict is pending.
         let active = &mut cx.active[slot.index()];
         let check_start = active.last_start;
         active.checked.raise(Dated::of(check_start));

@@ -400,6 +400,7 @@ impl Verdicts {
         }
         if decision == Decision::Unconfirmed && self.distrusts_own_timeout(vote_round) {
             // `unknown` would be a false alert, so let the next node check the target instead.
+            // Nothing is decided, so only close the round, and keep the count of lost rounds.
             self.vote_rounds.close(slot);
             self.yield_target(cx, slot, YieldReason::Outvoted);
             return;

@@ -271,6 +271,7 @@ impl Node {
     /// take over (its *standbys*).
     fn owners_changed(&mut self, change: &Change) {
         let slot = change.slot;
+        // Read this before `assign` overwrites it.
         let was_yielded_by_all = self.shared.staging.owned(slot).is_yielded_by_all;
 
         // Record the change. The list of members shows how many targets each member owns.

@@ -35,6 +35,7 @@ impl Holds {
         let fails_from = candidate.outage_began.unwrap_or(failed_or_due_at(&runs));
 
         // Once a job is on schedule again, the exclusion of its earlier run no longer applies.
+        // Clear it first, because the steps below read it.
         let is_on_schedule = fails_from > cx.wall();
         if is_on_schedule {
             candidate.is_excluded_from_downtime = false;
