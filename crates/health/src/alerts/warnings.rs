@@ -55,7 +55,7 @@ impl Alerts {
     }
 
     /// Runs a timer for each category of warnings in `waits`: starts the timer if it is new, and
-    /// schedules an evaluation for its end. Returns the collections that must still wait.
+    /// schedules an evaluation for its end. Returns the categories that must still wait.
     fn run_wait_timers(
         &mut self,
         delivery: &mut Delivery,

@@ -26,7 +26,7 @@ enum Basis {
     /// This node saw the heartbeat arrive.
     Arrival,
     /// The age was computed from a timestamp in the record.
-    RoundNumber,
+    Timestamp,
     /// All timestamps were in the future, so the age counts from when this node read the record.
     Guess,
 }
@@ -90,7 +90,7 @@ impl Job {
         }
         let has_new_stamp = record.stamps != self.record.stamps;
         self.record = record;
-        if has_new_stamp && self.basis == Basis::RoundNumber {
+        if has_new_stamp && self.basis == Basis::Timestamp {
             self.recompute(now);
         }
     }
@@ -127,9 +127,9 @@ impl Job {
             return;
         };
         let age = between(*stamp, now.wall);
-        if self.basis == Basis::Guess || self.basis == Basis::RoundNumber && age < self.age(now) {
+        if self.basis == Basis::Guess || self.basis == Basis::Timestamp && age < self.age(now) {
             self.correction += self.age(now).saturating_sub(age);
-            (self.anchor, self.basis) = ((now.time, age), Basis::RoundNumber);
+            (self.anchor, self.basis) = ((now.time, age), Basis::Timestamp);
         }
     }
 

@@ -108,8 +108,8 @@ struct Summary {
 }
 
 impl Summary {
-    /// The form in which an extra is stored.
-    const fn of_extra(since: Wall) -> Self {
+    /// The form in which a time other than a gap's start is stored.
+    const fn of_other_time(since: Wall) -> Self {
         Self {
             count: 1,
             since,
@@ -377,7 +377,7 @@ impl Gaps {
         }
     }
 
-    /// The time that the restored entry has under `key`: the start of gaps, or an extra.
+    /// The time that the restored entry has under `key`: the start of gaps, or another time.
     pub(crate) fn restored_time(&self, key: &str) -> Option<Wall> {
         self.inherited
             .get(key)
@@ -406,7 +406,7 @@ impl Gaps {
     fn encode(&self, other_times: Vec<(Arc<str>, Wall)>) -> Vec<u8> {
         let other_times: Vec<_> = other_times
             .into_iter()
-            .map(|(key, since)| (key, Summary::of_extra(since)))
+            .map(|(key, since)| (key, Summary::of_other_time(since)))
             .collect();
 
         // Insert the summaries from before the restart first, so that current values replace them.

@@ -5,7 +5,7 @@
 //! window. So its alert is put on *hold*, and the target is checked at once. A new failure
 //! releases the alert. The wait for it is limited, in case no check has a result.
 //!
-//! An *end* is any event that causes such a hold:
+//! An *end*, or [`HoldTrigger`], is any event that causes such a hold:
 //!
 //! - A *suppression* has ended: a maintenance window, a silence or an acknowledgement.
 //! - A dependency has recovered, whose outage had suppressed the target's alert.

@@ -271,7 +271,7 @@ mod tests {
         for seed in 0..500 {
             let mut rng = Rng::new(seed);
             let mut rounds = Rounds::default();
-            // For each slot: its stamp, and the start of its last check that left no verdict pending.
+            // For each slot: its last completed round, and the start of its last check that left no verdict pending.
             let mut slots: BTreeMap<Slot, (RoundNumber, Option<Time>)> = BTreeMap::new();
             let mut now = Time(0);
             for _ in 0..400 {

@@ -91,8 +91,9 @@ fn largest_step(from: &Locations, measure: fn(&Node) -> usize) -> (usize, usize)
 #[test]
 fn the_targets_of_a_lost_zone_become_unknown_a_slice_per_tick() {
     let from = Locations::Only(Locations::zones(["us"]));
-    let (masked, step) = largest_step(&from, |node| node.shared.targets.overridden_rows().len());
-    assert_eq!(masked, 40);
+    let (overridden, step) =
+        largest_step(&from, |node| node.shared.targets.overridden_rows().len());
+    assert_eq!(overridden, 40);
     assert!((1..=2).contains(&step), "{step}");
 }
 

@@ -96,7 +96,7 @@ impl Incidents {
         for (NodeId(id), name) in cx.members().unseen_members() {
             let has_incident = self.is_node_out(name);
             if has_incident {
-                // An extra can hold only a time, so the id is stored in that form.
+                // `other_times` can hold only times, so the id is stored in that form.
                 let id_as_time = Wall(id.cast_signed());
                 other_times.push((disk_only_member_key(name), id_as_time));
             }
