@@ -42,6 +42,9 @@ pub struct Definition {
     pub probe: ProbeSpec,
     /// Time between two checks. Default 10 s; at least [`Definition::INTERVAL_MIN`].
     pub interval: Duration,
+    /// The time from a result that contradicts the target's state to the next check, at most the
+    /// interval. With `None`, the next check is the scheduled one.
+    pub retry_interval: Option<Duration>,
     /// The timeout of one probe, at most the interval. Default 2 s, or the interval if that is shorter.
     pub timeout: Duration,
     /// How many failed or passed checks change the status.
@@ -82,6 +85,7 @@ impl Definition {
             title: None,
             probe,
             interval: Duration::from_secs(10),
+            retry_interval: None,
             timeout: Duration::from_secs(2),
             rule: Rule::default(),
             confirm: 2,
@@ -137,6 +141,22 @@ impl Definition {
         self.rule.verdict_time(self.interval)
     }
 
+    /// The least time between two checks of a streak, which is a run of results that contradict the
+    /// target's state.
+    #[must_use]
+    pub fn streak_interval(&self) -> Duration {
+        self.retry_interval.unwrap_or(self.interval)
+    }
+
+    /// The least time from the first failed check until the rule marks the target as `down`. A
+    /// shorter failure is ignored.
+    #[must_use]
+    pub fn tolerated_failure(&self) -> Duration {
+        self.streak_interval() * u32::from(self.rule.fall.saturating_sub(1))
+    }
+
+    /// The first wire version whose nodes know `retry_interval`.
+    pub const RETRY_WIRE: u8 = 8;
     /// The shortest interval: 100 ms.
     pub const INTERVAL_MIN: Duration = Duration::from_millis(100);
     /// The longest interval: one day.
@@ -156,6 +176,7 @@ impl Definition {
         if self.interval < Self::INTERVAL_MIN || self.interval > Self::INTERVAL_MAX {
             return Err(DefinitionError::Interval(self.interval));
         }
+        self.check_retry_interval()?;
         if self.timeout.is_zero() {
             return Err(DefinitionError::NoTimeout);
         }
@@ -183,13 +204,30 @@ impl Definition {
         self.rule.check()
     }
 
+    fn check_retry_interval(&self) -> Result<(), DefinitionError> {
+        let Some(retry_interval) = self.retry_interval else {
+            return Ok(());
+        };
+        if self.probe.is_push() {
+            return Err(DefinitionError::PushRetry);
+        }
+        if retry_interval < Self::INTERVAL_MIN || retry_interval > self.interval {
+            return Err(DefinitionError::RetryInterval {
+                retry_interval,
+                interval: self.interval,
+            });
+        }
+        Ok(())
+    }
+
     /// The first wire version whose nodes can decode this definition.
     #[must_use]
     pub fn wire_version(&self) -> u8 {
         let probe = probe_wire_version(self.probe.tag()).unwrap_or(u8::MAX);
         let from = self.from.as_ref().map_or(0, Locations::wire_version);
         let notify = self.notify().first().map_or(0, |_| Alerting::NOTIFY_WIRE);
-        probe.max(from).max(notify)
+        let retry = self.retry_interval.map_or(0, |_| Self::RETRY_WIRE);
+        probe.max(from).max(notify).max(retry)
     }
 
     /// The only node that checks the target, if `from` names one.
@@ -290,6 +328,19 @@ pub enum DefinitionError {
     /// The interval is out of bounds.
     #[error("'interval' must be from 100ms to 24h, not {0:?}")]
     Interval(Duration),
+    /// The retry interval is out of bounds.
+    #[error(
+        "'retry_interval' must be from 100ms to the interval of {interval:?}, not {retry_interval:?}"
+    )]
+    RetryInterval {
+        /// Time until a retry.
+        retry_interval: Duration,
+        /// Time between two checks.
+        interval: Duration,
+    },
+    /// A `push` target has a retry interval.
+    #[error("'retry_interval' does not apply to a 'push' target, because it is not probed")]
+    PushRetry,
     /// The timeout is zero.
     #[error("timeout must be longer than zero")]
     NoTimeout,

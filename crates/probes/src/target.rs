@@ -303,6 +303,7 @@ fn definition_from(
         name,
         probe: probe.spec(),
         interval,
+        retry_interval: None,
         timeout,
         rule,
         confirm,

@@ -14,6 +14,7 @@
 //! | 5 | the header says 3; signals support for the probe tags 500 to 599 |
 //! | 6 | the header says 3; signals support for the probe tags 600 to 699 and the settings of 0.3.0 |
 //! | 7 | the header says 3; signals support for the probe tags 700 to 799, excluded outages and the settings of 0.4.0 |
+//! | 8 | the header says 3; signals support for `retry_interval` |
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

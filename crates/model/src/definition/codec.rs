@@ -53,6 +53,9 @@ pub fn encode(definition: &Definition) -> Vec<u8> {
     if let Some(title) = &definition.title {
         w.field_bytes(TITLE, title.as_bytes());
     }
+    if let Some(retry_interval) = definition.retry_interval {
+        put_span(&mut w, RETRY_INTERVAL, retry_interval);
+    }
     w.finish()
 }
 
@@ -90,6 +93,7 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
         title: None,
         probe: ProbeSpec::new(2, |_| {}),
         interval: INTERVAL,
+        retry_interval: None,
         timeout: TIMEOUT,
         rule: Rule::default(),
         confirm: 0,
@@ -123,6 +127,7 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
             40 => rest.networks = Some(field.rest_text()?.into()),
             43 => rest.ignore_uplink = true,
             TITLE => rest.title = Some(field.rest_text()?.into()),
+            RETRY_INTERVAL => rest.retry_interval = Some(get_span(field)?),
             FROM => rest.from = Some(Locations::get(field)?),
             RESTRICTED_PROBE => probe = field.field()?.map(get_probe).transpose()?.flatten(),
             _ if is_probe_tag(tag) => probe = get_probe((tag, field))?,
@@ -223,6 +228,7 @@ const FROM: u64 = 41;
 /// ignore the zones. The nesting hides the probe from such a node, so it never checks or votes on the target.
 const RESTRICTED_PROBE: u64 = 42;
 const TITLE: u64 = 44;
+const RETRY_INTERVAL: u64 = 45;
 const WRITTEN_AT: u64 = 60;
 
 /// The defaults that apply if an encoded definition has no interval or no timeout.
