@@ -352,6 +352,7 @@ impl Node {
         }
         self.apply_effects();
 
+        self.scheduler.set_extra_check_timer(&self.shared.context(), slot);
         self.start_owed_check(slot);
     }
 
@@ -755,7 +756,10 @@ impl Node {
             now, clock, active, ..
         } = &self.shared;
         let row = self.latest_row(slot)?;
-        Some(schedule::explain(*now, clock, row, &active[slot.index()]))
+        Some(
+            self.scheduler
+                .explain(*now, clock, row, &active[slot.index()]),
+        )
     }
 
     /// The memory that the check of a container needs, and returns in [`Probed::container`]; `None` if the

@@ -2,9 +2,10 @@
 //!
 //! For each target, the node may have a *role*, such as owner (`roles.rs`). If it does, the target
 //! has due times (`due_times.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A
-//! new owner makes up for a missed check (`unchecked_period.rs`) and continues the streak
-//! (`streaks.rs`). Start reading at [`Scheduler::next_check`], and drain [`Scheduler::poll`] after
-//! every call that takes a [`Context`].
+//! failing target may also be checked between its due times (`extra_checks.rs`). A new owner makes
+//! up for a missed check (`unchecked_period.rs`) and continues the streak (`streaks.rs`). Start
+//! reading at [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that takes
+//! a [`Context`].
 //!
 //! - A *slot* is a target's index on this node. Its *row* holds its definition and its status. Its
 //!   [`ActiveCheck`] holds its counters, and exists only while this node has a role for it.
@@ -25,6 +26,7 @@ mod checks;
 mod deadlines;
 mod dependencies;
 mod due_times;
+mod extra_checks;
 mod overload;
 mod pace;
 mod progress;
@@ -49,9 +51,9 @@ use crate::verdicts::Verdicts;
 pub(crate) use changes::{CheckChange, StoredStatus};
 pub(crate) use checks::Start;
 use deadlines::Deadlines;
-use dependencies::Dependencies;
 use due_times::Schedule;
 pub(crate) use due_times::{next_due, phase};
+use extra_checks::ExtraChecks;
 pub(crate) use overload::Load;
 use overload::Overload;
 use pace::Pace;
@@ -117,7 +119,7 @@ pub(crate) struct Scheduler {
     /// When the [`NodeClock`], on which checks are scheduled, last jumped to follow the wall clock.
     clock_jumped_at: Time,
     streaks: Streaks,
-    dependencies: Dependencies,
+    extra_checks: ExtraChecks,
     /// For each target that has moved to a new owner, when this node stops checking it.
     handovers: Deadlines,
     /// For each target that this node has recently stopped checking, the start of its last check. The time
@@ -192,13 +194,24 @@ impl Scheduler {
             return flush_or_handover;
         }
 
-        let next_check = earlier(self.next_group(clock), self.pace.deadline());
+        let next_start = earlier(self.next_group(clock), self.pace.deadline());
+        let next_check = earlier(next_start, self.next_extra_checks());
         earlier(flush_or_handover, next_check)
     }
 
     /// When the next group of scheduled checks starts.
     fn next_group(&self, clock: &NodeClock) -> Option<Time> {
         Some(clock.time(self.due_times.deadline()?) + self.pace.grouping())
+    }
+
+    /// When the next extra checks are queued. Like scheduled checks, they wait briefly for others.
+    fn next_extra_checks(&self) -> Option<Time> {
+        Some(self.extra_checks.deadline()? + self.pace.grouping())
+    }
+
+    /// Whether [`Self::queue_extra_checks`] has work.
+    pub(crate) fn are_extra_checks_due(&self, now: Time) -> bool {
+        !self.is_stopping && self.next_extra_checks().is_some_and(|at| at <= now)
     }
 
     /// Forgets a deleted target, whose slot will be reused. `row` is the target's last row.
@@ -217,7 +230,7 @@ impl Scheduler {
         if role != Role::None {
             self.unschedule(slot, &row.scheduled());
         }
-        self.dependencies.remove(slot);
+        self.extra_checks.remove(slot);
         cx.active.deactivate(slot);
 
         // Clear the slot's record, or the next target in this slot would look recently checked.
@@ -246,35 +259,39 @@ impl Scheduler {
     pub(crate) const fn suspects(&self) -> &BTreeSet<Arc<str>> {
         &self.suspects
     }
-}
 
-/// Describes for a user how close a target is to a change of status: its state, its counters and
-/// its next due time. If this node does not check the target, only the state is known.
-pub(crate) fn explain(
-    now: Time,
-    clock: &NodeClock,
-    row: &Row,
-    active: &ActiveCheck,
-) -> Explanation {
-    let is_checked_here = active.is_live;
-    if !is_checked_here {
-        return Explanation {
-            state: row.state(),
-            ..Explanation::default()
-        };
-    }
+    /// Describes for a user how close a target is to a change of status: its state, its counters and
+    /// its next check. If this node does not check the target, only the state is known.
+    pub(crate) fn explain(
+        &self,
+        now: Time,
+        clock: &NodeClock,
+        row: &Row,
+        active: &ActiveCheck,
+    ) -> Explanation {
+        let is_checked_here = active.is_live;
+        if !is_checked_here {
+            return Explanation {
+                state: row.state(),
+                ..Explanation::default()
+            };
+        }
 
-    // The phase is the offset of the target's due times within its interval.
-    let phase = phase(row.name(), row.probe_tag(), active.interval);
-    let next = next_due(clock.node(now), active.interval, phase);
-    let is_scheduled = active.counters.state != State::Paused && active.role != Role::None;
-    Explanation {
-        state: active.counters.state,
-        failures: active.counters.failures,
-        successes: active.counters.successes,
-        window: active.counters.window,
-        in_flight: active.in_flight,
-        next_due: is_scheduled.then(|| clock.time(next)),
+        // The phase is the offset of the target's due times within its interval.
+        let phase = phase(row.name(), row.probe_tag(), active.interval);
+        let next = next_due(clock.node(now), active.interval, phase);
+        let next_check = self
+            .extra_checks
+            .next_check(row.slot, active, clock.time(next));
+        let is_scheduled = active.counters.state != State::Paused && active.role != Role::None;
+        Explanation {
+            state: active.counters.state,
+            failures: active.counters.failures,
+            successes: active.counters.successes,
+            window: active.counters.window,
+            in_flight: active.in_flight,
+            next_due: is_scheduled.then_some(next_check),
+        }
     }
 }
 

@@ -106,9 +106,10 @@ impl Node {
             Effect::CountersReset(slot) => {
                 self.with_scheduler(|scheduler, cx| scheduler.streak_reset(cx, slot))
             }
-            Effect::CountersChanged(slot) => {
-                self.with_scheduler(|scheduler, cx| scheduler.streak_changed(cx, slot))
-            }
+            Effect::CountersChanged(slot) => self.with_scheduler(|scheduler, cx| {
+                scheduler.streak_changed(cx, slot);
+                scheduler.retry_after_result(cx, slot);
+            }),
             Effect::RoleChanged(slot) => self.update_role(slot, None),
             // An alert may be waiting for a new failure, for example after a maintenance window.
             Effect::StillFailing(slot) => {

@@ -278,7 +278,10 @@ impl Node {
 
     /// Starts the checks that are due or queued, up to the limits of rate and concurrency.
     fn start_checks(&mut self) {
-        let cx = self.shared.context();
+        let cx = &mut self.shared.context();
+        if self.scheduler.are_extra_checks_due(cx.now) {
+            self.scheduler.queue_extra_checks(cx);
+        }
         self.scheduler.prepare(cx.now, cx.clock, cx.active);
 
         while let Some(start) = self.next_check() {

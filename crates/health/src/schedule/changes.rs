@@ -140,6 +140,7 @@ impl Scheduler {
         let slot = row.slot;
         let active = &mut cx.active[slot.index()];
         active.interval = definition.interval;
+        active.retry_interval = definition.retry_interval;
         active.rule = definition.rule;
         // Do not make up for a check that became due on the old schedule while a probe was running.
         active.is_check_owed = false;

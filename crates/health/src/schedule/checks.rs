@@ -122,6 +122,7 @@ impl Scheduler {
     pub(crate) fn schedule(&mut self, slot: Slot, definition: &Definition) {
         if !definition.paused {
             self.pace.add(definition.interval);
+            self.pace.add_retries(definition);
             let change = self.next_change(slot, definition);
             self.additions.push(change);
         }
@@ -131,6 +132,7 @@ impl Scheduler {
     pub(crate) fn unschedule(&mut self, slot: Slot, definition: &Definition) {
         if !definition.paused {
             self.pace.remove(definition.interval);
+            self.pace.remove_retries(definition);
             let change = self.next_change(slot, definition);
             self.removals.push(change);
         }
@@ -305,10 +307,9 @@ impl Scheduler {
         }
 
         if self
-            .dependencies
+            .extra_checks
             .replaces_scheduled_check(now, slot, active)
         {
-            // The target already gets extra checks, because a target that depends on it is failing.
             return false;
         }
 
@@ -378,6 +379,7 @@ impl Scheduler {
         set_last_start(active, now);
         active.was_late = self.is_too_late(now, due);
 
+        self.extra_checks.check_started(slot);
         self.pace.started(now);
         self.totals.started += 1;
         let ticket = active.ticket;
@@ -421,6 +423,14 @@ impl Scheduler {
         let active = &mut cx.active[slot.index()];
         let was_owed = std::mem::take(&mut active.is_check_owed);
         if !was_owed || active.in_flight || self.is_stopping {
+            return None;
+        }
+
+        if self
+            .extra_checks
+            .replaces_scheduled_check(now, slot, active)
+        {
+            self.undo_skip();
             return None;
         }
 

@@ -9,7 +9,7 @@
 //!
 //! - The gateway is the *dependency*, and the shop is the *dependent*. A *slot* is the index of
 //!   either on this node.
-//! - A [`Request`] asks for *extra checks* of a dependency, which run outside its schedule. Its
+//! - A [`Request`] asks for *extra checks* of a dependency, which `extra_checks.rs` starts. Its
 //!   *pace* is the time between them.
 //! - A *streak* consists of the consecutive results that have not changed a target's status yet. A
 //!   streak of `fall` failures takes the target down.
@@ -37,19 +37,18 @@ pub(super) struct Dependencies {
 struct Request {
     /// When this node learned of a dependent's last failure or recovery.
     since: Time,
-    /// The time between two checks while the dependency fails.
+    /// The time between two checks while the dependency fails, but is not down yet. It follows the
+    /// dependent's retries.
     pace: Duration,
+    /// The time between two checks while the dependency is down. That may last for days, so it
+    /// follows the dependent's interval.
+    pace_while_down: Duration,
     /// The dependent has an outage, whose alert waits for the verdict on the dependency. A failing
     /// dependency is then checked at least every [`RECHECK`], in case it has a large `fall`.
     is_urgent: bool,
-}
-
-/// What a [`Request`] needs now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    Wait,
-    Check,
-    Finish,
+    /// The request is not reviewed before this time, so that it is not reviewed in every turn while
+    /// it waits for something.
+    not_before: Time,
 }
 
 /// Whether a dependency is down by this node's checks, or has an outage by its status.
@@ -58,37 +57,33 @@ fn is_down(dependency: &ActiveCheck, row: &Row) -> bool {
 }
 
 impl Request {
-    /// Whether the dependency in `slot` is due for an extra check. The request is finished once the
-    /// dependency has been found up, or if it is paused or no longer owned by this node.
-    fn next_step(&self, cx: &Context<'_>, slot: Slot) -> Step {
-        if !cx.owns(slot) || cx.row(slot).is_paused() {
-            return Step::Finish;
+    /// A request to check `dependency` at the pace of `dependent`, but never less often than usual.
+    fn new(now: Time, dependent: &Row, dependency: &Row) -> Self {
+        let (usual_pace, _timeout) = dependency.interval_and_timeout();
+        let pace_at = |every| pace_for(every, dependent, dependency).min(usual_pace);
+        let settings = dependent.definition();
+        Self {
+            since: now,
+            pace: pace_at(settings.streak_interval()),
+            pace_while_down: pace_at(settings.interval),
+            is_urgent: dependent.is_outage(),
+            not_before: now,
         }
+    }
+
+    fn combined_with(self, earlier: Self) -> Self {
+        Self {
+            pace: self.pace.min(earlier.pace),
+            pace_while_down: self.pace_while_down.min(earlier.pace_while_down),
+            is_urgent: self.is_urgent || earlier.is_urgent,
+            ..self
+        }
+    }
+
+    /// When the next check of the dependency in `slot` is due.
+    fn next_check(&self, cx: &Context<'_>, slot: Slot) -> Time {
         let active = &cx.active[slot.index()];
-        if active.in_flight {
-            return Step::Wait;
-        }
-
-        let row = cx.row(slot);
-        if self.is_found_up(active, row) {
-            // The dependency's changed streak may not have been sent yet. The nodes that send
-            // alerts get that streak only while the request exists. Keep the request until then, or
-            // they would not learn that the failures have ended.
-            return if active.is_streak_dirty {
-                Step::Wait
-            } else {
-                Step::Finish
-            };
-        }
-
-        // If the dependency's own schedule is fast enough, the request makes no checks. It still
-        // stays, so that the nodes that send alerts keep getting the streak.
-        let is_due = cx.now.since(active.last_start) >= self.time_between_checks(active, row);
-        if is_due && self.needs_extra_checks(active) {
-            Step::Check
-        } else {
-            Step::Wait
-        }
+        active.last_start + self.time_between_checks(active, cx.row(slot))
     }
 
     /// Whether the dependency's own schedule is too slow for this request.
@@ -104,7 +99,9 @@ impl Request {
 
     /// The time between two checks of a dependency that has not been found up yet.
     fn time_between_checks(&self, dependency: &ActiveCheck, row: &Row) -> Duration {
-        if is_down(dependency, row) || (dependency.has_failures() && !self.is_urgent) {
+        if is_down(dependency, row) {
+            self.pace_while_down
+        } else if dependency.has_failures() && !self.is_urgent {
             self.pace
         } else {
             // The dependency has not been checked since the request, or an alert waits for it.
@@ -122,20 +119,47 @@ impl Dependencies {
         self.requests.remove(&slot);
     }
 
-    /// Whether a dependency's scheduled check must be skipped, because the dependency is in a
-    /// streak and its last check is more recent than the requested pace. If both kinds of checks
-    /// counted, the streak would grow faster than that pace. A failure that is too short for either
-    /// target's `fall` could then become an outage.
-    pub(super) fn replaces_scheduled_check(
-        &self,
-        now: Time,
-        slot: Slot,
-        active: &ActiveCheck,
-    ) -> bool {
-        let is_early = |request: &Request| {
-            request.needs_extra_checks(active) && now.since(active.last_start) + TICK < request.pace
+    /// Whether a dependency's last check is more recent than the requested pace, although it gets
+    /// extra checks at that pace.
+    pub(super) fn is_too_soon(&self, now: Time, slot: Slot, active: &ActiveCheck) -> bool {
+        let Some(request) = self.requests.get(&slot) else {
+            return false;
         };
-        !active.counters.is_at_rest() && self.requests.get(&slot).is_some_and(is_early)
+        request.needs_extra_checks(active) && now.since(active.last_start) + TICK < request.pace
+    }
+
+    /// When [`Self::review`] must be called for a target; `None` if it has no failing dependent.
+    pub(super) fn next_review(&self, cx: &Context<'_>, slot: Slot) -> Option<Time> {
+        let request = self.requests.get(&slot)?;
+        Some(request.next_check(cx, slot).max(request.not_before))
+    }
+
+    /// Returns whether a target is due for an extra check on behalf of a dependent. Drops the request
+    /// once the target has been found up, or if it is paused or no longer owned by this node.
+    pub(super) fn review(&mut self, cx: &Context<'_>, slot: Slot) -> bool {
+        let Some(request) = self.requests.get_mut(&slot) else {
+            return false;
+        };
+        request.not_before = cx.now + request.pace.min(TICK);
+
+        if !cx.owns(slot) || cx.row(slot).is_paused() {
+            self.requests.remove(&slot);
+            return false;
+        }
+
+        let active = &cx.active[slot.index()];
+        if request.is_found_up(active, cx.row(slot)) {
+            // The nodes that send alerts get the dependency's streak only while the request exists.
+            // Keep it until they have been told that the failures have ended.
+            if !active.is_streak_dirty {
+                self.requests.remove(&slot);
+            }
+            return false;
+        }
+
+        // If the dependency's own schedule is fast enough, the request makes no checks. It still
+        // stays, so that the nodes that send alerts keep getting the streak.
+        request.needs_extra_checks(active) && request.next_check(cx, slot) <= cx.now
     }
 }
 
@@ -178,70 +202,40 @@ impl Scheduler {
 
     /// Requests extra checks of an owned `dependency` at the pace of the target that depends on it.
     /// If there is an earlier request, the faster pace and the higher urgency of the two apply.
-    /// [`Self::review_dependencies`] then queues the checks.
     fn request_checks(&mut self, cx: &mut Context<'_>, dependency: Slot, dependent: Slot) {
         // A `push` target is not probed but waits for heartbeats, so it has no pace to follow.
-        let dependent_row = cx.row(dependent);
-        if dependent_row.probe_tag() == Push::TAG {
+        if cx.row(dependent).probe_tag() == Push::TAG {
             return;
         }
 
-        let active = &cx.active[dependency.index()];
-        let mut request = Request {
-            since: cx.now,
-            pace: pace_for(dependent_row, cx.row(dependency)).min(active.interval),
-            is_urgent: dependent_row.is_outage(),
-        };
-
-        if let Some(earlier) = self.dependencies.requests.get(&dependency) {
-            request.pace = request.pace.min(earlier.pace);
-            request.is_urgent |= earlier.is_urgent;
-        }
-        let is_new_request = self
-            .dependencies
-            .requests
-            .insert(dependency, request)
-            .is_none();
+        let request = Request::new(cx.now, cx.row(dependent), cx.row(dependency));
+        let requests = &mut self.extra_checks.dependencies.requests;
+        let earlier = requests.get(&dependency).copied();
+        let combined = earlier.map_or(request, |earlier| request.combined_with(earlier));
+        requests.insert(dependency, combined);
+        self.set_extra_check_timer(cx, dependency);
 
         // While there is a request, the dependency's streak also goes to the nodes that send
         // alerts. They have not received the failures so far, so treat the streak as changed, which
         // sends it again.
-        if is_new_request && active.has_failures() {
+        if earlier.is_none() && cx.active[dependency.index()].has_failures() {
             self.streak_changed(cx, dependency);
-        }
-    }
-
-    /// Queues the extra checks of dependencies that are due, and drops the requests that are finished. Call
-    /// it once a second.
-    pub(crate) fn review_dependencies(&mut self, cx: &mut Context<'_>) {
-        let mut due = Vec::new();
-        self.dependencies.requests.retain(|&slot, request| {
-            let step = request.next_step(cx, slot);
-            if step == Step::Check {
-                due.push(slot);
-            }
-            step != Step::Finish
-        });
-
-        for slot in due {
-            self.catch_up(cx.active, slot);
         }
     }
 }
 
-/// The time between the extra checks of a dependency. This is the dependent's interval, unless the
-/// dependency would then go down before the dependent does.
+/// The time between the extra checks of a dependency, if its dependent is checked `every` so often.
+/// It is the same time, unless the dependency would then go down before the dependent does.
 ///
-/// For example, a dependent with an interval of 10 s and `fall: 5` tolerates a failure of 40 s. A
+/// For example, a dependent that is checked every 10 s with `fall: 5` tolerates a failure of 40 s. A
 /// dependency with `fall: 2` is then checked every 40 s. At 10 s, a restart that both targets
 /// normally tolerate would become an outage of the dependency.
-fn pace_for(dependent: &Row, dependency: &Row) -> Duration {
-    let (interval, _) = dependent.interval_and_timeout();
+fn pace_for(every: Duration, dependent: &Row, dependency: &Row) -> Duration {
     if dependent.is_outage() {
-        return interval;
+        return every;
     }
     let intervals_until_down = |row: &Row| u32::from(row.definition().rule.fall).saturating_sub(1);
-    let tolerated = interval * intervals_until_down(dependent);
+    let tolerated = every * intervals_until_down(dependent);
     let stretched = tolerated.checked_div(intervals_until_down(dependency));
-    stretched.map_or(interval, |stretched| stretched.max(interval))
+    stretched.map_or(every, |stretched| stretched.max(every))
 }

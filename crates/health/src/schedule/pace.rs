@@ -19,6 +19,7 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::ops::RangeInclusive;
 
 use base::{Duration, Slot, Time};
+use model::Definition;
 
 use crate::timing::micros;
 
@@ -77,7 +78,7 @@ pub(super) struct Pace {
     due: BinaryHeap<Reverse<(Time, Time, Slot)>>,
     /// How many due checks were released since the last check from `missed` or `early`.
     due_in_a_row: u8,
-    /// Checks that a previous owner missed. They start after all checks in `due`.
+    /// Retries, extra checks of dependencies, and checks that a previous owner missed. They start after all checks in `due`.
     missed: VecDeque<Slot>,
     /// First checks of new targets, and other checks ahead of schedule. They start last, so that a large
     /// reload does not delay other targets.
@@ -86,6 +87,8 @@ pub(super) struct Pace {
     is_crowded: bool,
     /// The steady rate: the checks per second that the schedule needs, in millionths.
     steady_rate: u64,
+    /// The retries per second that are needed if all targets fail, in millionths.
+    retry_rate: u64,
     /// The number of scheduled targets.
     targets: u64,
     tokens: i64,
@@ -109,6 +112,15 @@ impl Pace {
     pub(super) fn remove(&mut self, interval: Duration) {
         self.steady_rate -= rate_of(interval);
         self.targets -= 1;
+    }
+
+    /// Adds a target's retries to the rate that is needed if all targets fail.
+    pub(super) fn add_retries(&mut self, definition: &Definition) {
+        self.retry_rate += retry_rate_of(definition);
+    }
+
+    pub(super) fn remove_retries(&mut self, definition: &Definition) {
+        self.retry_rate -= retry_rate_of(definition);
     }
 
     /// Whether a due check that is `late` behind its scheduled time may start without queueing.
@@ -278,7 +290,16 @@ impl Pace {
             EARLY_RATE_MIN.saturating_sub(minimum)
         };
 
-        minimum + headroom + for_backlog + for_early_checks
+        minimum + headroom + for_backlog + for_early_checks + self.rate_for_retries()
+    }
+
+    /// The further refill while retries may be waiting. It lets them start on time even if all
+    /// targets fail, but spreads those that become due at the same moment.
+    fn rate_for_retries(&self) -> u64 {
+        if self.retry_rate == 0 || self.missed.is_empty() {
+            return 0;
+        }
+        self.retry_rate.max(EARLY_RATE_MIN)
     }
 
     /// The bucket's capacity: the tokens for 50 ms of checks at the steady rate, plus
@@ -300,6 +321,16 @@ impl Pace {
 /// The checks per second of one target with this interval, in millionths.
 fn rate_of(interval: Duration) -> u64 {
     1_000_000_000_000 / micros(interval).max(1)
+}
+
+/// The most retries per second of one target, averaged over its interval, in millionths.
+fn retry_rate_of(definition: &Definition) -> u64 {
+    let Some(retry_interval) = definition.retry_interval else {
+        return 0;
+    };
+    let retries = definition.rule.fall.max(definition.rule.rise) - 1;
+    let needed = rate_of(definition.interval) * u64::from(retries);
+    needed.min(rate_of(retry_interval))
 }
 
 #[cfg(test)]

@@ -353,6 +353,7 @@ impl Scheduler {
             counters,
             last_start: last_start.unwrap_or_default(),
             interval: definition.interval,
+            retry_interval: definition.retry_interval,
             rule: definition.rule,
             is_live: true,
             role,
@@ -382,6 +383,7 @@ impl Scheduler {
 
         self.unschedule(slot, &cx.row(slot).scheduled());
         self.last_starts_of_stopped.insert(slot, last_start);
+        self.extra_checks.remove(slot);
         cx.active.deactivate(slot);
         self.effects.push_back(Effect::Stopped(slot));
     }

@@ -21,6 +21,7 @@ pub(crate) struct ActiveCheck {
     pub(crate) counters: Counters,
     pub(crate) last_start: Time,
     pub(crate) interval: Duration,
+    pub(crate) retry_interval: Option<Duration>,
     pub(crate) rule: Rule,
     pub(crate) ticket: Ticket,
     pub(crate) is_live: bool,
@@ -67,6 +68,21 @@ impl ActiveCheck {
     /// When the last check began; `None` if this node knows of no check that it has started.
     pub(crate) fn last_started(&self) -> Option<Time> {
         (self.last_start != Time::ZERO).then_some(self.last_start)
+    }
+
+    /// The least time between two checks of a streak.
+    pub(crate) fn streak_interval(&self) -> Duration {
+        self.retry_interval.unwrap_or(self.interval)
+    }
+
+    /// When the check before the last one probably began. Call this before the last check's result
+    /// is counted.
+    pub(crate) fn previous_start(&self) -> Time {
+        if self.counters.is_at_rest() {
+            self.last_start - self.interval
+        } else {
+            self.last_start - self.streak_interval()
+        }
     }
 
     /// Whether the target is in a streak of failed checks that has not changed its state yet.

@@ -285,6 +285,12 @@ impl Row {
         definition::pace_in(&self.definition)
     }
 
+    /// The least time between two checks of a streak: the retry interval, or else the interval.
+    pub(crate) fn streak_interval(&self) -> Duration {
+        let (interval, _timeout) = self.interval_and_timeout();
+        definition::codec::retry_interval_in(&self.definition).unwrap_or(interval)
+    }
+
     /// Decodes the definition, which costs a few hundred nanoseconds.
     #[must_use]
     pub fn definition(&self) -> Arc<Definition> {

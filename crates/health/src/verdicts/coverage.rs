@@ -206,9 +206,7 @@ impl Verdicts {
         let is_about_current_status = row.transition() == streak.transition;
         let is_up_but_failing = row.state() == State::Up && streak.failures > 0;
         if is_about_current_status && is_up_but_failing {
-            let (interval, _timeout) = row.interval_and_timeout();
-            let intervals_since_first_failure = u32::from(streak.failures - 1);
-            let failing_for = interval * intervals_since_first_failure;
+            let failing_for = row.streak_interval() * u32::from(streak.failures - 1);
             self.failing_elsewhere.insert(slot, (cx.now, failing_for));
         } else {
             self.failing_elsewhere.remove(&slot);

@@ -81,7 +81,7 @@ fn earliest_valid_test_start(cx: &Context<'_>, probed: &Probed) -> Time {
         // Other failures, such as refusals, are usually over before a test can start. During a run
         // of failures, a test since the start of the previous check is therefore recent enough.
         return if active.has_failures() {
-            check_start - active.interval
+            active.previous_start()
         } else {
             check_start
         };
@@ -128,7 +128,7 @@ fn failure_that_may_be_own_fault(
 fn is_test_urgent(active: &ActiveCheck, result: CheckResult, is_decisive: bool) -> bool {
     // The target could fail `fall` times during the pause, and the test would miss a loss that has
     // ended by then.
-    let is_checked_several_times_a_second = active.interval < RETRANSMISSION;
+    let is_checked_several_times_a_second = active.streak_interval() < RETRANSMISSION;
     // A refusal comes at once, perhaps right after a test, so the pause would delay the verdict.
     let is_quick_and_decisive = is_decisive && !is_timeout(result);
     is_checked_several_times_a_second || is_quick_and_decisive
@@ -180,8 +180,7 @@ fn vote_for(
 /// `RECHECK`, the pause between two tries of a silent host.
 fn is_first_check_of_period(active: &ActiveCheck) -> bool {
     let period_of = |Time(micros)| micros / crate::timing::micros(RECHECK / 2);
-    let previous_start = active.last_start - active.interval;
-    period_of(active.last_start) != period_of(previous_start)
+    period_of(active.last_start) != period_of(active.previous_start())
 }
 
 /// Whether a target goes down if its next `failures` checks all fail, and only at the last of them.

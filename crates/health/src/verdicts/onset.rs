@@ -134,12 +134,12 @@ fn estimate_onset(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: 
     let active = &cx.active[slot.index()];
 
     // The counters do not include this check yet, but may hold failures from before a takeover, a
-    // restart or an unconfirmed outage. Their times are unknown, so assume one per interval.
+    // restart or an unconfirmed outage. Their times are unknown, so assume the usual spacing.
     let this_check_start = cx.clock.wall(active.last_start);
     let failed_at = intervals_before(
         this_check_start,
         active.counters.failures.into(),
-        active.interval,
+        active.streak_interval(),
     );
 
     // The last pass cannot precede the target's current state.
@@ -172,14 +172,24 @@ fn estimate_last_pass(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yield
 
     // Assume that the check before the counted failures passed, on another node or before a
     // restart. If this check is at 10:03, after failures at 10:01 and 10:02, that is 10:00.
-    let earlier_failures = active.counters.failures.into();
-    let due_before_streak = intervals_before(previous_due, earlier_failures, active.interval);
+    let due_before_streak =
+        intervals_before(previous_due, failed_intervals(active), active.interval);
     if is_yielded {
         // The check that caused the yield did not pass either, so go back one more.
         intervals_before(due_before_streak, 1, active.interval)
     } else {
         due_before_streak
     }
+}
+
+/// How many intervals a target's counted failures have taken, rounded up. Without retries, that is
+/// one for each failure.
+fn failed_intervals(active: &ActiveCheck) -> i64 {
+    let failing_for = active.streak_interval() * active.counters.failures.into();
+    let intervals = failing_for
+        .as_micros()
+        .div_ceil(active.interval.as_micros().max(1));
+    i64::try_from(intervals).expect("at most one for each failure")
 }
 
 /// The date that lies `count` times `interval` before `date`.

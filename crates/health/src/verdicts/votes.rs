@@ -58,7 +58,7 @@ fn definition_checksum(definition: &Definition) -> u64 {
 /// Estimates the time of a streak's first failure from the `fall` rule, because that time is not stored.
 fn estimated_streak_start(now: Time, definition: &Definition) -> Time {
     let intervals = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
-    let lasted = crate::timing::micros(definition.interval * intervals);
+    let lasted = crate::timing::micros(definition.streak_interval() * intervals);
     // Only packets that arrive strictly after this time count, hence the extra microsecond.
     Time(now.0.saturating_sub(lasted + 1))
 }

@@ -192,6 +192,12 @@ pub fn pace_in(bytes: &[u8]) -> (Duration, Duration) {
     pace
 }
 
+/// The retry interval in a valid encoded definition.
+pub fn retry_interval_in(bytes: &[u8]) -> Option<Duration> {
+    let (_, field) = fields_in(bytes).find(|(tag, _)| *tag == RETRY_INTERVAL)?;
+    get_span(field).ok()
+}
+
 /// The group in a valid encoded definition.
 pub fn group_in(bytes: &[u8]) -> Option<&str> {
     let (_, field) = fields_in(bytes).find(|(tag, _)| *tag == 10)?;

@@ -26,8 +26,6 @@ impl Node {
 
         // Keep a hanging check from making this node's other targets look stale.
         self.with_scheduler(Scheduler::exclude_hanging_targets);
-        // Queue early checks for the dependencies of targets that have failed or recovered.
-        self.with_scheduler(Scheduler::review_dependencies);
 
         self.drop_expired_state();
         self.maintain_store_entries();

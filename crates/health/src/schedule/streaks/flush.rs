@@ -162,7 +162,11 @@ impl Scheduler {
         let is_restricted_to_zones = cx.zones_of(row.slot).is_some() && !is_hidden_zone_check;
 
         // The alert of a failing dependent may be waiting for the verdict on this target.
-        is_restricted_to_zones || self.dependencies.has_failing_dependent(row.slot)
+        is_restricted_to_zones
+            || self
+                .extra_checks
+                .dependencies
+                .has_failing_dependent(row.slot)
     }
 
     /// Whether a streak is worth a disk commit, which writes about 25 kB.

@@ -96,7 +96,7 @@ impl Verdicts {
         // check every 10 seconds, two such failures count as 20 seconds.
         let active = &cx.active[slot.index()];
         let failures_without_verdict = active.counters.failures.min(active.rule.fall - 1);
-        cause.without_result_for = active.interval * u32::from(failures_without_verdict);
+        cause.without_result_for = active.streak_interval() * u32::from(failures_without_verdict);
 
         // If the network is the cause, say which part of it is lost.
         if cause.is_lost_path() {

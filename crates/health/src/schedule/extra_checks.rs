@@ -1,0 +1,166 @@
+//! Checks a target between its scheduled checks, so that its verdict comes sooner.
+//!
+//! There are two reasons for such an *extra check*:
+//!
+//! - A *retry* follows a result that contradicts the target's state, after the target's
+//!   `retry_interval`. With `interval: 60s`, `retry_interval: 5s` and `fall: 3`, a shop that fails
+//!   at 10:00:00 is checked again at 10:00:05 and at 10:00:10, and is then down.
+//! - A target that depends on this one is failing (`dependencies.rs`).
+//!
+//! A target has one timer for both, set to the earlier time. When it expires, the check joins a
+//! rate-limited queue (`pace.rs`), so that extra checks never start in a burst.
+//!
+//! Retries need no counter to limit them. Each one completes the streak of contradicting results,
+//! continues it or ends it, so at most `fall - 1` or `rise - 1` follow a scheduled check.
+
+use std::collections::BTreeMap;
+
+use base::{Slot, Time};
+use model::State;
+
+use super::Scheduler;
+use super::deadlines::Deadlines;
+use super::dependencies::Dependencies;
+use crate::context::Context;
+use crate::targets::{ActiveCheck, Role};
+
+/// The extra checks that are planned for the targets that this node owns.
+#[derive(Debug, Default)]
+pub(super) struct ExtraChecks {
+    /// When each target is to be retried.
+    retries: BTreeMap<Slot, Time>,
+    pub(super) dependencies: Dependencies,
+    /// When to look at each target that has a retry or a failing dependent.
+    timers: Deadlines,
+}
+
+/// Whether this node owns a target and needs further results like the last one to change its state.
+fn needs_retry(active: &ActiveCheck) -> bool {
+    let counters = active.counters;
+    let is_streak_incomplete = match counters.state {
+        State::Up | State::Unknown => (1..active.rule.fall).contains(&counters.failures),
+        State::Down => counters.successes > 0,
+        State::Paused => false,
+    };
+    is_streak_incomplete && active.retry_interval.is_some() && active.role == Role::Owner
+}
+
+impl ExtraChecks {
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.timers.first()
+    }
+
+    /// Forgets a target that this node no longer checks.
+    pub(super) fn remove(&mut self, slot: Slot) {
+        self.retries.remove(&slot);
+        self.dependencies.remove(slot);
+        self.timers.remove(slot);
+    }
+
+    /// Records that a target's check has started, which serves as its retry if one is planned.
+    pub(super) fn check_started(&mut self, slot: Slot) {
+        self.retries.remove(&slot);
+    }
+
+    /// When a target is to be retried; `None` if it needs no retry.
+    fn retry_at(&self, slot: Slot, active: &ActiveCheck) -> Option<Time> {
+        let at = *self.retries.get(&slot)?;
+        // The streak may have ended without a check, for example by a pause or a handover.
+        needs_retry(active).then_some(at)
+    }
+
+    /// When a target's next check is, if a retry takes the place of the one that is `scheduled`.
+    pub(super) fn next_check(&self, slot: Slot, active: &ActiveCheck, scheduled: Time) -> Time {
+        self.retry_at(slot, active).unwrap_or(scheduled)
+    }
+
+    /// Whether a target's scheduled check must be skipped, because an extra check will follow.
+    ///
+    /// If both counted, the streak would grow faster than the settings say, and a failure that is
+    /// meant to be ignored could become an outage.
+    pub(super) fn replaces_scheduled_check(
+        &self,
+        now: Time,
+        slot: Slot,
+        active: &ActiveCheck,
+    ) -> bool {
+        if active.counters.is_at_rest() {
+            return false;
+        }
+        let awaits_retry = self.retry_at(slot, active).is_some_and(|at| at > now);
+        awaits_retry || self.dependencies.is_too_soon(now, slot, active)
+    }
+}
+
+impl Scheduler {
+    /// Plans the retry of a target whose streak has just been changed by a result.
+    pub(crate) fn retry_after_result(&mut self, cx: &Context<'_>, slot: Slot) {
+        // A check that has timed out ends late. Its retry must still be no later than the next
+        // check would be without retries.
+        let active = &cx.active[slot.index()];
+        let latest = active.last_start + active.interval;
+        let at = (cx.now + active.streak_interval()).min(latest);
+        self.plan_retry(cx, slot, at);
+    }
+
+    /// Plans the retry of a target whose streak this node continues for another node. That node's
+    /// last result is from `reported_at`.
+    pub(super) fn retry_after_takeover(&mut self, cx: &Context<'_>, slot: Slot, reported_at: Time) {
+        // This node may have checked the target since, while it suspected the owner of being dead.
+        let active = &cx.active[slot.index()];
+        let last_result = reported_at.max(active.last_start);
+        self.plan_retry(cx, slot, last_result + active.streak_interval());
+    }
+
+    fn plan_retry(&mut self, cx: &Context<'_>, slot: Slot, at: Time) {
+        // The result of a running check will decide whether another is needed.
+        let active = &cx.active[slot.index()];
+        if needs_retry(active) && !active.in_flight {
+            self.extra_checks.retries.insert(slot, at);
+        }
+        self.set_extra_check_timer(cx, slot);
+    }
+
+    /// Sets a target's timer to the time of its next extra check. Call this whenever that time may
+    /// have become earlier, and when a check has ended.
+    pub(crate) fn set_extra_check_timer(&mut self, cx: &Context<'_>, slot: Slot) {
+        let extra_checks = &mut self.extra_checks;
+        let retry = extra_checks.retries.get(&slot).copied();
+        let for_dependent = extra_checks.dependencies.next_review(cx, slot);
+        if let Some(at) = retry.into_iter().chain(for_dependent).min() {
+            extra_checks.timers.insert(slot, at);
+        }
+    }
+
+    /// Queues the extra checks that are due, as many as one turn allows.
+    pub(crate) fn queue_extra_checks(&mut self, cx: &mut Context<'_>) {
+        for _ in 0..self.slice {
+            let Some(slot) = self.extra_checks.timers.take_due(cx.now) else {
+                return;
+            };
+            self.handle_extra_check_timer(cx, slot);
+        }
+    }
+
+    /// Queues a target's extra check if it is due and still needed. Otherwise sets the timer again.
+    fn handle_extra_check_timer(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        // Checks of a target never overlap. The timer is set again when the running check ends.
+        let active = &cx.active[slot.index()];
+        if active.in_flight {
+            return;
+        }
+
+        let extra_checks = &mut self.extra_checks;
+        let expired_retry = extra_checks
+            .retries
+            .extract_if(slot..=slot, |_, at| *at <= cx.now)
+            .next();
+        let is_retry_due = expired_retry.is_some() && needs_retry(active);
+        let is_due_for_dependent = extra_checks.dependencies.review(cx, slot);
+
+        if is_retry_due || is_due_for_dependent {
+            self.catch_up(cx.active, slot);
+        }
+        self.set_extra_check_timer(cx, slot);
+    }
+}
