@@ -352,7 +352,8 @@ impl Node {
         }
         self.apply_effects();
 
-        self.scheduler.set_extra_check_timer(&self.shared.context(), slot);
+        self.scheduler
+            .set_extra_check_timer(&self.shared.context(), slot);
         self.start_owed_check(slot);
     }
 

@@ -6,6 +6,7 @@ mod cpu_limit;
 mod disks;
 mod probes;
 mod recurrence;
+mod retries;
 mod writes;
 
 use std::collections::BTreeMap;

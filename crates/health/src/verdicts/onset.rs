@@ -24,6 +24,7 @@ use model::{CheckResult, Onset, State, Status};
 
 use super::Verdicts;
 use crate::context::Context;
+use crate::targets::ActiveCheck;
 use crate::timing::RECHECK;
 
 impl Verdicts {

@@ -1,0 +1,218 @@
+//! Tests of `retry_interval`, and of the extra checks of dependencies.
+
+use model::InconclusiveReason;
+use model::definition::Alerting;
+
+use super::*;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// A target that is checked every minute, and retried after 5 s.
+fn retried(name: &str) -> Arc<Definition> {
+    changed(definition(name), |target| {
+        target.interval = MINUTE;
+        target.retry_interval = Some(5 * SECOND);
+    })
+}
+
+impl Harness {
+    /// A node whose targets are up, and are past their early first checks.
+    fn settled(definitions: &[Arc<Definition>]) -> Self {
+        let mut harness = Self::with(definitions);
+        harness.run_for(2 * MINUTE);
+        harness.starts.clear();
+        harness
+    }
+
+    fn starts_of(&self, name: &str) -> Vec<u64> {
+        let starts = self.starts.iter().filter(|(_, target)| &**target == name);
+        starts.map(|(at, _)| *at).collect()
+    }
+
+    /// The times between a target's checks, to the nearest second.
+    fn seconds_between_checks(&self, name: &str) -> Vec<u64> {
+        let starts = self.starts_of(name);
+        let between = starts.windows(2).map(|pair| pair[1] - pair[0]);
+        between.map(|millis| (millis + 500) / 1_000).collect()
+    }
+
+    /// Runs until a target's next check has started.
+    fn run_until_checked(&mut self, name: &str) {
+        let checks = self.starts_of(name).len();
+        let limit = self.now + 10 * MINUTE;
+        while self.starts_of(name).len() == checks {
+            assert!(self.now < limit, "{name} is no longer checked");
+            self.run_for(SECOND / 10);
+        }
+    }
+
+    /// Gives a target's next checks these results, in order.
+    fn answer(&mut self, name: &str, results: &[CheckResult]) {
+        for result in results {
+            self.set(name, *result);
+            self.run_until_checked(name);
+        }
+    }
+}
+
+#[test]
+fn a_healthy_target_is_not_retried() {
+    let mut harness = Harness::settled(&[retried("shop")]);
+    harness.run_for(4 * MINUTE);
+    assert_eq!(harness.seconds_between_checks("shop"), [60, 60, 60]);
+}
+
+#[test]
+fn a_target_is_retried_until_it_is_down_and_again_until_it_is_up() {
+    let mut harness = Harness::settled(&[retried("shop")]);
+    harness.answer("shop", &[REFUSED; 2]);
+    assert_eq!(harness.state("shop"), State::Up);
+    harness.answer("shop", &[REFUSED]);
+    assert_eq!(harness.state("shop"), State::Down);
+
+    harness.answer("shop", &[REFUSED; 2]);
+    harness.answer("shop", &[CheckResult::Passed; 2]);
+    assert_eq!(harness.state("shop"), State::Up);
+
+    harness.run_until_checked("shop");
+    let between = harness.seconds_between_checks("shop");
+    assert_eq!(between, [5, 5, 50, 60, 60, 5, 55]);
+}
+
+#[test]
+fn a_result_that_confirms_the_state_ends_the_retries() {
+    let mut harness = Harness::settled(&[retried("shop")]);
+    for _ in 0..2 {
+        harness.answer("shop", &[REFUSED, REFUSED, CheckResult::Passed]);
+    }
+    harness.run_until_checked("shop");
+    assert_eq!(harness.seconds_between_checks("shop"), [5, 5, 50, 5, 5, 50]);
+    assert_eq!(harness.state("shop"), State::Up);
+}
+
+#[test]
+fn an_inconclusive_result_is_not_retried_at_the_retry_interval() {
+    let shop = changed(retried("shop"), |target| {
+        target.interval = 10 * SECOND;
+        target.retry_interval = Some(SECOND);
+    });
+    let mut harness = Harness::settled(&[shop]);
+    let unable = CheckResult::Inconclusive(InconclusiveReason::Unable);
+    harness.answer("shop", &[REFUSED, unable, unable, unable]);
+    assert_eq!(harness.seconds_between_checks("shop"), [1, 9, 10]);
+}
+
+#[test]
+fn scheduled_checks_do_not_shorten_the_failure_that_is_tolerated() {
+    let shop = changed(retried("shop"), |target| {
+        target.interval = 20 * SECOND;
+        target.retry_interval = Some(13 * SECOND);
+        target.rule.fall = 5;
+        target.rule.of = 5;
+    });
+    let mut harness = Harness::settled(&[shop]);
+    harness.answer("shop", &[REFUSED; 5]);
+    assert_eq!(harness.seconds_between_checks("shop"), [13; 4]);
+    assert_eq!(harness.state("shop"), State::Down);
+}
+
+#[test]
+fn a_retry_counts_from_the_result_but_is_no_later_than_one_interval_after_the_start() {
+    for (timeout, expected) in [(20, 25), (58, 60)] {
+        let shop = changed(retried("shop"), |target| target.timeout = timeout * SECOND);
+        let mut harness = Harness::settled(&[shop]);
+        harness.hang = true;
+        harness.run_until_checked("shop");
+        harness.run_for(timeout * SECOND);
+
+        let check = harness.hung.pop().unwrap();
+        assert!(harness.hung.is_empty(), "checks must not overlap");
+        harness.handle(probed(check, TIMEOUT));
+        harness.run_until_checked("shop");
+        assert_eq!(harness.seconds_between_checks("shop"), [expected]);
+    }
+}
+
+#[test]
+fn explain_shows_the_retry_as_the_next_check() {
+    let mut harness = Harness::settled(&[retried("shop")]);
+    harness.answer("shop", &[REFUSED]);
+    let announced = harness.explain("shop").next_due.unwrap();
+    harness.run_until_checked("shop");
+    assert_eq!(announced.0 / 1_000, harness.starts_of("shop")[1]);
+}
+
+#[test]
+fn pausing_a_target_or_removing_its_setting_cancels_its_retry() {
+    let without_retries = changed(retried("shop"), |target| target.retry_interval = None);
+    for edited in [paused(retried("shop")), without_retries] {
+        let mut harness = Harness::settled(&[retried("shop")]);
+        harness.answer("shop", &[REFUSED]);
+        harness.load(&[edited]);
+        harness.run_for(50 * SECOND);
+        assert_eq!(harness.starts_of("shop").len(), 1);
+    }
+}
+
+#[test]
+fn if_all_targets_fail_each_is_still_retried_on_time() {
+    let targets = Vec::from_iter((0..3_000).map(|n| retried(&format!("t{n}"))));
+    let mut harness = Harness::settled(&targets);
+    for target in &targets {
+        harness.set(&target.name, REFUSED);
+    }
+    harness.run_for(MINUTE + 11 * SECOND);
+
+    let is_down = |target: &&Arc<Definition>| harness.state(&target.name) == State::Down;
+    assert_eq!(targets.iter().filter(is_down).count(), targets.len());
+}
+
+#[test]
+fn results_that_arrive_together_cause_no_burst_of_retries() {
+    let slow = |n| changed(retried(&format!("t{n}")), |target| target.timeout = MINUTE);
+    let mut harness = Harness::settled(&Vec::from_iter((0..600).map(slow)));
+
+    // A server holds its connections for 20 s, and then refuses them all.
+    harness.hang = true;
+    harness.run_for(20 * SECOND);
+    let failed = std::mem::take(&mut harness.hung);
+    let names = Vec::from_iter(harness.starts.drain(..).map(|(_, name)| name));
+    harness.hang = false;
+    for check in failed {
+        harness.handle(probed(check, REFUSED));
+    }
+    harness.run_for(20 * SECOND);
+
+    let mut retries_by_second: BTreeMap<u64, usize> = BTreeMap::new();
+    for (at, _) in harness
+        .starts
+        .iter()
+        .filter(|(_, name)| names.contains(name))
+    {
+        *retries_by_second.entry(at / 1_000).or_default() += 1;
+    }
+    assert_eq!(retries_by_second.values().sum::<usize>(), names.len());
+    assert!(names.len() > 150);
+    assert!(retries_by_second.values().all(|count| *count <= 40));
+}
+
+#[test]
+fn a_dependency_follows_the_retries_of_its_dependent_only_until_it_is_down() {
+    let gateway = changed(definition("gateway"), |target| {
+        target.interval = 60 * MINUTE
+    });
+    let shop = changed(retried("shop"), |target| {
+        target.alerting = Some(Box::new(Alerting {
+            depends_on: ["gateway".into()].into(),
+            ..Alerting::default()
+        }));
+    });
+    let mut harness = Harness::settled(&[gateway, shop]);
+    harness.set("gateway", REFUSED);
+    harness.answer("shop", &[REFUSED]);
+    harness.run_for(12 * SECOND);
+    assert_eq!(harness.state("gateway"), State::Down);
+
+    harness.run_for(2 * MINUTE);
+    assert_eq!(harness.seconds_between_checks("gateway"), [5, 5, 60, 60]);
+}
