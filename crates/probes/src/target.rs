@@ -36,6 +36,9 @@ pub fn target_to_json(definition: &Definition) -> Value {
     put(&mut out, probe.kind(), probe.to_json());
 
     put(&mut out, "interval", duration_text(definition.interval));
+    if let Some(retry_interval) = definition.retry_interval {
+        put(&mut out, "retry_interval", duration_text(retry_interval));
+    }
     put(&mut out, "timeout", duration_text(definition.timeout));
     let fall = if rule.of == rule.fall {
         json!(rule.fall)
@@ -287,6 +290,7 @@ fn definition_from(
 
     let probe = probe?;
     let (interval, timeout) = schedule(decoder, &timing, defaults, probe.default_timeout(), at)?;
+    let retry_interval = retry_interval(decoder, &timing, defaults, &probe, interval);
     // Other nodes cannot confirm a probe of this node's own machine.
     let votes = if probe.is_local() {
         0
@@ -303,7 +307,7 @@ fn definition_from(
         name,
         probe: probe.spec(),
         interval,
-        retry_interval: None,
+        retry_interval,
         timeout,
         rule,
         confirm,
@@ -319,6 +323,9 @@ fn definition_from(
         ),
     };
 
+    if decoder.errors.count() > before {
+        return None;
+    }
     // The checks above have better positions; this one catches any that they miss.
     let checked = definition.check().map_err(|error| error.to_string());
     decoder.value(at, checked)?;
@@ -348,6 +355,38 @@ fn paused(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<bool> {
         ),
         (_, enabled) => paused.or(enabled.map(|(is_enabled, _)| !is_enabled)),
     }
+}
+
+/// The retry interval of a target with this `probe` and `interval`. The one in `defaults` applies
+/// only if it makes the target's verdicts faster.
+fn retry_interval(
+    decoder: &mut Decoder<'_>,
+    timing: &Timing,
+    defaults: &Defaults,
+    probe: &Probe,
+    interval: Duration,
+) -> Option<Duration> {
+    let is_push = matches!(probe, Probe::Push(_));
+    let Some((retry_interval, at)) = timing.retry_interval else {
+        let is_useful = |inherited: &Duration| *inherited < interval && !is_push;
+        return defaults.retry_interval.filter(is_useful);
+    };
+
+    let key = term::key("retry_interval");
+    if is_push {
+        let message = message!("{} does not apply to a 'push' target; remove it", key);
+        return decoder.fail(at, message);
+    }
+    if retry_interval > interval {
+        let retry_interval = duration_text(retry_interval);
+        let interval = duration_text(interval);
+        let message = message!(
+            "{} is {retry_interval}, which is longer than the interval of {interval}; shorten or remove it",
+            key
+        );
+        return decoder.fail(at, message);
+    }
+    Some(retry_interval)
 }
 
 /// The interval and timeout of the target, or their defaults.

@@ -12,6 +12,8 @@ use super::{alerting, locations};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Defaults {
     pub(crate) interval: Duration,
+    /// Applies only to the probed targets whose interval is longer.
+    pub(crate) retry_interval: Option<Duration>,
     /// If `None`, the shorter of the probe kind's default and the interval applies.
     pub(crate) timeout: Option<Duration>,
     pub(crate) rule: Rule,
@@ -28,6 +30,7 @@ impl Defaults {
     pub fn built_in() -> Self {
         Self {
             interval: Duration::from_secs(10),
+            retry_interval: None,
             timeout: None,
             rule: Rule::default(),
             confirm: 2,
@@ -58,6 +61,11 @@ impl Defaults {
             (
                 "interval",
                 self.interval != base.interval && none(&|it| it.interval == self.interval),
+            ),
+            (
+                "retry_interval",
+                self.retry_interval.is_some()
+                    && none(&|target| target.retry_interval == self.retry_interval),
             ),
             (
                 "timeout",
@@ -110,6 +118,7 @@ pub fn defaults(decoder: &mut Decoder<'_>, node: Node<'_>) -> Defaults {
     if let Some((interval, _)) = timing.interval {
         defaults.interval = interval;
     }
+    defaults.retry_interval = timing.retry_interval.map(|(value, _)| value);
     defaults.timeout = timing.timeout.map(|(timeout, _)| timeout);
     timing.apply(&mut defaults.rule, &mut defaults.confirm);
     if decoder.errors.count() == before
@@ -126,6 +135,7 @@ pub fn defaults(decoder: &mut Decoder<'_>, node: Node<'_>) -> Defaults {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
     pub(crate) interval: Option<(Duration, Position)>,
+    pub(crate) retry_interval: Option<(Duration, Position)>,
     pub(crate) timeout: Option<(Duration, Position)>,
     fall: Option<(u16, u16)>,
     rise: Option<u16>,
@@ -136,6 +146,7 @@ impl Timing {
     pub(crate) fn read(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Self {
         Self {
             interval: fields.read_at(decoder, "interval", interval),
+            retry_interval: fields.read_at(decoder, "retry_interval", interval),
             timeout: fields.read_at(decoder, "timeout", Decoder::duration),
             fall: fields.read(decoder, "fall", fall),
             rise: fields
@@ -164,7 +175,7 @@ fn interval(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Dur
         let interval = quantity::duration_text(interval);
         message!(
             "{} must be from 100ms to 24h, not {interval}",
-            term::key("interval")
+            term::key(key)
         )
     };
     let inside = bounds.contains(&interval).then_some(interval);
