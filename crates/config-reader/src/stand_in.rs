@@ -292,9 +292,10 @@ pub(crate) fn expansions<'a>(
     written: &'a str,
     env: Env<'a>,
 ) -> impl Iterator<Item = String> + use<'a> {
-    // The longest interval and the shortest timeout are compatible with any literal.
+    // The longest interval and the shortest retry interval and timeout suit any literal.
     let preferred: &[&str] = match key {
         "interval" => &["24h", "86400000", "86400", "1440", "24"],
+        "retry_interval" => &["100ms", "0.1", "1", "100"],
         "timeout" => &["1ms", "1", "0.001"],
         _ => &[],
     };

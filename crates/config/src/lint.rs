@@ -98,7 +98,8 @@ fn dependencies(config: &Config, warn: &mut dyn FnMut(String)) {
         }
 
         let after = sinks.clone().map(|it| it.after).min();
-        let notified = after.map(|it| it + target.interval * u32::from(target.rule.fall));
+        let down_within = target.interval + target.tolerated_failure();
+        let notified = after.map(|after| after + down_within);
         if let (Some(parent), Some(notified)) = (parents[name], notified)
             && parent.interval > notified.max(base::Duration::from_mins(1)) * 2
             && !target.paused

@@ -239,6 +239,12 @@ impl Target {
             }
         }
 
+        if !self.allows_retry_interval(&keys)
+            && let Some(keys) = keys.as_object_mut()
+        {
+            keys.remove("retry_interval");
+        }
+
         if let Some(group) = &self.group {
             keys["group"] = text(group);
         }
@@ -249,6 +255,13 @@ impl Target {
         let parsed = probes::target::parse_target(&self.name, &keys.to_string(), &|_| None);
         parsed
             .map_err(|errors| Vec::from_iter(errors.iter().map(|error| &*error.message)).join("; "))
+    }
+
+    /// Whether the default `retry_interval` among `keys` suits the row's kind and interval.
+    fn allows_retry_interval(&self, keys: &Value) -> bool {
+        let span = |key: &str| settings::duration(keys[key].as_str()?, "s");
+        let is_too_long = span("interval").is_some() && span("retry_interval") >= span("interval");
+        self.kind != "push" && !is_too_long
     }
 }
 

@@ -119,6 +119,7 @@ status_page_group:
 
 defaults:
   interval: duration | public | The time between checks, from 100ms to 24h. Defaults to 10s.
+  retry_interval: duration | public | The time to the next check after a result that contradicts the target's state, from 100ms to 'interval'. Defaults to no retries.
   timeout: duration | public | The time limit of a check, at most 'interval'. Defaults to 2s, or 8s for 'docker'.
   fall: text | public | The number of consecutive failures that mark a target as down, or a ratio such as "3 of 5". Defaults to 3.
   rise: 1..65535 | public | The number of consecutive passes that mark a target as up. Defaults to 2.

@@ -290,7 +290,6 @@ fn definition_from(
 
     let probe = probe?;
     let (interval, timeout) = schedule(decoder, &timing, defaults, probe.default_timeout(), at)?;
-    let retry_interval = retry_interval(decoder, &timing, defaults, &probe, interval);
     // Other nodes cannot confirm a probe of this node's own machine.
     let votes = if probe.is_local() {
         0
@@ -300,6 +299,10 @@ fn definition_from(
     let mut rule = defaults.rule;
     let mut confirm = votes;
     timing.apply(&mut rule, &mut confirm);
+    let retry_interval = match timing.retry_interval {
+        Some((own, at)) => own_retry_interval(decoder, own, at, &probe, interval),
+        None => defaults.retry_interval_for(&probe, interval, rule),
+    };
     let is_inherited = |from: &Locations| !is_push && (!needs_node || from.node().is_some());
 
     let definition = Definition {
@@ -357,23 +360,16 @@ fn paused(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<bool> {
     }
 }
 
-/// The retry interval of a target with this `probe` and `interval`. The one in `defaults` applies
-/// only if it makes the target's verdicts faster.
-fn retry_interval(
+/// Checks the retry interval that a target with this `probe` and `interval` sets itself.
+fn own_retry_interval(
     decoder: &mut Decoder<'_>,
-    timing: &Timing,
-    defaults: &Defaults,
+    retry_interval: Duration,
+    at: Position,
     probe: &Probe,
     interval: Duration,
 ) -> Option<Duration> {
-    let is_push = matches!(probe, Probe::Push(_));
-    let Some((retry_interval, at)) = timing.retry_interval else {
-        let is_useful = |inherited: &Duration| *inherited < interval && !is_push;
-        return defaults.retry_interval.filter(is_useful);
-    };
-
     let key = term::key("retry_interval");
-    if is_push {
+    if matches!(probe, Probe::Push(_)) {
         let message = message!("{} does not apply to a 'push' target; remove it", key);
         return decoder.fail(at, message);
     }

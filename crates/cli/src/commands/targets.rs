@@ -31,6 +31,10 @@ pub(crate) struct Add {
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::commands::silence::span)]
     interval: Duration,
 
+    /// Time until the next check after a first failure or recovery, such as 5s [default: the interval]
+    #[arg(long, value_name = "DURATION", value_parser = crate::commands::silence::span)]
+    retry_interval: Option<Duration>,
+
     /// Group of the target
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
@@ -62,7 +66,9 @@ impl Add {
             ("labels", labels.collect()),
         ];
         let group = self.group.as_deref().map(|it| ("group", escape(it).into()));
-        let keys = keys.into_iter().chain(group);
+        let retry_interval = self.retry_interval.map(duration_text);
+        let retry_interval = retry_interval.map(|text| ("retry_interval", text.into()));
+        let keys = keys.into_iter().chain(retry_interval).chain(group);
         Ok(keys.map(|(key, value)| (key.to_owned(), value)).collect())
     }
 }

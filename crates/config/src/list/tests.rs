@@ -148,3 +148,13 @@ proptest! {
         prop_assert_eq!((again.targets.len(), again.existing.len()), (0, rows.len()));
     }
 }
+
+#[test]
+fn a_default_retry_interval_gives_way_to_the_shorter_interval_of_a_row() {
+    let defaults = json!({ "interval": "1m", "retry_interval": "5s" });
+    let rows = targets("address,interval\na.example:1,30s\nb.example:1,2s");
+    let retry_interval = |row: &Target| row.definition(&defaults).unwrap().retry_interval;
+
+    assert_eq!(retry_interval(&rows[0]), Some(base::Duration::from_secs(5)));
+    assert_eq!(retry_interval(&rows[1]), None);
+}

@@ -16,6 +16,13 @@ fn versions(text: &str) -> [crate::Config; 2] {
 }
 
 #[test]
+fn a_changed_retry_interval_is_shown() {
+    let [old, new] = versions("targets: [{ name: t, tcp: 'a:1', retry_interval: '#s' }]");
+    let changes = diff::target(&old.targets[0], &new.targets[0]);
+    assert_eq!(lines(&changes), "retry_interval: 1s > 2s");
+}
+
+#[test]
 fn a_changed_literal_secret_of_a_target_is_located_but_not_shown() {
     for (probe, expected) in [
         ("http: 'http://a/#'", "http.url: http://a/1 > http://a/2"),

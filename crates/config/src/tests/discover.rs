@@ -212,6 +212,30 @@ fn entries_with_one_address_are_all_checked_and_identical_ones_once() {
 }
 
 #[test]
+fn an_inherited_retry_interval_gives_way_to_the_shorter_interval_of_an_entry() {
+    let source = "name: d, file_sd: { files: a.json }, probe: tcp";
+    let list = BTreeSet::from([
+        found("slow:1", &[]),
+        found("quick:1", &[("__scrape_interval__", "2s")]),
+    ]);
+
+    for text in [
+        format!("defaults: {{ retry_interval: 5s }}\ndiscover: [{{ {source} }}]"),
+        format!(
+            "defaults: {{ retry_interval: 1s }}\ndiscover: [{{ {source}, retry_interval: 5s }}]"
+        ),
+    ] {
+        let sources = valid(&text).discover.unwrap();
+        let (defined, errors) = sources[0].define(&list, &|_| None);
+        assert_eq!(errors, [""; 0]);
+
+        let retry_interval = |name: &str| defined[name].retry_interval;
+        assert_eq!(retry_interval("d/slow:1"), Some(Duration::from_secs(5)));
+        assert_eq!(retry_interval("d/quick:1"), None);
+    }
+}
+
+#[test]
 fn rules_can_read_the_labels_that_prometheus_takes_from_the_job() {
     let source = only_source(
         "probe: { http: { path: /ok } }, relabel_configs: [{ source_labels: [job, __scheme__, \

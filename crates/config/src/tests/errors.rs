@@ -325,6 +325,14 @@ fn timing_and_labels_are_validated() {
             "timeout: 11s",
             "1:22: timeout 11s is longer than interval 10s",
         ),
+        (
+            "retry_interval: 50ms",
+            "1:29: 'retry_interval' must be from 100ms to 24h, not 50ms",
+        ),
+        (
+            "retry_interval: 11s",
+            "1:29: 'retry_interval' is 11s, which is longer than the interval of 10s",
+        ),
         ("fall: 0", "1:19: 'fall' must be at least 1"),
         (
             "fall: 3 of 65",
@@ -351,6 +359,10 @@ fn timing_and_labels_are_validated() {
     ] {
         check_target(&[(&format!("tcp: 'a:1', {keys}"), &[error])]);
     }
+    check_target(&[(
+        "push: 1h, retry_interval: 5s",
+        &["1:27: 'retry_interval' does not apply to a 'push' target"],
+    )]);
     check(&[(
         "defaults: { timeout: 5s }\ntargets: [{ name: a, tcp: 'a:1', interval: 1s }]",
         &[

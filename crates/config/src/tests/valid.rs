@@ -140,6 +140,23 @@ fn the_short_form_of_a_target_has_every_default() {
 }
 
 #[test]
+fn the_default_retry_interval_applies_only_where_it_makes_verdicts_faster() {
+    for (keys, expected) in [
+        ("tcp: 'a:1'", Some("5s")),
+        ("tcp: 'a:1', retry_interval: 1s", Some("1s")),
+        ("tcp: 'a:1', retry_interval: 10s", Some("10s")),
+        ("tcp: 'a:1', interval: 5s", None),
+        ("tcp: 'a:1', interval: 2s", None),
+        ("tcp: 'a:1', fall: 1, rise: 1", None),
+        ("push: 1h", None),
+    ] {
+        let text = format!("defaults: {{ retry_interval: 5s }}\ntargets: [{{ name: t, {keys} }}]");
+        let exported = target_to_json(&valid(&text).targets[0]);
+        assert_eq!(exported["retry_interval"].as_str(), expected, "{keys}");
+    }
+}
+
+#[test]
 fn the_timeout_follows_a_short_interval_unless_it_is_given() {
     let quick = target("  tcp: a:1\n  interval: 500ms");
     assert_eq!(quick.timeout, Duration::from_millis(500));

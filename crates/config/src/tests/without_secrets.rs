@@ -13,6 +13,9 @@ cluster: { listen: "0.0.0.0:${PORT}", advertise: "${IP}", join: ["${SEED}", "${H
 probe_modules: /no/modules.yml
 probe_modules: "${DIR}/modules.yml"
 { targets: [{ name: a, tcp: "a:1", interval: 200ms }], defaults: { timeout: "${T}", fall: "3 of ${N}" } }
+targets: [{ name: a, tcp: "a:1", interval: 200ms, retry_interval: "${R}" }]
+targets: [{ name: a, tcp: "a:1", interval: 1s, retry_interval: "${N}s" }]
+targets: [{ name: a, tcp: "a:1", interval: 200ms, retry_interval: "${N}ms" }]
 targets: [{ name: "${A}", tcp: "${HOST}:${PORT}" }, { name: "${B}", tcp: "${ADDRESS}" }, { name: c, tcp: "[${V6}]:1" }]
 targets: [{ name: a, http: "${SCHEME}://${U}:${P}@${HOST}:${PORT}${PATH}", interval: "${N}s", timeout: 1h }]
 targets: [{ name: a, http: "${BASE}:${PORT}/x", interval: "${I}", timeout: "${T}", from: "${FROM}" }]

@@ -7,12 +7,13 @@ use config_reader::{Decoder, Fields, Node, Position, message, narrow, quantity, 
 use model::{Definition, Locations, Rule, Zones};
 
 use super::{alerting, locations};
+use crate::Probe;
 
 /// The settings that a target inherits unless it overrides them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Defaults {
     pub(crate) interval: Duration,
-    /// Applies only to the probed targets whose interval is longer.
+    /// Not every target inherits it; see [`Self::retry_interval_for`].
     pub(crate) retry_interval: Option<Duration>,
     /// If `None`, the shorter of the probe kind's default and the interval applies.
     pub(crate) timeout: Option<Duration>,
@@ -44,6 +45,25 @@ impl Defaults {
         if let Some((from, _)) = locations::read(decoder, fields) {
             self.from = from;
         }
+    }
+
+    /// Overrides `retry_interval` if `fields` has that key.
+    pub fn read_retry_interval(&mut self, decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) {
+        let own = fields.read(decoder, "retry_interval", interval);
+        self.retry_interval = own.or(self.retry_interval);
+    }
+
+    /// The retry interval that a target inherits: none, unless it makes its verdicts faster.
+    pub(crate) fn retry_interval_for(
+        &self,
+        probe: &Probe,
+        interval: Duration,
+        rule: Rule,
+    ) -> Option<Duration> {
+        let retry_interval = self.retry_interval?;
+        let is_probed = !matches!(probe, Probe::Push(_));
+        let is_useful = is_probed && retry_interval < interval && has_retries(rule);
+        is_useful.then_some(retry_interval)
     }
 
     /// The same defaults for targets that choose their node themselves.
@@ -102,6 +122,11 @@ impl Defaults {
     pub fn zones(&self) -> Option<&Zones> {
         self.from.as_ref()?.named()
     }
+}
+
+/// Whether `rule` needs more than one result for some change of state.
+pub(super) const fn has_retries(rule: Rule) -> bool {
+    rule.fall > 1 || rule.rise > 1
 }
 
 /// Reads the `defaults` section.

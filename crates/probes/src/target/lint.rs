@@ -9,6 +9,7 @@ use config_reader::warning::foreign_placeholder;
 use model::{Definition, DownIf, Locations, SecretSource};
 use net::{Family, Host, endpoint_of};
 
+use super::defaults::has_retries;
 use crate::Probe;
 use crate::dialogue::Step;
 use crate::dns::Dns;
@@ -96,10 +97,14 @@ pub(super) fn check(
         _ => {}
     }
     lint.thresholds(probe);
+    lint.rule(
+        definition.retry_interval.is_some() && !has_retries(definition.rule),
+        "'retry_interval' has no effect with 'fall: 1' and 'rise: 1'; remove it from",
+    );
 
     let is_setting = |key: &str, value: &str| match key {
         "paused" => value == "true",
-        "interval" | "timeout" | "fall" | "rise" => {
+        "interval" | "retry_interval" | "timeout" | "fall" | "rise" => {
             value.starts_with(|it: char| it.is_ascii_digit())
         }
         _ => key == "depends_on",
