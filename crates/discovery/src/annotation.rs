@@ -157,7 +157,7 @@ impl Annotation {
         let keys = SHARED
             .into_iter()
             .filter(|key| *key != "labels")
-            .chain(["from"]);
+            .chain(["retry_interval", "from"]);
         let keys = keys.filter_map(|key| Some((key, fields.take(key)?.into_owned())));
         this.keys = keys.collect();
 

@@ -83,6 +83,8 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
     let rules = rules.map_or_else(Vec::new, |node| self::rules(decoder, node));
     let name_from = fields.read(decoder, "name_from", Decoder::expanded);
 
+    // As a default, it gives way to the shorter interval that an entry of the list may have.
+    defaults.read_retry_interval(decoder, &mut fields);
     defaults.read_from(decoder, &mut fields);
     if defaults
         .zones()

@@ -351,10 +351,29 @@ impl<'a> Builder<'a> {
             definition.rule.fall = checks;
             definition.rule.of = checks;
         }
+
+        // A restart gets its grace only when the list is next read, so the target must last until
+        // then.
+        let until_next_list = self.discovery.refresh * 2;
+        spread_retries(&mut definition, grace.max(until_next_list));
+
         definition.from = Some(Locations::on_node(&self.reader.node));
         definition.networks.clone_from(&self.discovery.networks);
         self.defined
             .targets
             .insert(Arc::clone(&definition.name), definition);
     }
+}
+
+/// Lengthens a target's retry interval, at most to its interval, until it ignores a failure that is
+/// shorter than `tolerated`. Raising `fall` instead would flood a container while it starts.
+fn spread_retries(definition: &mut Definition, tolerated: Duration) {
+    let retries = u128::from(definition.rule.fall.saturating_sub(1));
+    let Some(retry_interval) = definition.retry_interval.filter(|_| retries > 0) else {
+        return;
+    };
+
+    let least_ms = tolerated.as_millis().div_ceil(retries);
+    let least = Duration::from_millis(u64::try_from(least_ms).unwrap_or(u64::MAX));
+    definition.retry_interval = Some(retry_interval.max(least).min(definition.interval));
 }

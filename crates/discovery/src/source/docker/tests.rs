@@ -344,6 +344,41 @@ fn the_checks_of_a_replaced_container_wait_for_it_and_then_return_to_their_rule(
 }
 
 #[test]
+fn retries_do_not_shorten_the_wait_for_a_replaced_container() {
+    const CHECK: &str = "{ http: , port: 80, retry_interval: 6s }";
+    let tolerated = |host: &Host| host.targets["docker/web:80"].tolerated_failure().as_secs();
+    let mut host = Host::new("docker", "docker_sd: {}");
+    host.label(CHECK);
+    assert_eq!(tolerated(&host), 12);
+
+    // These are the times without retries: 16 and 11 intervals.
+    let created = host.recorded("created").labelled(LABEL, CHECK);
+    host.daemon.set("web", created);
+    host.after(5);
+    assert_eq!(tolerated(&host), 160);
+
+    let new = host.recorded("labelled").labelled(LABEL, CHECK);
+    host.daemon.set("web", new.clone().aged(1));
+    host.after(5);
+    assert_eq!(tolerated(&host), 110);
+
+    host.daemon.set("web", new.aged(121));
+    host.after(5);
+    assert_eq!(tolerated(&host), 12);
+}
+
+#[test]
+fn quick_retries_do_not_take_a_check_down_before_the_list_can_show_a_restart() {
+    let mut host = Host::new(
+        "docker",
+        "docker_sd: { refresh: 4s }, retry_interval: 100ms",
+    );
+    host.label("/");
+    let check = &host.targets["docker/web:80"];
+    assert_eq!(check.tolerated_failure(), Duration::from_secs(8));
+}
+
+#[test]
 fn a_label_has_the_grammar_of_the_annotation() {
     let mut host = Host::new("docker", "docker_sd: {}, interval: 20s");
     assert_eq!(host.label("true"), ["web"]);

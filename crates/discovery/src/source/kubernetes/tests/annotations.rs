@@ -105,6 +105,20 @@ fn the_probe_of_an_ingress_follows_from_its_hosts_paths_and_certificates() {
 }
 
 #[test]
+fn an_annotation_sets_a_retry_interval_or_inherits_one_that_suits_its_interval() {
+    let keys = format!("{SERVICES}, interval: 1m, retry_interval: 20s");
+    for (annotation, expected) in [
+        ("port: admin", Some("20s")),
+        ("port: admin\nretry_interval: 5s", Some("5s")),
+        ("port: admin\ninterval: 10s", None),
+    ] {
+        let defined = define(&keys, &[service("s", annotation)]);
+        let target = target_to_json(&defined.targets["k/n/s/8443"]);
+        assert_eq!(target["retry_interval"].as_str(), expected, "{annotation}");
+    }
+}
+
+#[test]
 fn an_annotation_overrides_the_settings_of_its_source() {
     let keys = format!(
         "{SERVICES}, interval: 1m, rise: 5, labels: {{ a: '${{A}}' }}, allow_targets: [10.0.0.0/8], \
