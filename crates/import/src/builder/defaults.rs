@@ -10,8 +10,16 @@ use super::{Builder, Entry, Keys, Node, validate};
 use crate::render::pair;
 
 /// The keys that can be inherited, and those that follow them in a target.
-const ORDER: [&str; 8] = [
-    "interval", "timeout", "fall", "rise", "paused", "enabled", "labels", "notify",
+const ORDER: [&str; 9] = [
+    "interval",
+    "retry_interval",
+    "timeout",
+    "fall",
+    "rise",
+    "paused",
+    "enabled",
+    "labels",
+    "notify",
 ];
 /// The number of common values that are tried for one key.
 const TRIED_MAX: usize = 4;

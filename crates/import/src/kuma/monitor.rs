@@ -179,7 +179,7 @@ impl<'a> Monitor<'a> {
         self.get("maxretries").accept(&["0"]);
     }
 
-    /// The number of retries, and the seconds between them.
+    /// The number of retries, and the seconds between them. Kuma reads 0 seconds as the interval.
     pub(super) fn retries(&self) -> (u64, u64) {
         let pause = self.get("retry_interval").integer().filter(|&it| it > 0);
         let retries = self.get("maxretries").integer().unwrap_or(0);
@@ -216,19 +216,29 @@ impl<'a> Monitor<'a> {
             self.entry.keys.put("timeout", seconds(timeout.min(most)));
         }
 
-        let (retries, pause) = self.retries();
-        if retries > 0 {
-            self.entry
-                .keys
-                .put("fall", Node::plain(retries.saturating_add(1)));
+        self.convert_retries(interval);
+    }
+
+    /// Makes a target with this `interval` ignore failures for as long as the monitor did.
+    fn convert_retries(&mut self, interval: u64) {
+        let (mut retries, pause) = self.retries();
+        if retries == 0 {
+            return;
         }
-        if retries > 0 && pause != interval {
+
+        if pause < interval {
+            self.entry.keys.put("retry_interval", seconds(pause));
+        } else if pause > interval {
+            // A retry cannot be later than the next check, so more checks cover the same time.
+            retries = retries.saturating_mul(pause).div_ceil(interval);
             self.entry.warn(Message::new(
-                "retries are {} apart instead of {}; to detect an outage as fast as before, adjust \
-                 'interval' or 'fall'",
-                [interval, pause].map(|it| Message::value(format!("{it}s"))),
+                "retries are {} apart instead of {}, so 'fall' is raised to cover the same time",
+                [interval, pause].map(|span| Message::value(format!("{span}s"))),
             ));
         }
+
+        let fall = retries.saturating_add(1).min(u16::MAX.into());
+        self.entry.keys.put("fall", Node::plain(fall));
     }
 
     fn certificate_warning(&mut self, settings: Input<'_>) {

@@ -340,6 +340,40 @@ fn certificate_warnings_are_off_where_kuma_sends_none() {
 }
 
 #[test]
+fn retries_ignore_a_failure_for_as_long_as_in_kuma() {
+    for (retries, pause, fall, retry_interval) in [
+        (2, 20, 3, Some("20s")),
+        (2, 60, 3, None),
+        (2, 0, 3, None),
+        (2, 90, 4, None),
+        (0, 20, 1, None),
+    ] {
+        let row = json!({ "interval": 60, "maxretries": retries, "retry_interval": pause });
+        let backup = json!({ "version": "1.23", "notificationList": [], "monitorList": [{
+            "id": 1, "name": "it", "type": "http", "url": "http://a/",
+            "interval": 60, "maxretries": retries, "retryInterval": pause,
+        }]});
+
+        for found in [import_monitor(row), import_json(&backup)] {
+            let target = &targets(&found)[0];
+            assert_eq!(target["fall"], fall, "{retries} after {pause}s");
+            assert_eq!(target["retry_interval"].as_str(), retry_interval);
+
+            let is_reported = found.left_out.concat().contains("retries");
+            assert_eq!(is_reported, pause > 60, "{retries} after {pause}s");
+        }
+    }
+}
+
+#[test]
+fn the_retries_of_a_push_monitor_become_its_grace_time() {
+    let row = json!({ "type": "push", "interval": 60, "maxretries": 2, "retry_interval": 20 });
+    let target = &targets(&import_monitor(row))[0];
+    assert_eq!(target["push"]["grace"], "41s");
+    assert_eq!(target.get("retry_interval"), None);
+}
+
+#[test]
 fn differences_are_reported() {
     for (columns, warning, is_paused) in [
         (json!({"auth_method": "mtls"}), "cert_file", true),
@@ -360,7 +394,7 @@ fn differences_are_reported() {
         (json!({"cache_bust": 1}), "cache", false),
         (json!({"timeout": 90}), "timeout", false),
         (
-            json!({"maxretries": 2, "retry_interval": 20}),
+            json!({"maxretries": 2, "retry_interval": 90}),
             "retries",
             false,
         ),
