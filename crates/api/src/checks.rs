@@ -184,6 +184,10 @@ pub struct Checks {
     pub in_flight: Option<bool>,
     /// Null when paused or partial.
     pub next_due_in_ms: Option<u64>,
+    /// The next check is a retry, because the last result contradicts the state. False when partial.
+    pub next_is_retry: bool,
+    /// The time from such a result to its retry; null if the target has no retry interval.
+    pub retry_interval_ms: Option<u64>,
     pub last: Option<Last>,
     pub recent: Vec<Outcome>,
     pub transitions: Vec<Transition>,

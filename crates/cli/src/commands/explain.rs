@@ -213,12 +213,18 @@ fn next(checks: &Checks, is_overall: bool) -> Vec<String> {
     if checks.in_flight == Some(true) {
         lines.push("a check is in progress".to_owned());
     } else if let Some(due) = checks.next_due_in_ms {
-        lines.push(format!(
-            "next check in {}",
-            wait(Duration::from_millis(due))
-        ));
+        let due_in = wait(Duration::from_millis(due));
+        let retry = retry_note(checks).unwrap_or_default();
+        lines.push(format!("next check in {due_in}{retry}"));
     }
     lines
+}
+
+/// ": a retry (retry_interval 5s)", if the next check is one.
+fn retry_note(checks: &Checks) -> Option<String> {
+    let retry_interval_ms = checks.retry_interval_ms.filter(|_| checks.next_is_retry)?;
+    let retry_interval = config_reader::duration_text(Duration::from_millis(retry_interval_ms));
+    Some(format!(": a retry (retry_interval {retry_interval})"))
 }
 
 /// "850 ms", "3m20s".

@@ -227,6 +227,10 @@ fn act_as_a_new_user(access: Access) {
     browser.open(&format!("{url}/new-target"));
     browser.fill("#name", "shop");
     browser.fill("#address", &shop);
+    browser.fill("#interval", "1m");
+    browser.fill("#retry_interval", "5s");
+    browser.until_text("#timing", "about 40 s; ignores failures shorter than 10 s");
+    browser.fill("#retry_interval", "");
     browser.fill("#interval", "often");
     browser.click("details:has(#fall) summary");
     browser.fill("#fall", "1");

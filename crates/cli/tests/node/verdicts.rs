@@ -72,3 +72,27 @@ fn a_target_made_through_the_api_may_not_reach_into_this_machine_unless_allowed(
     allowing.create("inside", &body);
     allowing.wait_state("inside", "up");
 }
+
+#[test]
+fn explain_says_that_the_next_check_of_a_failing_target_is_a_retry() {
+    let targets = Targets::start();
+    let node = Node::start(&targets.config(1, "interval: 3s, retry_interval: 1s, fall: 1000"));
+    let explained = || node.cli(&["explain", "t0"]).out;
+    node.wait_state("t0", "up");
+    assert!(!explained().contains("a retry"));
+
+    targets.set(0, Mode::Status503);
+    node.wait("a retry is announced", || {
+        explained().contains(": a retry (retry_interval 1s)")
+    });
+    node.wait_shows("/v1/targets/t0/explain", "; retrying every 1s");
+    node.wait_shows("/targets/t0", "(a retry)");
+
+    let exported = node.cli(&["export"]).success();
+    assert!(exported.contains(r#"retry_interval: "1s""#), "{exported}");
+
+    targets.set(0, Mode::Up);
+    node.wait("the retries end", || {
+        node.get("/v1/targets/t0/explain")["next_is_retry"] == false
+    });
+}

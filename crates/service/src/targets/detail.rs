@@ -5,7 +5,8 @@ use std::sync::Arc;
 use agent::handle::{NodeHandle, OwnerStatsResult};
 use agent::telemetry::statistics::Reading;
 use api::{Checks, Counters, Last, Phases, Provider, TlsFallback};
-use base::{Time, Wall};
+use base::{Duration, Time, Wall};
+use config_reader::duration_text;
 use health::MemberState;
 use health::alerting::Warning;
 use health::journal::{IncidentKind, Selection};
@@ -176,7 +177,7 @@ pub struct TargetDetails {
     /// Nodes that are temporarily excluded from the ownership order.
     unable: Vec<Arc<str>>,
     /// For a `push` target: the time since its last heartbeat.
-    pub heartbeat_age: Option<base::Duration>,
+    pub heartbeat_age: Option<Duration>,
     /// For a `push` target: what its job last reported.
     pub job: Option<health::JobReport>,
     /// The network path of the target's checks, and the evidence about it.
@@ -263,6 +264,8 @@ impl TargetDetails {
             },
             in_flight: counters.map(|c| c.in_flight),
             next_due_in_ms: next_due.map(|at| whole_millis(at.since(self.now))),
+            next_is_retry: self.pending_retry().is_some(),
+            retry_interval_ms: self.row.definition.retry_interval.map(whole_millis),
             last: self.last(),
             recent: self.recent.iter().map(outcome).collect(),
             transitions: self
@@ -275,6 +278,27 @@ impl TargetDetails {
             path: self.path.as_ref().map(network_path),
             provider: provider(self.by.as_deref()),
         }
+    }
+
+    /// The target's retry interval, if its next check is a retry.
+    #[must_use]
+    pub fn pending_retry(&self) -> Option<Duration> {
+        let definition = &self.row.definition;
+        let counters = self.counters.as_ref()?;
+        let is_streak_incomplete = match counters.state {
+            Condition::Up | Condition::Unknown => {
+                (1..definition.rule.fall).contains(&counters.failures)
+            }
+            Condition::Down => counters.successes > 0,
+            Condition::Paused => false,
+        };
+
+        // An inconclusive result leaves the streak to the next scheduled check.
+        let last_result = self.reading.last.map(|last| last.result);
+        let is_inconclusive = matches!(last_result, Some(CheckResult::Inconclusive(_)));
+
+        let is_retried = is_streak_incomplete && !is_inconclusive;
+        definition.retry_interval.filter(|_| is_retried)
     }
 
     fn last(&self) -> Option<Last> {
@@ -421,6 +445,10 @@ impl TargetDetails {
             _ => String::new(),
         };
 
+        if let Some(retry_interval) = self.pending_retry() {
+            pending.push_str("; retrying every ");
+            pending.push_str(&duration_text(retry_interval));
+        }
         if let Some(CheckResult::Inconclusive(inconclusive)) =
             self.reading.last.map(|last| last.result)
         {

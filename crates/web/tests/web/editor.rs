@@ -4,6 +4,7 @@
 //! never checks them.
 
 mod starting;
+mod timing;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-// Shows the kind and name that the server infers from the address, and keeps the fields of other kinds out of a
-// submission. The stylesheet hides those fields, so the form also works without this script.
+// Shows the kind and name that the server infers from the address, and its summary of the timing. Keeps the fields of
+// other kinds out of a submission. The stylesheet hides those fields, so the form also works without
+// this script.
 "use strict";
 
 {
@@ -9,6 +10,9 @@
   let timer = 0;
   let asked = 0;
   let listed = 0;
+  const timingFields = ["interval", "retry_interval", "fall", "settings"];
+  let timingTimer = 0;
+  let summarized = 0;
 
   // A disabled field keeps its value, in case the user returns to its kind.
   const update = () => {
@@ -59,6 +63,19 @@
     }
   };
 
+  const summarizeTiming = async () => {
+    const mine = ++summarized;
+    const values = Object.fromEntries(timingFields.map((id) => [id, form.elements[id].value]));
+    // No summary is better than one of earlier values.
+    const { summary = "" } = await ask({ action: "timing", ...values }).catch(() => ({}));
+    if (mine === summarized) document.getElementById("timing").textContent = summary;
+  };
+
+  form.addEventListener("input", (event) => {
+    if (!timingFields.includes(event.target.id)) return;
+    clearTimeout(timingTimer);
+    timingTimer = setTimeout(summarizeTiming, 150);
+  });
   address.addEventListener("input", () => {
     clearTimeout(timer);
     timer = setTimeout(infer, 150);
@@ -96,5 +113,7 @@
     update();
     if (address.value || kind.value) infer();
     listContainers();
+    const isChanged = (id) => form.elements[id].value !== form.elements[id].defaultValue;
+    if (timingFields.some(isChanged)) summarizeTiming();
   });
 }

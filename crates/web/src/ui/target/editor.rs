@@ -10,6 +10,7 @@ mod prefill;
 mod restricted;
 mod secrets;
 mod ticks;
+mod timing;
 mod trial;
 
 use std::sync::Arc;
@@ -128,6 +129,9 @@ async fn submit(viewer: &Viewer, mut edited: Option<&str>, mut form: Form) -> Re
         let kind = address::kind(form.get(ADDRESS.name));
         let name = inferred_name(viewer, &form);
         return Json(json!({ "kind": kind, "name": name })).into_response();
+    }
+    if form.get("action") == "timing" {
+        return Json(json!({ "summary": timing::summary(&form) })).into_response();
     }
     if form.get("action") == "containers" {
         return container_choices(viewer, &form).await;

@@ -40,7 +40,7 @@ const INTERVAL: Setting = Setting {
         "interval",
         "Interval",
         "Unchanged",
-        "Such as 30s or 5m. A longer timeout is shortened to match. Heartbeats keep their schedules.",
+        "Such as 30s or 5m. A longer timeout or retry interval is shortened to match. Heartbeats keep their schedules.",
     ),
     keys: &["interval"],
     control: Control::Duration,
@@ -161,6 +161,7 @@ impl Change {
             group: self.group.as_ref().unwrap_or(&current.group).clone(),
             labels: labels.into_iter().collect(),
             interval,
+            retry_interval: current.retry_interval.map(|retry| retry.min(interval)),
             timeout: current.timeout.min(interval),
             ..current.clone()
         };

@@ -94,7 +94,10 @@ fn progress(details: &TargetDetails, counters: &Explanation) -> Markup {
             dd { (chart::pips(counters.successes, rule.rise, "up")) " successes in a row" }
         }
         dt { "Next check" }
-        dd { (next_check(counters, details.now)) }
+        dd {
+            (next_check(counters, details.now))
+            @if details.pending_retry().is_some() { " (a retry)" }
+        }
     }
 }
 

@@ -49,6 +49,9 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
                 } @else {
                     span { (parts::address(definition)) }
                     span { (probes::kind_of(definition.probe.tag())) " every " (format::exact(definition.interval))
+                        @if let Some(retry_interval) = definition.retry_interval {
+                            ", retry after " (format::exact(retry_interval))
+                        }
                         ", timeout " (format::exact(definition.timeout)) }
                 }
                 @if handle.view().cluster_view().is_some() { span { (owners(handle, row)) } }

@@ -137,6 +137,7 @@ pub(super) static SECTIONS: [Section; 8] = [
     ] },
     Section { title: "", inputs: &[
         input!("interval", "Check every", "10s", "", DURATION, interval),
+        input!("retry_interval", "Retry after", "No faster retries", "Such as 5s. Confirms a failure or a recovery sooner.", DURATION, retry_interval; CHECKED),
         input!("group", "Group", "None", "", TEXT, group),
         input!("labels", "Labels", "team=pay, critical", "", Shape::Labels, labels),
         input!("public", "Label status_page", "Not shown", "This label publishes the target under this name.", TEXT, labels.status_page),

@@ -17,7 +17,7 @@ use super::fields::{
     self, ADDRESS, ADDRESSED, CHECKED, CONTAINER, Filter, KIND, NAME, SECTIONS, SETTINGS, Section,
 };
 use super::input::Input;
-use super::{address, draft, ticks};
+use super::{address, draft, ticks, timing};
 use crate::ui::common::assets;
 use crate::ui::common::document::labels;
 use crate::ui::common::form::Field;
@@ -218,6 +218,9 @@ fn grid(viewer: &Viewer, form: &Form, section: &Section, timeout: &'static str) 
                     @if input.field.name == "interval" {
                         p.hint data-for="push" { "How often the node looks for a late heartbeat." }
                     }
+                }
+                @if input.field.name == "retry_interval" {
+                    p.hint #timing aria-live="polite" data-for=(kinds_where(CHECKED)) { (timing::summary(form)) }
                 }
             }
         }
