@@ -39,6 +39,8 @@ pub enum Feature {
     PageLayout,
     /// `notify` of a discovery source, and `match: none` or `default` of a sink. An older member would skip that item.
     Routing,
+    /// `retry_interval` of a discovery source or its `defaults`. An older member would skip that source.
+    Retries,
 }
 
 impl Feature {
@@ -54,12 +56,19 @@ impl Feature {
                 6
             }
             Self::Exclusions | Self::PageLayout | Self::Routing => 7,
+            Self::Retries => Definition::RETRY_WIRE,
         }
     }
 }
 
 /// The keys of [`Feature::SinkSettings`].
 const SINK_SETTINGS: [&str; 4] = ["/alerts", "/hours", "/unchecked", "/telegram/topic"];
+
+/// The keys of a discovery source that not every release can read.
+const SOURCE_SETTINGS: [(&str, Feature); 2] = [
+    ("notify", Feature::Routing),
+    ("retry_interval", Feature::Retries),
+];
 
 /// The newest wire version of a member. Of one that this node has only remembered since a restart, just the
 /// release is known.
@@ -133,19 +142,27 @@ pub fn require_targets<'d>(
         return Ok(());
     };
 
-    let needs = |from: &Locations| from.wire_version() > oldest;
-    let is_probe_known = health::probe_wire_version(target.probe.tag()) <= Some(oldest);
-    let part =
-        if target.from.as_ref().is_some_and(needs) && (is_probe_known || target.node().is_none()) {
-            "'from'"
-        } else if !target.notify().is_empty() && oldest < Feature::Routing.wire() {
-            "'notify'"
-        } else {
-            "the probe"
-        };
-
+    let part = unsupported_part(target, oldest);
     let (name, _) = split_zone(&target.name);
     require(view, feature(target), &format!("{part} of target '{name}'"))
+}
+
+/// Names a part of `target` that a member with the version `wire` lacks. There must be one.
+fn unsupported_part(target: &Definition, wire: u8) -> &'static str {
+    let is_too_new = |from: &Locations| from.wire_version() > wire;
+    let is_probe_known = health::probe_wire_version(target.probe.tag()) <= Some(wire);
+
+    if target.retry_interval.is_some() && wire < Feature::Retries.wire() {
+        "'retry_interval'"
+    } else if target.from.as_ref().is_some_and(is_too_new)
+        && (is_probe_known || target.node().is_none())
+    {
+        "'from'"
+    } else if !target.notify().is_empty() && wire < Feature::Routing.wire() {
+        "'notify'"
+    } else {
+        "the probe"
+    }
 }
 
 /// Fails if a member cannot read a key in the settings of the sink `name`.
@@ -211,19 +228,26 @@ pub fn require_page(view: &View, page: &StatusPage) -> Result<(), Message> {
 /// Fails if a member cannot read a part of a config file.
 pub fn require_config(view: &View, config: &Config) -> Result<(), Message> {
     require_targets(view, &config.targets)?;
-    let has_notify = |source: &&Item| {
-        let settings = settings_of(DISCOVER, source);
-        ["/notify", "/defaults/notify"]
-            .iter()
-            .any(|key| settings.pointer(key).is_some())
-    };
-    if let Some(source) = config.shared.items(DISCOVER).iter().find(has_notify) {
-        let subject = format!("'notify' of the discovery source '{}'", source.name);
-        require(view, Feature::Routing, &subject)?;
+    for source in config.shared.items(DISCOVER) {
+        require_source(view, source)?;
     }
+
     let mut pages = config.status_page.iter().chain(&config.status_pages);
     pages.try_for_each(|page| require_page(view, page))?;
     require_sinks(view, config.shared.items(ALERTS))
+}
+
+/// Fails if a member cannot read a key of a discovery source, or of the `defaults` that are
+/// replicated with it.
+fn require_source(view: &View, source: &Item) -> Result<(), Message> {
+    let settings = settings_of(DISCOVER, source);
+    for (key, feature) in SOURCE_SETTINGS {
+        if settings.get(key).is_some() || settings["defaults"].get(key).is_some() {
+            let subject = format!("'{key}' of the discovery source '{}'", source.name);
+            require(view, feature, &subject)?;
+        }
+    }
+    Ok(())
 }
 
 /// Fails for the first of a file's sinks that a member cannot read.

@@ -3,6 +3,8 @@
 use testkit::free_address;
 
 use crate::cluster::member;
+use crate::support::assert_has;
+use crate::support::client::TOKEN;
 
 #[test]
 fn a_sink_with_hours_is_refused_until_the_older_member_is_gone() {
@@ -95,4 +97,59 @@ fn choosing_sinks_on_a_target_is_refused_while_a_member_would_ignore_it() {
             "{problem:?}"
         );
     }
+}
+
+#[test]
+fn a_retry_interval_is_refused_until_the_older_member_is_upgraded() {
+    const TARGET: &str = r#"{"tcp": "127.0.0.1:1", "retry_interval": "1s"}"#;
+    const FILE: &str =
+        "defaults: { retry_interval: 1s }\ntargets: [{ name: a, tcp: '127.0.0.1:1' }]";
+    const SOURCE: &str = "name: vms, file_sd: { files: a.yml }, probe: tcp";
+
+    let addresses = [free_address(), free_address()];
+    let flags = ["--wire-version", "7"];
+    let mut old = member(&[], &flags, "old", addresses[1], &addresses, "");
+    let mut new = member(&[], &[], "new", addresses[0], &addresses, "");
+    new.write_api_config(
+        &format!("token: {TOKEN}, allow_targets: [127.0.0.1/32]"),
+        "",
+    );
+    old.spawn();
+    new.boot();
+    new.wait("both are alive", || new.members_in("alive").len() == 2);
+
+    let refusal = "'retry_interval' of target 'a' is not supported by node 'old'";
+    assert_has(&new.send("PUT", "/v1/targets/a", TARGET).text, &[refusal]);
+    let added = new.cli(&[
+        "add",
+        "127.0.0.1:1",
+        "--name",
+        "a",
+        "--retry-interval",
+        "1s",
+    ]);
+    assert_has(&added.err, &[refusal]);
+
+    let of_source = "'retry_interval' of the discovery source 'vms' is not supported";
+    let own = format!("discover: [{{ {SOURCE}, retry_interval: 1s }}]");
+    let inherited = format!("defaults: {{ retry_interval: 1s }}\ndiscover: [{{ {SOURCE} }}]");
+    for (file, expected) in [(FILE, refusal), (&own, of_source), (&inherited, of_source)] {
+        new.write_config(file);
+        assert_has(&new.send("POST", "/-/reload", "").text, &[expected]);
+    }
+
+    old.stop();
+    let mut upgraded = member(&[], &[], "old", addresses[1], &addresses, "");
+    upgraded.boot();
+    new.write_config(FILE);
+    new.wait("the file is accepted", || {
+        new.send("POST", "/-/reload", "").status == 202
+    });
+
+    // After this restart, the node only remembers the other member.
+    upgraded.kill();
+    new.restart();
+    new.wait_state("a", "down");
+    assert_eq!(new.send("POST", "/-/reload", "").status, 202);
+    assert!(!new.log().contains("member_too_old"), "{}", new.log());
 }
