@@ -51,6 +51,7 @@ mod reads;
 mod renames;
 mod repair;
 mod reports;
+mod retries;
 mod secrets;
 mod sections;
 mod settings;
