@@ -1,9 +1,21 @@
 //! Runs a benchmark in network and process namespaces of its own.
 
 use std::env;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+
+/// Runs [`this_program`], and returns whether it succeeded.
+///
+/// The first process of a namespace ignores SIGINT and SIGTERM. It must therefore stop when its
+/// standard input closes, which happens when this process ends.
+pub fn run_this_program() -> Result<bool> {
+    let mut command = this_program()?
+        .context("cannot create namespaces; install util-linux and iproute2, and run as root")?;
+    let mut child = command.stdin(Stdio::piped()).spawn()?;
+    let _pipe = child.stdin.take();
+    Ok(child.wait()?.success())
+}
 
 /// A command that runs this program again in new namespaces, with `--here` before its arguments.
 /// The network has only a loopback interface, and all processes end when the program does.

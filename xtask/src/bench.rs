@@ -16,6 +16,9 @@ pub(crate) enum Name {
     Containers,
     /// Check results processed per second by the pure core, with 1,000 to 1,000,000 targets
     Core,
+    /// Time from a failure to its notification, and the requests made, compared with HAProxy (about
+    /// seven minutes)
+    Detect,
     /// Time to assign and reassign a million targets
     Ownership,
     /// Traffic, memory and time of the replicated store with a million keys
@@ -48,6 +51,7 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
         Name::Cluster => "cluster",
         Name::Containers => "containers",
         Name::Core => "core",
+        Name::Detect => "detect",
         Name::Ownership => "ownership",
         Name::Store => "store",
         Name::Probes => "probes",
@@ -66,6 +70,7 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
         name,
         Name::Cluster
             | Name::Containers
+            | Name::Detect
             | Name::Probes
             | Name::Exporter
             | Name::Https

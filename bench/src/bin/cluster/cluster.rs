@@ -27,11 +27,19 @@ const TICK: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct Setup {
     pub(crate) binary: PathBuf,
+    pub(crate) baseline: Option<PathBuf>,
     pub(crate) steady_s: u32,
     pub(crate) timeout_s: Option<u32>,
     pub(crate) memory_limit_kib: u64,
     pub(crate) logs: Option<PathBuf>,
     pub(crate) webhook: Webhook,
+}
+
+impl Setup {
+    fn binary_for(&self, scenario: &Scenario) -> &Path {
+        let baseline = self.baseline.as_ref().filter(|_| scenario.is_baseline);
+        baseline.unwrap_or(&self.binary)
+    }
 }
 
 /// Dropping it ends all processes and then removes their files.
@@ -65,7 +73,8 @@ impl<'a> Cluster<'a> {
             None => directory.path().to_owned(),
         };
         fs::create_dir_all(&logs).with_context(|| logs.display().to_string())?;
-        write_key(&setup.binary, &directory.path().join("cluster.key"))?;
+        let binary = setup.binary_for(scenario);
+        write_key(binary, &directory.path().join("cluster.key"))?;
         let (sender, events) = mpsc::channel();
         let mut cluster = Self {
             setup,
@@ -77,7 +86,7 @@ impl<'a> Cluster<'a> {
             logged: LogSummary::default(),
             deadline: Instant::now(),
             launcher: Launcher {
-                binary: &setup.binary,
+                binary,
                 scenario,
                 directory: directory.path().to_owned(),
                 logs,

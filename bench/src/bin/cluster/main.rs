@@ -9,6 +9,7 @@
 )]
 
 mod api;
+mod baseline;
 mod cluster;
 mod gaps;
 mod log;
@@ -21,8 +22,8 @@ mod stall;
 mod summary;
 mod webhook;
 
-use std::path::PathBuf;
-use std::process::{ExitCode, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::{Parser, value_parser};
@@ -43,6 +44,9 @@ struct Arguments {
     /// The roundsman binary [default: the one that `cargo xtask dist` builds]
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
+    /// Also run each scenario with this roundsman binary, and compare the two
+    #[arg(long, value_name = "PATH")]
+    baseline: Option<PathBuf>,
     /// Length of the steady phase; use a multiple of 60, because history is saved every minute
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = value_parser!(u32).range(1..))]
     steady: u32,
@@ -65,19 +69,9 @@ fn main() -> Result<ExitCode> {
     let is_complete = if arguments.here {
         measure(&arguments)?
     } else {
-        run_in_namespaces()?
+        namespace::run_this_program()?
     };
     Ok(ExitCode::from(u8::from(!is_complete)))
-}
-
-/// Runs this program again in its own namespaces, and returns whether it succeeded.
-fn run_in_namespaces() -> Result<bool> {
-    let mut command = namespace::this_program()?
-        .context("cannot create namespaces; install util-linux and iproute2, and run as root")?;
-    let mut child = command.stdin(Stdio::piped()).spawn()?;
-    // The first process of a namespace ignores SIGINT and SIGTERM. It stops when this pipe closes.
-    let _pipe = child.stdin.take();
-    Ok(child.wait()?.success())
 }
 
 /// Runs all scenarios and prints the tables. Returns whether every phase finished.
@@ -87,8 +81,10 @@ fn measure(arguments: &Arguments) -> Result<bool> {
         Some(path) => path.canonicalize().context("--binary")?,
         None => sibling("roundsman")?,
     };
+    let baseline = arguments.baseline.as_deref().map(Path::canonicalize);
     let setup = Setup {
         binary,
+        baseline: baseline.transpose().context("--baseline")?,
         steady_s: arguments.steady,
         timeout_s: arguments.timeout,
         memory_limit_kib: match arguments.memory_limit {
@@ -98,12 +94,24 @@ fn measure(arguments: &Arguments) -> Result<bool> {
         logs: arguments.logs.clone(),
         webhook: Webhook::start(),
     };
-    let scenarios = arguments.selection.scenarios().into_iter();
+
+    let mut scenarios = arguments.selection.scenarios();
+    if setup.baseline.is_some() {
+        scenarios = baseline::interleave(scenarios);
+    }
     let runs: Vec<Run> = scenarios
+        .into_iter()
         .take_while(|_| !monitor::is_interrupted())
         .map(|scenario| run(&setup, scenario))
         .collect();
+
     println!("## Summary\n\n{}", summary::table(&runs));
+    if setup.baseline.is_some() {
+        println!(
+            "## Compared with the baseline\n\n{}",
+            baseline::table(&runs)
+        );
+    }
     Ok(runs.iter().all(Run::is_complete))
 }
 

@@ -31,6 +31,11 @@ impl Run {
     pub(crate) fn get(&self, phase: Phase) -> Option<&Measurement> {
         self.measurements.iter().find(|found| found.phase == phase)
     }
+
+    /// Like [`Self::get`], but only if the phase finished before its deadline.
+    pub(crate) fn finished(&self, phase: Phase) -> Option<&Measurement> {
+        self.get(phase).filter(|found| found.is_finished)
+    }
 }
 
 /// What one node has used.
@@ -79,6 +84,10 @@ impl Measurement {
     /// The CPU time of all nodes together.
     pub(crate) fn cpu_s(&self) -> f64 {
         self.nodes.iter().map(|node| node.cpu_s).sum()
+    }
+
+    pub(crate) fn cpu_per_check_us(&self) -> f64 {
+        self.cpu_s() * 1e6 / self.checks as f64
     }
 
     pub(crate) fn sent_kb_per_node(&self) -> Option<f64> {

@@ -10,6 +10,8 @@ use crate::api::TOKEN;
 
 /// The share of the targets that fails in an outage.
 pub(crate) const FAILING_TENTHS: u32 = 3;
+/// The `fall` of runs with `--retry-interval`. With the usual 1, there would be nothing to retry.
+const FALL_WITH_RETRIES: u16 = 3;
 /// A target's name is this prefix and its index.
 pub(crate) const TARGET_PREFIX: &str = "host-";
 
@@ -77,6 +79,9 @@ pub(crate) struct Selection {
     /// Keep all cores busy with other threads
     #[arg(long, requires = "targets")]
     busy: bool,
+    /// Retry failed checks after this time, with `fall: 3`; the baseline gets only the `fall`
+    #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u32).range(1..=86_400))]
+    retry_interval: Option<u32>,
 }
 
 const ALL_PHASES: [Phase; 6] = [
@@ -90,6 +95,17 @@ const ALL_PHASES: [Phase; 6] = [
 
 impl Selection {
     pub(crate) fn scenarios(&self) -> Vec<Scenario> {
+        let mut scenarios = self.scenarios_without_retries();
+        if self.retry_interval.is_some() {
+            for scenario in &mut scenarios {
+                scenario.fall = FALL_WITH_RETRIES;
+                scenario.retry_interval_s = self.retry_interval;
+            }
+        }
+        scenarios
+    }
+
+    fn scenarios_without_retries(&self) -> Vec<Scenario> {
         let Some(targets) = self.targets else {
             return self.preset.iter().flat_map(Preset::scenarios).collect();
         };
@@ -133,9 +149,13 @@ pub(crate) struct Scenario {
     pub(crate) targets: u32,
     pub(crate) nodes: u16,
     pub(crate) interval_s: u32,
+    pub(crate) retry_interval_s: Option<u32>,
+    pub(crate) fall: u16,
     /// Zero if zones are not used.
     pub(crate) zones: u16,
     pub(crate) is_busy: bool,
+    /// Whether the nodes run the program of `--baseline`.
+    pub(crate) is_baseline: bool,
     pub(crate) phases: Vec<Phase>,
 }
 
@@ -158,8 +178,11 @@ impl Scenario {
             targets,
             nodes,
             interval_s,
+            retry_interval_s: None,
+            fall: 1,
             zones: 0,
             is_busy: false,
+            is_baseline: false,
             phases,
         }
     }
@@ -184,9 +207,14 @@ impl Scenario {
             1 => ", from: [z0]".to_owned(),
             _ => format!(", from: {{ each: [{}] }}", zones.join(", ")),
         };
+        let fall = self.fall;
+        let retries = match self.retry_interval_s {
+            Some(seconds) => format!(", retry_interval: {seconds}s"),
+            None => String::new(),
+        };
         let mut text = format!(
             "api: {{ token: {TOKEN} }}
-defaults: {{ interval: {interval}s, timeout: {timeout}s, fall: 1, rise: 1{from} }}
+defaults: {{ interval: {interval}s, timeout: {timeout}s, fall: {fall}, rise: 1{retries}{from} }}
 alerts: [{{ name: hook, webhook: 'http://{webhook}/' }}]
 "
         );
@@ -220,7 +248,14 @@ impl fmt::Display for Scenario {
         if self.zones > 0 {
             write!(f, ", {} zone{}", self.zones, plural(self.zones))?;
         }
-        f.write_str(if self.is_busy { ", busy" } else { "" })
+        if self.fall > 1 {
+            write!(f, ", fall {}", self.fall)?;
+        }
+        if let Some(seconds) = self.retry_interval_s {
+            write!(f, ", retries after {seconds} s")?;
+        }
+        f.write_str(if self.is_busy { ", busy" } else { "" })?;
+        f.write_str(if self.is_baseline { ", baseline" } else { "" })
     }
 }
 

@@ -64,11 +64,7 @@ const ROWS: [Row; 10] = [
         goal: "1.2× on 3 nodes",
         applies_to: |_| true,
         phases: &[Phase::Steady],
-        result: |run, runs| {
-            relative(run, runs, "µs", |steady| {
-                steady.cpu_s() * 1e6 / steady.checks as f64
-            })
-        },
+        result: |run, runs| relative(run, runs, "µs", Measurement::cpu_per_check_us),
     },
     Row {
         name: "Memory of all nodes, relative to one node in one zone",
@@ -123,7 +119,7 @@ impl Row {
         }
         let is_finished = match self.phases {
             [] => run.is_complete(),
-            phases => (phases.iter()).all(|&phase| run.get(phase).is_some_and(|it| it.is_finished)),
+            phases => (phases.iter()).all(|&phase| run.finished(phase).is_some()),
         };
         Some(match (is_finished, (self.result)(run, runs)) {
             (true, Some(result)) => result,
@@ -189,7 +185,9 @@ fn stall(run: &Run, _: &[Run]) -> Option<String> {
 fn relative(run: &Run, runs: &[Run], unit: &str, of: fn(&Measurement) -> f64) -> Option<String> {
     let load = |it: &Scenario| (it.targets, it.interval_s, it.is_busy, it.zones > 0);
     let is_base = |it: &&Run| it.scenario.nodes == 1 && load(&it.scenario) == load(&run.scenario);
-    let base = runs.iter().find(is_base).filter(|_| run.scenario.nodes > 1);
+    let has_same_program = |other: &&Run| other.scenario.is_baseline == run.scenario.is_baseline;
+    let base = runs.iter().filter(has_same_program).find(is_base);
+    let base = base.filter(|_| run.scenario.nodes > 1);
     let value = of(run.get(Phase::Steady)?);
     Some(match base.and_then(|base| base.get(Phase::Steady)) {
         Some(base) => format!("{value:.0} {unit}, {:.2}×", value / of(base)),
