@@ -85,6 +85,7 @@ fn wire_of_release(release: &str) -> u8 {
         "" => 4,
         "0.2.0" => 5,
         "0.3.0" => 6,
+        "0.4.0" => 7,
         _ => health::WIRE,
     }
 }
