@@ -13,6 +13,7 @@ use config_reader::{Message, message};
 use health::MemberState;
 use health::section::{Item, MAINTENANCE};
 use health::{Definition, Locations, MemberView, View, split_zone};
+use probes::target::defaults::Defaults;
 use serde_json::Value;
 
 /// Something that not every release supports.
@@ -231,6 +232,15 @@ pub fn require_config(view: &View, config: &Config) -> Result<(), Message> {
     require_targets(view, &config.targets)?;
     for source in config.shared.items(DISCOVER) {
         require_source(view, source)?;
+    }
+
+    // The containers of `--docker-sd` inherit `defaults` too, although they are in no source.
+    if config
+        .defaults
+        .as_ref()
+        .is_some_and(Defaults::has_retry_interval)
+    {
+        require(view, Feature::Retries, "'retry_interval' of 'defaults'")?;
     }
 
     let mut pages = config.status_page.iter().chain(&config.status_pages);

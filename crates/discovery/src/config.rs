@@ -84,6 +84,7 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
     let name_from = fields.read(decoder, "name_from", Decoder::expanded);
 
     // As a default, it gives way to the shorter interval that an entry of the list may have.
+    let sets_retry_interval = fields.has("retry_interval");
     defaults.read_retry_interval(decoder, &mut fields);
     defaults.read_from(decoder, &mut fields);
     if defaults
@@ -146,7 +147,12 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
         return None;
     }
 
-    template.check(decoder, &name);
+    let samples = template.check(decoder, &name);
+    if sets_retry_interval && samples.iter().all(|sample| sample.retry_interval.is_none()) {
+        let message = "'retry_interval' applies only if 'interval' is longer and 'fall' or 'rise' \
+                       is above 1; change or remove it in";
+        decoder.warnings.add(message, &name);
+    }
     for message in crate::lint::warnings(&source, &template) {
         decoder.warnings.add(message, &name);
     }

@@ -138,7 +138,8 @@ impl Discovery {
 
 impl Template {
     /// Builds every probe for a sample address, so that errors are reported when the config loads.
-    pub(crate) fn check(&self, decoder: &mut Decoder<'_>, name: &str) {
+    /// Returns the valid sample targets.
+    pub(crate) fn check(&self, decoder: &mut Decoder<'_>, name: &str) -> Vec<Definition> {
         if self.probe.is_none() && self.probes.is_empty() {
             // Annotations specify the probes, but the other keys can be validated now.
             let at = self.at;
@@ -153,6 +154,7 @@ impl Template {
             .check(decoder, name);
         }
 
+        let mut samples = Vec::new();
         let modules = self.probes.keys().map(|module| Some(&**module));
         for module in modules.chain(self.probe.is_some().then_some(None)) {
             let label = |module: &str| (MODULE.to_owned(), module.to_owned());
@@ -161,10 +163,13 @@ impl Template {
                 labels: module.map(label).into_iter().collect(),
             };
             match self.tree(name, &sample, &Address::of(&sample)) {
-                Ok(tree) => target::check_sample(decoder, tree, &self.defaults, name),
+                Ok(tree) => {
+                    samples.extend(target::check_sample(decoder, tree, &self.defaults, name))
+                }
                 Err(error) => decoder.error(self.at, error),
             }
         }
+        samples
     }
 
     /// Marks a target that an annotation directs. Fails if its probe would expose a secret.

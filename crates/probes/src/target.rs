@@ -171,9 +171,16 @@ pub fn item(
     item_of(decoder, node, defaults, None)
 }
 
-/// Validates the settings of the discovery source `source` with a sample target.
-pub fn check_sample(decoder: &mut Decoder<'_>, node: Node<'_>, defaults: &Defaults, source: &str) {
-    item_of(decoder, node, defaults, Some(source));
+/// Validates the settings of the discovery source `source` with a sample target. Returns that
+/// target if it is valid.
+pub fn check_sample(
+    decoder: &mut Decoder<'_>,
+    node: Node<'_>,
+    defaults: &Defaults,
+    source: &str,
+) -> Option<Definition> {
+    let (_name, definition) = item_of(decoder, node, defaults, Some(source));
+    definition
 }
 
 fn item_of(

@@ -133,7 +133,16 @@ fn a_retry_interval_is_refused_until_the_older_member_is_upgraded() {
     let of_source = "'retry_interval' of the discovery source 'vms' is not supported";
     let own = format!("discover: [{{ {SOURCE}, retry_interval: 1s }}]");
     let inherited = format!("defaults: {{ retry_interval: 1s }}\ndiscover: [{{ {SOURCE} }}]");
-    for (file, expected) in [(FILE, refusal), (&own, of_source), (&inherited, of_source)] {
+    let only_defaults = "defaults: { retry_interval: 1s }";
+    for (file, expected) in [
+        (FILE, refusal),
+        (&own, of_source),
+        (&inherited, of_source),
+        (
+            only_defaults,
+            "'retry_interval' of 'defaults' is not supported",
+        ),
+    ] {
         new.write_config(file);
         assert_has(&new.send("POST", "/-/reload", "").text, &[expected]);
     }

@@ -104,6 +104,8 @@ const RULES: &[(&str, &str)] = &[
     ("retry_interval", "defaults: { retry_interval: <5s~10s> }\ntargets: [{ name: a, tcp: 'a:1' }]"),
     ("retry_interval", "defaults: { retry_interval: 5s }\ntargets: [{ name: a, tcp: 'a:1', fall: 1, rise: <2~1> }]"),
     ("retry_interval", "alerts: [{ name: s, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1', interval: 5m }, { name: b, tcp: 'a:1', depends_on: a, interval: 1m<~, retry_interval: 5s> }]"),
+    ("retry_interval", "discover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp, retry_interval: <5s~1m> }]"),
+    ("retry_interval", "{ domain: example.org, interval: 1h<~, retry_interval: 5s> }"),
     ("labels", "{ tcp: 'a:1', labels: { <team~retry_interval>: 5s } }"),
     ("each down_if", "{ tcp: 'a:1', from: { each: [<eu, us~eu>], down_if: any } }"),
     ("depends_on", "targets: [{ name: a, tcp: 'a:1' }, { name: b, tcp: 'a:1', depends_on: <a~c> }]"),

@@ -149,6 +149,7 @@ fn the_default_retry_interval_applies_only_where_it_makes_verdicts_faster() {
         ("tcp: 'a:1', interval: 2s", None),
         ("tcp: 'a:1', fall: 1, rise: 1", None),
         ("push: 1h", None),
+        ("domain: example.org", None),
     ] {
         let text = format!("defaults: {{ retry_interval: 5s }}\ntargets: [{{ name: t, {keys} }}]");
         let exported = target_to_json(&valid(&text).targets[0]);

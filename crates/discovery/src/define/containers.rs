@@ -19,6 +19,8 @@ use crate::source::docker::{
 };
 use crate::source::{Listing, Source};
 
+/// How long Docker waits by default for a container to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the target of a removed container stays after it has gone down, or has got its warning.
 const ALERT_FOR: Duration = Duration::from_mins(15);
 
@@ -352,10 +354,10 @@ impl<'a> Builder<'a> {
             definition.rule.of = checks;
         }
 
-        // A restart gets its grace only when the list is next read, so the target must last until
-        // then.
-        let until_next_list = self.discovery.refresh * 2;
-        spread_retries(&mut definition, grace.max(until_next_list));
+        // A restart gets its grace only when the container has stopped and the list is next read.
+        // Its port may have been closed since the stop began.
+        let until_restart_is_seen = STOP_TIMEOUT + self.discovery.refresh * 2;
+        spread_retries(&mut definition, grace.max(until_restart_is_seen));
 
         definition.from = Some(Locations::on_node(&self.reader.node));
         definition.networks.clone_from(&self.discovery.networks);

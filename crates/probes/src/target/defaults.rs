@@ -47,6 +47,11 @@ impl Defaults {
         }
     }
 
+    /// Whether `retry_interval` is set.
+    pub const fn has_retry_interval(&self) -> bool {
+        self.retry_interval.is_some()
+    }
+
     /// Overrides `retry_interval` if `fields` has that key.
     pub fn read_retry_interval(&mut self, decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) {
         let own = fields.read(decoder, "retry_interval", interval);
@@ -61,8 +66,9 @@ impl Defaults {
         rule: Rule,
     ) -> Option<Duration> {
         let retry_interval = self.retry_interval?;
-        let is_probed = !matches!(probe, Probe::Push(_));
-        let is_useful = is_probed && retry_interval < interval && has_retries(rule);
+        // A job is not probed, and the retry of a domain would only read the cached record again.
+        let can_retry = !matches!(probe, Probe::Push(_) | Probe::Domain(_));
+        let is_useful = can_retry && retry_interval < interval && has_retries(rule);
         is_useful.then_some(retry_interval)
     }
 

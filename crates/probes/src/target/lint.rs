@@ -72,6 +72,10 @@ pub(super) fn check(
                 "macros of Nagios, such as $HOSTADDRESS$, are not expanded; write their values in",
             );
         }
+        Probe::Domain(_) => lint.rule(
+            definition.retry_interval.is_some(),
+            "a retry only reads a domain's cached record again; remove 'retry_interval' from",
+        ),
         Probe::Push(push) => {
             lint.rule(
                 definition.interval > push.grace.max(Duration::from_mins(15)),

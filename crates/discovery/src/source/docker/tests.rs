@@ -349,7 +349,7 @@ fn retries_do_not_shorten_the_wait_for_a_replaced_container() {
     let tolerated = |host: &Host| host.targets["docker/web:80"].tolerated_failure().as_secs();
     let mut host = Host::new("docker", "docker_sd: {}");
     host.label(CHECK);
-    assert_eq!(tolerated(&host), 12);
+    assert_eq!(tolerated(&host), 20);
 
     // These are the times without retries: 16 and 11 intervals.
     let created = host.recorded("created").labelled(LABEL, CHECK);
@@ -364,7 +364,7 @@ fn retries_do_not_shorten_the_wait_for_a_replaced_container() {
 
     host.daemon.set("web", new.aged(121));
     host.after(5);
-    assert_eq!(tolerated(&host), 12);
+    assert_eq!(tolerated(&host), 20);
 }
 
 #[test]
@@ -375,7 +375,7 @@ fn quick_retries_do_not_take_a_check_down_before_the_list_can_show_a_restart() {
     );
     host.label("/");
     let check = &host.targets["docker/web:80"];
-    assert_eq!(check.tolerated_failure(), Duration::from_secs(8));
+    assert_eq!(check.tolerated_failure(), Duration::from_secs(18));
 }
 
 #[test]

@@ -26,7 +26,13 @@ pub(super) fn summary(form: &Form) -> String {
     }
 
     let tolerated = in_words(tolerated);
-    format!("Alerts after about {delay}; ignores failures shorter than {tolerated}.")
+    let counts_separate_failures = target.rule.of > target.rule.fall;
+    let ignored = if counts_separate_failures {
+        "a single failure"
+    } else {
+        "failures"
+    };
+    format!("Alerts after about {delay}; ignores {ignored} shorter than {tolerated}.")
 }
 
 /// A target with only the timing of `form`, so that the other fields may still be incomplete.
