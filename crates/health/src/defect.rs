@@ -114,6 +114,10 @@ pub enum Defect {
     JoinsWithoutTest,
     /// An outage that has joined a group never gets a key of its own.
     SharingNeverEnds,
+    /// A target is still retried when it is down.
+    RetriesNeverStop,
+    /// A new owner continues a streak only with the next scheduled check.
+    TakeoverEndsRetries,
 }
 
 impl Defect {

@@ -19,6 +19,7 @@ mod limits;
 mod links;
 mod pairing;
 mod recoveries;
+mod retries;
 mod rings;
 mod routing;
 mod schedule;
@@ -110,8 +111,10 @@ pub enum Invariant {
     /// A read that passes the version token from a write's response never returns data older than that write.
     ReadYourWrites,
     /// The time between two checks of a target is at most its interval plus the time to detect a dead node.
+    /// A retry that is due is made, also by a new owner.
     NoneUnchecked,
-    /// Checks keep their schedule, and never come in a burst.
+    /// Checks keep their schedule, never overlap, and never come in a burst. Only an incomplete
+    /// streak is retried.
     NoBurst,
     /// Only current nodes in a target's zones probe it, and none while it is paused.
     ProbesAreAllowed,
@@ -205,7 +208,7 @@ fn seconds(at: Time) -> String {
 /// A function that checks some invariants on a finished run, and adds what it finds to `Violations`.
 type Checker = fn(&Truth<'_>, &mut Violations);
 
-const CHECKERS: [Checker; 26] = [
+const CHECKERS: [Checker; 27] = [
     alerts::no_silence,
     rings::outage_rings,
     false_pages::no_false_page,
@@ -229,6 +232,7 @@ const CHECKERS: [Checker; 26] = [
     streams::complete_history,
     schedule::none_unchecked,
     schedule::no_burst,
+    retries::retries,
     schedule::probes_are_allowed,
     links::membership,
     links::transport,

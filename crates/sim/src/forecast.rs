@@ -44,6 +44,8 @@ pub struct Simulation {
     pub outages: Option<u32>,
     /// Every target's interval; default 10 s.
     pub interval: Duration,
+    /// Every target's retry interval; by default, targets are not retried.
+    pub retry_interval: Option<Duration>,
     /// Every target's timeout; default 2 s.
     pub timeout: Duration,
     /// Every target's `fall` and `rise`.
@@ -122,6 +124,7 @@ impl Default for Simulation {
             partitions: Vec::new(),
             outages: None,
             interval: Duration::from_secs(10),
+            retry_interval: None,
             timeout: Duration::from_secs(2),
             rule: Rule::default(),
             confirm: 2,
@@ -178,6 +181,12 @@ impl Simulation {
             .unwrap_or(self.targets.div_ceil(5) * u32::from(is_long_enough))
     }
 
+    /// The most retries that one target needs for its outage and its recovery.
+    fn retries_per_outage(&self) -> u64 {
+        let retries = u64::from(self.rule.fall - 1) + u64::from(self.rule.rise - 1);
+        self.retry_interval.map_or(0, |_| retries)
+    }
+
     fn least_outage(&self) -> Duration {
         verdict_time(&self.target()) + self.interval + Duration::from_secs(10)
     }
@@ -187,6 +196,7 @@ impl Simulation {
             name: "t".into(),
             count: self.targets,
             interval: self.interval,
+            retry: self.retry_interval,
             timeout: self.timeout,
             fall: self.rule.fall,
             of: self.rule.of,

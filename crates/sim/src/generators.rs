@@ -8,18 +8,20 @@ mod faults;
 mod items;
 mod neighbours;
 mod paths;
+mod retries;
 
 use base::{Duration, Rng};
 
 use crate::scenario::{Action, Detail, Node, Scenario, Sink, Site, Step, Target};
 use faults::{Family, OF_LINKS, OF_NODES, OF_OPERATORS, OF_SITES};
 pub use neighbours::neighbours;
+pub use retries::retries;
 
 /// A function from a seed to a scenario.
 pub type Generator = fn(u64) -> Scenario;
 
 /// Every generator, by name.
-pub const ALL: [(&str, Generator); 7] = [
+pub const ALL: [(&str, Generator); 8] = [
     ("mixed", mixed),
     ("disaster", disaster),
     ("slow", slow),
@@ -27,6 +29,7 @@ pub const ALL: [(&str, Generator); 7] = [
     ("lone", lone),
     ("bulk", bulk),
     ("neighbours", neighbours),
+    ("retries", retries),
 ];
 
 /// A scenario under construction.

@@ -265,6 +265,14 @@ pub struct Probe {
     pub response: Response,
 }
 
+impl Probe {
+    /// When its result arrived.
+    #[must_use]
+    pub fn end(&self) -> Time {
+        self.at + Duration::from_millis(self.took_ms.into())
+    }
+}
+
 /// How a target responded to a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Response {
@@ -313,6 +321,8 @@ pub struct Alert {
     /// The start of the incident according to the alert's timestamp, which is wrong if a node's wall clock
     /// was wrong.
     pub began: Time,
+    /// The timestamp of the outage's first failed check.
+    pub first_failure: Option<Time>,
     /// The kind under which the incident is listed, such as `gap`; `None` for a warning.
     pub incident: Option<&'static str>,
     /// The start and the end that the message shows, in the unit of [`Event::stamp`].

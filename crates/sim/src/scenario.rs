@@ -244,6 +244,8 @@ pub struct Target {
     pub manual: bool,
     /// The time between two checks.
     pub interval: Duration,
+    /// The target's `retry_interval`, if it has one.
+    pub retry: Option<Duration>,
     /// The time limit of one probe.
     pub timeout: Duration,
     /// The number of failed checks after which the target is down.
@@ -311,6 +313,7 @@ impl Default for Target {
             cron: false,
             manual: false,
             interval: Duration::from_secs(2),
+            retry: None,
             timeout: Duration::from_secs(1),
             fall: 3,
             of: 0,

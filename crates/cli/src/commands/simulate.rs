@@ -89,6 +89,11 @@ pub(crate) struct Simulate {
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = humantime::parse_duration)]
     interval: Duration,
 
+    /// Time from a result that contradicts a target's state to its next check [default: no
+    /// retries]
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    retry_interval: Option<Duration>,
+
     /// Check timeout [default: 2s or the interval, whichever is shorter]
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     timeout: Option<Duration>,

@@ -140,6 +140,19 @@ fn the_json_report_has_the_effects_of_kills_and_partitions() {
 }
 
 #[test]
+fn a_retry_interval_shortens_the_bounds_and_is_reported() {
+    let flags = ["--for=10m", "--interval=60s", "--retry-interval=5s"];
+    let document = simulate(&[&flags[..], &["--json"]].concat()).json();
+    assert_eq!(document["kept"], true, "{document}");
+    assert_eq!(document["fleet"]["retry_interval_ms"], 5_000);
+    assert_eq!(document["bounds"]["outage_ms"], 80_000);
+    assert_eq!(document["bounds"]["retries_per_outage"], 3);
+
+    let report = simulate(&flags).out.replace('\n', " ");
+    assert!(report.contains("retry interval 5s, timeout 2s"), "{report}");
+}
+
+#[test]
 fn the_document_has_the_same_keys_whatever_happens() {
     let keys = |flags: &[&str]| {
         let document = simulate(&[flags, &["--json"]].concat()).json();

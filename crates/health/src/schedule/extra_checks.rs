@@ -21,6 +21,7 @@ use model::State;
 use super::Scheduler;
 use super::deadlines::Deadlines;
 use super::dependencies::Dependencies;
+use crate::Defect;
 use crate::context::Context;
 use crate::targets::{ActiveCheck, Role};
 
@@ -43,6 +44,12 @@ fn needs_retry(active: &ActiveCheck) -> bool {
         State::Paused => false,
     };
     is_streak_incomplete && active.retry_interval.is_some() && active.role == Role::Owner
+}
+
+/// Whether a planted defect retries a target that is already down.
+fn is_retried_by_defect(cx: &Context<'_>, slot: Slot) -> bool {
+    Defect::RetriesNeverStop.is_in(cx.defect)
+        && cx.active[slot.index()].counters.state == State::Down
 }
 
 impl ExtraChecks {
@@ -106,6 +113,10 @@ impl Scheduler {
     /// Plans the retry of a target whose streak this node continues for another node. That node's
     /// last result is from `reported_at`.
     pub(super) fn retry_after_takeover(&mut self, cx: &Context<'_>, slot: Slot, reported_at: Time) {
+        if Defect::TakeoverEndsRetries.is_in(cx.defect) {
+            return;
+        }
+
         // This node may have checked the target since, while it suspected the owner of being dead.
         let active = &cx.active[slot.index()];
         let last_result = reported_at.max(active.last_start);
@@ -125,6 +136,11 @@ impl Scheduler {
     /// have become earlier, and when a check has ended.
     pub(crate) fn set_extra_check_timer(&mut self, cx: &Context<'_>, slot: Slot) {
         let extra_checks = &mut self.extra_checks;
+        if is_retried_by_defect(cx, slot) {
+            let at = cx.now + cx.active[slot.index()].streak_interval();
+            extra_checks.retries.insert(slot, at);
+        }
+
         let retry = extra_checks.retries.get(&slot).copied();
         let for_dependent = extra_checks.dependencies.next_review(cx, slot);
         if let Some(at) = retry.into_iter().chain(for_dependent).min() {
@@ -155,7 +171,8 @@ impl Scheduler {
             .retries
             .extract_if(slot..=slot, |_, at| *at <= cx.now)
             .next();
-        let is_retry_due = expired_retry.is_some() && needs_retry(active);
+        let is_retry_needed = needs_retry(active) || is_retried_by_defect(cx, slot);
+        let is_retry_due = expired_retry.is_some() && is_retry_needed;
         let is_due_for_dependent = extra_checks.dependencies.review(cx, slot);
 
         if is_retry_due || is_due_for_dependent {

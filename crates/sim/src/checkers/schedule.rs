@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{Duration, Time};
 
 use super::groups::{checks_after_sharing, groups};
+use super::retries::{may_be_retried, retries_per_second};
 use super::states::edits;
 use super::truth::{SECOND, Truth};
 use super::{Invariant, Violations, seconds};
@@ -13,16 +14,16 @@ use crate::scenario::{Action, Target};
 use crate::spans::Spans;
 
 /// How far a check may be from its scheduled time, including the errors of wall clocks.
-const JITTER: Duration = Duration::from_millis(240);
+pub(super) const JITTER: Duration = Duration::from_millis(240);
 /// How long a node may take to run its overdue checks after a start, a stall or a takeover.
-const CATCH_UP: Duration = Duration::from_secs(4);
+pub(super) const CATCH_UP: Duration = Duration::from_secs(4);
 /// How often a node that is cut off may retry a target early within one interval.
 const RETRIES_MAX: usize = 4;
 
 impl Truth<'_> {
     /// Returns a target's scheduled checks, without the probes made for votes. If each zone checks the target
     /// separately, the checks are grouped by zone. If not, they form one group with the key `""`.
-    fn checks(&self, target: usize, edition: &Target) -> BTreeMap<&str, Vec<&Probe>> {
+    pub(super) fn checks(&self, target: usize, edition: &Target) -> BTreeMap<&str, Vec<&Probe>> {
         let mut groups: BTreeMap<&str, Vec<&Probe>> = BTreeMap::new();
         for probe in self.record.probes[target].iter().filter(|it| !it.is_vote) {
             groups
@@ -34,7 +35,7 @@ impl Truth<'_> {
     }
 
     /// Returns the times when the target may be checked early, because a dependent has begun to fail.
-    fn failing_dependents(&self, target: usize) -> Spans {
+    pub(super) fn failing_dependents(&self, target: usize) -> Spans {
         let dependents = self
             .editions()
             .filter(|(_, it)| it.depends_on.selects(self.name(target)));
@@ -44,7 +45,7 @@ impl Truth<'_> {
     }
 
     /// Whether a node may be too crowded to start checks on time, due to low `concurrency` or many targets.
-    fn is_crowded(&self) -> bool {
+    pub(super) fn is_crowded(&self) -> bool {
         self.env
             .scenario
             .nodes
@@ -190,6 +191,11 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         let name = truth.name(target);
         let interval = edition.interval;
         let least = (interval * 45 / 100).min(SECOND * 49 / 10);
+        // `retries.rs` judges whether a retry was needed.
+        let least_retry = edition
+            .retry
+            .map_or(least, |retry| retry.saturating_sub(JITTER));
+        let retried = may_be_retried(truth, target, edition);
 
         // Only a node that saw an outage may end the outage. While all such nodes are absent, each other node
         // yields the target but keeps retrying it. Those extra checks are allowed, so exclude these periods
@@ -205,7 +211,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
             | &checks_after_sharing(truth, &groups, target);
         let steady = ((healthy.clone() & &truth.united) - &imperfect - &unsettled)
             .held(interval * 2 + CATCH_UP)
-            - &rechecks;
+            - &rechecks
+            - &retried;
 
         // A new process does not know which checks were made before it started, so it may repeat them.
         let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
@@ -219,6 +226,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
             }
         };
         let unsure = healthy.complement() | &troubled | &restarts | &may_retry(&lost) | &rechecks;
+        let unsure = unsure | &retried;
         let may_retry = Vec::from_iter(cut_off.iter().map(may_retry));
 
         let mut problems = Vec::new();
@@ -238,7 +246,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
                         // A node that is cut off from some peers may probe both as owner and as voter.
                         && !split.contains(check.at)
                         && !clocks.recently(SECOND * 2).contains(check.at)
-                        && check.at.since(at) < least
+                        && check.at.since(at) < least.min(least_retry)
                 });
                 let own = own.filter(|_| {
                     if !may_retry[usize::from(check.node)].contains(check.at) {
@@ -314,7 +322,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
 fn catching_up_is_paced(truth: &Truth<'_>, violations: &mut Violations) {
     let rate: f64 = truth
         .editions()
-        .map(|(_, it)| 1.0 / it.interval.as_secs_f64())
+        .map(|(_, it)| 1.0 / it.interval.as_secs_f64() + retries_per_second(it))
         .sum();
     let most = (rate * 1.5 + rate.sqrt() * 3.0) as usize + 10;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use base::{Duration, Time};
 
 use super::alerts::JOB_HOLD;
-use super::truth::{SECOND, Truth, Verdict, recovery_time, stale_age, verdict_time};
+use super::truth::{SECOND, Truth, Verdict, recovery_time, stale_age, streak_time, verdict_time};
 use super::{Invariant, Violations, seconds};
 use crate::record::{Event, NodeRecord, Probe, Response, State, Status};
 use crate::scenario::{Action, Target};
@@ -119,7 +119,7 @@ impl Truth<'_> {
     /// How long after a passed check the target may still be shown as up.
     fn validity(&self, target: usize) -> Duration {
         let of = |it: &Target| {
-            let failing = it.interval * u32::from(it.of.max(it.fall)) + it.timeout;
+            let failing = streak_time(it, it.of.max(it.fall)) + it.timeout;
             let period = (it.every + Target::GRACE) * u32::from(it.is_job());
             stale_age(it) + failing + period
         };

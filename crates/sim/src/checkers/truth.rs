@@ -20,7 +20,9 @@ use crate::environment::{Effect, Environment};
 use crate::record::{NodeRecord, Record, Status};
 use crate::scenario::{Action, Subject, Target};
 use crate::spans::{Series, Spans};
-pub(super) use deadlines::{AMPLIFICATION, Bounds, stale_age, warning_wait};
+pub(super) use deadlines::{
+    AMPLIFICATION, Bounds, stale_age, streak_step, streak_time, warning_wait,
+};
 pub(crate) use deadlines::{recovery_time, verdict_time};
 pub(super) use observations::Verdict;
 pub(super) use outages::Onset;

@@ -65,6 +65,7 @@ pub fn definition(name: &Arc<str>, target: &Target, edition: u32) -> Definition 
 
     Definition {
         interval: target.interval,
+        retry_interval: target.retry,
         timeout: target.timeout,
         rule: Rule {
             fall: target.fall,

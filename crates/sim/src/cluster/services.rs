@@ -451,6 +451,12 @@ impl Cluster {
     }
 }
 
+/// The simulation time at which a correct wall clock shows `timestamp`.
+fn time_of(timestamp: Wall) -> Time {
+    let elapsed_ms = (timestamp.0 - EPOCH_MS.cast_signed()).max(0);
+    Time(elapsed_ms.unsigned_abs() * 1_000)
+}
+
 /// Converts a notification item to the fields that a webhook would receive.
 fn alert(item: &Item) -> Alert {
     let subject = &item.subject;
@@ -466,12 +472,8 @@ fn alert(item: &Item) -> Alert {
         state: api::state(subject.state, reason),
         reason: Arc::clone(&subject.reason),
         zones: subject.detail.clone().filter(|_| subject.is_overall),
-        began: Time(
-            (item.began.0 - EPOCH_MS.cast_signed())
-                .max(0)
-                .unsigned_abs()
-                * 1_000,
-        ),
+        began: time_of(item.began),
+        first_failure: subject.onset.map(|onset| time_of(onset.failed_at)),
         incident: item
             .incident_kind()
             .map(health::journal::IncidentKind::name),

@@ -58,6 +58,8 @@ pub struct Bounds {
     pub equal: Duration,
     /// The limit on a target's number of checks, as a percentage of one check per interval.
     pub checks_percent: u64,
+    /// The retries that a target with an outage may have in addition to that limit.
+    pub retries: u64,
 }
 
 /// The longest time between two checks of one target.
@@ -251,6 +253,7 @@ fn bounds(simulation: &Simulation, truth: &Truth<'_>) -> Bounds {
         gap: detection + simulation.interval,
         equal: CONVERGENCE,
         checks_percent: 120,
+        retries: simulation.retries_per_outage(),
     }
 }
 

@@ -3,7 +3,7 @@
 use health::Defect as Node;
 use sim::{Defect, EdgeDefect as Edge};
 
-const NODE: [Node; 55] = [
+const NODE: [Node; 57] = [
     Node::NoCollapse,
     Node::VotesIgnored,
     Node::SilenceAgrees,
@@ -59,6 +59,8 @@ const NODE: [Node; 55] = [
     Node::ChoosesBeforeSync,
     Node::JoinsWithoutTest,
     Node::SharingNeverEnds,
+    Node::RetriesNeverStop,
+    Node::TakeoverEndsRetries,
 ];
 
 const EDGE: [Edge; 25] = [

@@ -46,6 +46,24 @@ fn two_against_two(from: u64, until: u64) -> Partition {
 }
 
 #[test]
+fn the_bounds_account_for_retries_and_their_timeouts() {
+    let simulation = Simulation {
+        span: Duration::from_mins(10),
+        interval: Duration::from_secs(60),
+        retry_interval: Some(Duration::from_secs(5)),
+        timeout: Duration::from_secs(2),
+        ..small(1)
+    };
+    let forecast = simulation.run();
+    assert_eq!(forecast.violations, []);
+    assert_eq!(forecast.bounds.outage, Duration::from_secs(60 + 2 * 7 + 6));
+    assert_eq!(forecast.bounds.retries, 3);
+    assert_eq!(forecast.shown[0].count, 4);
+    assert!(forecast.shown[0].max <= forecast.bounds.outage);
+    assert!(forecast.recovered[0].max <= forecast.bounds.recovery);
+}
+
+#[test]
 fn the_same_simulation_gives_the_same_forecast() {
     for seed in 0..3 {
         let mut simulation = small(seed);

@@ -50,6 +50,11 @@ fn scenarios_with_neighbours_have_no_new_failure() {
 }
 
 #[test]
+fn scenarios_with_retries_have_no_new_failure() {
+    has_no_new_failures(generators::retries, 40);
+}
+
+#[test]
 fn the_seed_determines_the_record_of_a_generated_scenario() {
     for generator in [generators::mixed, generators::churn, generators::lone] {
         for seed in 0..4 {

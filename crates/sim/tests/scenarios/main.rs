@@ -21,6 +21,7 @@ mod model;
 mod pages;
 mod paths;
 mod recency;
+mod retries;
 mod rings;
 mod scale;
 mod script;

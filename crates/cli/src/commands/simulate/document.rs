@@ -26,6 +26,7 @@ pub(super) fn document(simulation: &Simulation, forecast: &Forecast) -> Value {
             "gap_ms": ms(bounds.gap),
             "equal_ms": ms(bounds.equal),
             "checks_percent_of_due": bounds.checks_percent,
+            "retries_per_outage": bounds.retries,
         },
         "outages": {
             "planned": simulation.outages(),
@@ -60,6 +61,7 @@ fn fleet(simulation: &Simulation) -> Value {
         "loss_permille": simulation.loss,
         "outages": simulation.outages(),
         "interval_ms": ms(simulation.interval),
+        "retry_interval_ms": simulation.retry_interval.map(ms),
         "timeout_ms": ms(simulation.timeout),
         "fall": simulation.rule.fall,
         "rise": simulation.rule.rise,

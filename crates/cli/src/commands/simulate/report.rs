@@ -51,9 +51,13 @@ fn scenario(simulation: &Simulation) -> String {
         0 => String::new(),
         loss => format!(", {} % packet loss", percent(loss)),
     };
+    let retried = match simulation.retry_interval {
+        None => String::new(),
+        Some(retry_interval) => format!(", retry interval {}", given(retry_interval)),
+    };
     format!(
-        "{}, {} for {}, seed {}{lost}. Each target is checked every {}, timeout {}, fall {}, rise {}, \
-         confirm {}. {}",
+        "{}, {} for {}, seed {}{lost}. Each target is checked every {}{retried}, timeout {}, \
+         fall {}, rise {}, confirm {}. {}",
         counted(u64::from(simulation.nodes), "node"),
         counted(u64::from(simulation.targets), "target"),
         given(simulation.span),
@@ -153,7 +157,7 @@ fn counts(simulation: &Simulation, forecast: &Forecast) -> Vec<String> {
     let most = forecast.most.map(|(target, count)| {
         let due = forecast.due.1;
         let percent = forecast.bounds.checks_percent;
-        let allowed = due * percent / 100;
+        let allowed = due * percent / 100 + forecast.bounds.retries;
         format!(" The most frequently checked target (t{target}) had {count} checks of {due} scheduled; the limit without faults is {allowed}.")
     });
     texts.push(format!(

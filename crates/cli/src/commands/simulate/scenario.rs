@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base::Time;
-use health::{Defect, Rule};
+use health::{Defect, DefinitionError, Rule};
 use sim::forecast::{Kill, Partition, Simulation};
 use world::Host;
 
@@ -34,6 +34,7 @@ pub(super) fn simulation(arguments: &Simulate) -> Result<Simulation, String> {
         loss: loss(&arguments.loss)?,
         outages: arguments.outages,
         interval: arguments.interval,
+        retry_interval: arguments.retry_interval,
         timeout: arguments
             .timeout
             .unwrap_or_else(|| Duration::from_secs(2).min(arguments.interval)),
@@ -90,6 +91,10 @@ fn sizes(simulation: &Simulation) -> Result<(), String> {
     for (name, span) in [
         ("--for", span),
         ("--interval", simulation.interval),
+        (
+            "--retry-interval",
+            simulation.retry_interval.unwrap_or_default(),
+        ),
         ("--timeout", simulation.timeout),
     ] {
         if !is_fine(span) {
@@ -99,9 +104,10 @@ fn sizes(simulation: &Simulation) -> Result<(), String> {
         }
     }
 
-    simulation
-        .check()
-        .map_err(|fault| format!("--interval, --timeout, --fall, --rise: {fault}"))
+    simulation.check().map_err(|fault| match fault {
+        DefinitionError::RetryInterval { .. } => format!("--retry-interval: {fault}"),
+        _ => format!("--interval, --timeout, --fall, --rise: {fault}"),
+    })
 }
 
 fn outages(simulation: &Simulation) -> Result<(), String> {
@@ -399,6 +405,9 @@ pub(super) fn command(simulation: &Simulation) -> String {
         format!("--rise {}", simulation.rule.rise),
         format!("--confirm {}", simulation.confirm),
     ]);
+    if let Some(retry_interval) = simulation.retry_interval {
+        arguments.push(format!("--retry-interval {}", given(retry_interval)));
+    }
     let mutation = DEFECTS.iter().find(|(_, m)| Some(*m) == simulation.defect);
     arguments.extend(mutation.map(|(name, _)| format!("--mutation {name}")));
     arguments.join(" ")

@@ -11,14 +11,25 @@ const TARGET_BYTES: u64 = 128;
 /// The traffic that each node may receive, as a multiple of the size of the changed data.
 pub(crate) const AMPLIFICATION: u64 = 4;
 
+/// The longest time between two checks of a streak, whose results contradict the target's state.
+pub(crate) fn streak_step(target: &Target) -> Duration {
+    let after_timeout = |retry: Duration| (retry + target.timeout).min(target.interval);
+    target.retry.map_or(target.interval, after_timeout)
+}
+
+/// The longest time from a change of the target until the last of `checks` checks in a row starts.
+pub(crate) fn streak_time(target: &Target, checks: u16) -> Duration {
+    target.interval + streak_step(target) * u32::from(checks.saturating_sub(1))
+}
+
 /// The time from the start of an outage until every node must show it.
 pub(crate) fn verdict_time(target: &Target) -> Duration {
-    target.interval * u32::from(target.fall) + target.timeout * 2 + SECOND * 2
+    streak_time(target, target.fall) + target.timeout * 2 + SECOND * 2
 }
 
 /// The time from the end of an outage until every node must show the target as up.
 pub(crate) fn recovery_time(target: &Target) -> Duration {
-    target.interval * (u32::from(target.rise) + 1) + target.timeout * 2 + SECOND * 2
+    streak_time(target, target.rise + 1) + target.timeout * 2 + SECOND * 2
 }
 
 /// Returns the age at which a check result becomes stale, according to the manual.

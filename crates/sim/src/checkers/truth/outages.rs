@@ -51,10 +51,10 @@ impl Truth<'_> {
         }
 
         let began = self.first_shown(target, at);
-        let mut later = self.own_checks(target).filter(|probe| end(probe) >= began);
+        let mut later = self.own_checks(target).filter(|probe| probe.end() >= began);
         let pass = later.find(|probe| probe.response == Response::Good);
 
-        pass.map_or(NEVER, |pass| self.next_recovery(target, at.max(end(pass))))
+        pass.map_or(NEVER, |pass| self.next_recovery(target, at.max(pass.end())))
     }
 
     /// Returns when a gap that `node` has at `at` ends with a passed check. The API may show the target as up
@@ -63,7 +63,7 @@ impl Truth<'_> {
         let mut passes = self.passes_for(target, node);
         let next = passes.find(|pass| pass.at >= at);
 
-        next.map_or(NEVER, |pass| self.next_recovery(target, end(pass)))
+        next.map_or(NEVER, |pass| self.next_recovery(target, pass.end()))
     }
 
     /// A target's checks. Votes, and probes with which a node only tests its path, are none.
@@ -105,7 +105,7 @@ impl Truth<'_> {
     /// Returns the onset of an outage that was first shown at `shown`.
     pub(crate) fn onset_of_outage(&self, target: usize, shown: Time) -> Onset {
         let probes = self.own_checks(target);
-        let probes = Vec::from_iter(probes.take_while(|probe| end(probe) <= shown));
+        let probes = Vec::from_iter(probes.take_while(|probe| probe.end() <= shown));
 
         // A target that is down may still pass in another zone, or for an outvoted node.
         let latest = BTreeMap::from_iter(probes.iter().map(|probe| (probe.node, probe)));
@@ -126,7 +126,7 @@ impl Truth<'_> {
                 && !self.is_inconclusive(target, probe)
         };
         let first_failure = probes.iter().find(is_failure);
-        let failed = first_failure.map_or(shown, |probe| end(probe));
+        let failed = first_failure.map_or(shown, |probe| probe.end());
 
         Onset { passed, failed }
     }
@@ -238,10 +238,6 @@ impl Truth<'_> {
 
 fn is_problem(status: &Status) -> bool {
     status.state.is_outage() || status.state == State::Unchecked
-}
-
-fn end(probe: &Probe) -> Time {
-    probe.at + Duration::from_millis(probe.took_ms.into())
 }
 
 fn subnet(address: IpAddr) -> Vec<u8> {

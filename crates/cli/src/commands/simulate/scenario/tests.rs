@@ -57,6 +57,8 @@ fn the_printed_command_reproduces_the_scenario() {
         "1/2-4@2m-3m",
         "--interval",
         "1s",
+        "--retry-interval",
+        "250ms",
         "--fall",
         "2",
         "--mutation",
@@ -77,6 +79,12 @@ fn the_printed_command_reproduces_the_scenario() {
 fn a_timeout_that_is_not_given_fits_into_the_interval() {
     let second = Duration::from_secs(1);
     assert_eq!(read(&["--interval", "1s"]).map(|r| r.timeout), Ok(second));
+}
+
+#[test]
+fn a_retry_interval_must_not_exceed_the_interval() {
+    let error = read(&["--retry-interval", "11s"]).unwrap_err();
+    assert!(error.starts_with("--retry-interval: "), "{error}");
 }
 
 #[test]
