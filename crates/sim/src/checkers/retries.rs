@@ -104,6 +104,7 @@ impl Checks<'_> {
     fn judge(&self, irregular: &Spans, violations: &mut Violations) {
         let name = self.truth.name(self.target);
         let about = (None, Some(self.target));
+        let irregular = &(self.handovers() | irregular);
 
         if let Some(at) = self.first_overlap() {
             let message = format!("{name} was checked while its previous check was running");
@@ -119,6 +120,15 @@ impl Checks<'_> {
             about,
             |at| format!("{name} has not been retried by {}", seconds(at)),
         );
+    }
+
+    /// Returns the times when the target moves between two running nodes, and both check it.
+    fn handovers(&self) -> Spans {
+        let is_repeated =
+            |pair: &&[&Probe]| pair[0].node != pair[1].node && pair[1].at < pair[0].end() + JITTER;
+        let repeated = self.probes.windows(2).filter(is_repeated);
+
+        Spans::after(repeated.map(|pair| pair[0].at), self.settings.interval)
     }
 
     /// Finds a check that a process started before its previous one had ended.
@@ -225,7 +235,22 @@ impl Checks<'_> {
 
         // The state in one zone is not recorded.
         let has_unknown_state = self.settings.each.is_some();
-        self.is_run_short(nth) && (has_unknown_state || self.shows_around(check, is_contradicted))
+        let is_short = self.is_run_short(nth) || self.follows_lost_vote(nth);
+        is_short && (has_unknown_state || self.shows_around(check, is_contradicted))
+    }
+
+    /// Whether another node has voted for the target within the `fall - 1` checks up to the `nth`.
+    /// An owner that is outvoted counts its failures from zero again.
+    fn follows_lost_vote(&self, nth: usize) -> bool {
+        let check = self.probes[nth];
+        let before_streak = (nth + 1).saturating_sub(self.settings.fall.into());
+        let period = self.probes[before_streak].at..check.at;
+
+        let is_dissent = |probe: &Probe| {
+            probe.is_vote && probe.response == Response::Good && period.contains(&probe.at)
+        };
+        let mut probes = self.truth.record.probes[self.target].iter();
+        check.response != Response::Good && probes.any(is_dissent)
     }
 
     /// Whether the `nth` check has certainly left a streak incomplete.

@@ -109,7 +109,7 @@ fn a_standalone_node_continues_its_retries_after_a_restart() {
 }
 
 #[test]
-fn an_outvoted_owner_does_not_keep_retrying() {
+fn an_outvoted_owner_retries_only_twice_in_an_interval() {
     let owner = failed_checks(&holds(&outage(3, "refuse")))[0].node + 1;
     let run = holds(&format!(
         "end 800s\nnode n count=3\n{WEB}\nsink hook\n200s.. refuse web by=n{owner}"
@@ -117,8 +117,10 @@ fn an_outvoted_owner_does_not_keep_retrying() {
     assert_eq!(alerts(&run, "web"), []);
 
     let between = seconds_between(&failed_checks(&run));
-    assert_eq!(between[..2], [5, 5]);
-    assert!(between[2..].iter().all(|gap| *gap >= 50), "{between:?}");
+    assert_eq!(between[..8], [5, 5, 50, 5, 5, 50, 5, 5]);
+
+    // After three lost votes, another node takes the target over.
+    assert!(between[8..].iter().all(|gap| *gap >= 50), "{between:?}");
 }
 
 #[test]
