@@ -148,6 +148,15 @@ impl Definition {
         self.retry_interval.unwrap_or(self.interval)
     }
 
+    /// The longest time from the start of a lasting failure until the check that marks the target as
+    /// `down` starts. Unlike [`Self::verdict_time`], it counts on retries.
+    #[must_use]
+    pub fn detection_time(&self) -> Duration {
+        let step = (self.streak_interval() + self.timeout).min(self.interval);
+        let further_checks = self.rule.of.max(self.rule.fall).saturating_sub(1);
+        self.interval + step * u32::from(further_checks)
+    }
+
     /// The least time from the first failed check until the rule marks the target as `down`. A
     /// shorter failure is ignored.
     #[must_use]

@@ -279,10 +279,12 @@ impl Node {
     /// Starts the checks that are due or queued, up to the limits of rate and concurrency.
     fn start_checks(&mut self) {
         let cx = &mut self.shared.context();
-        if self.scheduler.are_extra_checks_due(cx.now) {
-            self.scheduler.queue_extra_checks(cx);
-        }
         self.scheduler.prepare(cx.now, cx.clock, cx.active);
+
+        // This follows `prepare`, which would discard the new entries if the process has stalled.
+        if self.scheduler.are_extra_checks_due(cx.now) {
+            self.scheduler.queue_extra_checks(cx, &self.verdicts);
+        }
 
         while let Some(start) = self.next_check() {
             self.run_check(start);

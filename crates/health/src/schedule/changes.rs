@@ -139,6 +139,8 @@ impl Scheduler {
     ) {
         let slot = row.slot;
         let active = &mut cx.active[slot.index()];
+        let has_new_timing = active.interval != definition.interval
+            || active.retry_interval != definition.retry_interval;
         active.interval = definition.interval;
         active.retry_interval = definition.retry_interval;
         active.rule = definition.rule;
@@ -150,6 +152,12 @@ impl Scheduler {
         }
 
         adapt_counters_to_pause(cx, verdicts, row);
+
+        // A pending retry must follow the new timing, or it could hold back all checks for as long
+        // as the old interval.
+        if has_new_timing {
+            self.retry_after_result(cx, slot);
+        }
 
         let is_checked_here = cx.active[slot.index()].role != Role::None;
         if is_checked_here {

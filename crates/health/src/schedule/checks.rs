@@ -376,6 +376,7 @@ impl Scheduler {
         active.in_flight = true;
         active.is_check_owed = false;
         active.was_checked = true;
+        active.was_conclusive = false;
         set_last_start(active, now);
         active.was_late = self.is_too_late(now, due);
 

@@ -18,6 +18,13 @@ impl Deadlines {
         self.due.insert((until, slot));
     }
 
+    /// Sets a slot's deadline, unless it has an earlier one.
+    pub(super) fn bring_forward(&mut self, slot: Slot, until: Time) {
+        if self.until.get(&slot).is_none_or(|known| until < *known) {
+            self.insert(slot, until);
+        }
+    }
+
     pub(super) fn remove(&mut self, slot: Slot) -> Option<Time> {
         let until = self.until.remove(&slot)?;
         self.due.remove(&(until, slot));

@@ -37,18 +37,14 @@ pub(super) struct Dependencies {
 struct Request {
     /// When this node learned of a dependent's last failure or recovery.
     since: Time,
-    /// The time between two checks while the dependency fails, but is not down yet. It follows the
-    /// dependent's retries.
+    /// The time between two checks, derived from the dependent's interval.
     pace: Duration,
-    /// The time between two checks while the dependency is down. That may last for days, so it
-    /// follows the dependent's interval.
-    pace_while_down: Duration,
+    /// The same, derived from the dependent's retry interval. It applies only while the dependency
+    /// is on its way to a verdict, because an outage or a gap may last for days.
+    retry_pace: Duration,
     /// The dependent has an outage, whose alert waits for the verdict on the dependency. A failing
     /// dependency is then checked at least every [`RECHECK`], in case it has a large `fall`.
     is_urgent: bool,
-    /// The request is not reviewed before this time, so that it is not reviewed in every turn while
-    /// it waits for something.
-    not_before: Time,
 }
 
 /// Whether a dependency is down by this node's checks, or has an outage by its status.
@@ -57,38 +53,52 @@ fn is_down(dependency: &ActiveCheck, row: &Row) -> bool {
 }
 
 impl Request {
-    /// A request to check `dependency` at the pace of `dependent`, but never less often than usual.
+    /// A request to check `dependency` at the pace of `dependent`. That is at most once a second, and
+    /// never less often than usual.
     fn new(now: Time, dependent: &Row, dependency: &Row) -> Self {
         let (usual_pace, _timeout) = dependency.interval_and_timeout();
-        let pace_at = |every| pace_for(every, dependent, dependency).min(usual_pace);
+        let pace_at = |every| {
+            let wanted = pace_for(every, dependent, dependency);
+            wanted.max(TICK).min(usual_pace)
+        };
         let settings = dependent.definition();
         Self {
             since: now,
-            pace: pace_at(settings.streak_interval()),
-            pace_while_down: pace_at(settings.interval),
+            pace: pace_at(settings.interval),
+            retry_pace: pace_at(settings.streak_interval()),
             is_urgent: dependent.is_outage(),
-            not_before: now,
         }
     }
 
     fn combined_with(self, earlier: Self) -> Self {
         Self {
+            since: self.since,
             pace: self.pace.min(earlier.pace),
-            pace_while_down: self.pace_while_down.min(earlier.pace_while_down),
+            retry_pace: self.retry_pace.min(earlier.retry_pace),
             is_urgent: self.is_urgent || earlier.is_urgent,
-            ..self
         }
     }
 
-    /// When the next check of the dependency in `slot` is due.
-    fn next_check(&self, cx: &Context<'_>, slot: Slot) -> Time {
+    /// When the next extra check of the dependency in `slot` is due; `None` if it needs none.
+    fn next_check(&self, cx: &Context<'_>, slot: Slot) -> Option<Time> {
         let active = &cx.active[slot.index()];
-        active.last_start + self.time_between_checks(active, cx.row(slot))
+        let due = active.last_start + self.time_between_checks(active, cx.row(slot));
+        self.needs_extra_checks(active).then_some(due)
     }
 
     /// Whether the dependency's own schedule is too slow for this request.
     fn needs_extra_checks(&self, dependency: &ActiveCheck) -> bool {
-        dependency.interval > self.pace.min(RECHECK)
+        dependency.interval > self.pace_until_verdict(dependency).min(RECHECK)
+    }
+
+    /// The pace for a dependency that is not down. As with a retry, only a conclusive result is
+    /// followed by a quick check.
+    fn pace_until_verdict(&self, dependency: &ActiveCheck) -> Duration {
+        if dependency.was_conclusive {
+            self.retry_pace
+        } else {
+            self.pace
+        }
     }
 
     /// Whether the dependency has been checked since the request, and is neither down nor failing.
@@ -100,12 +110,15 @@ impl Request {
     /// The time between two checks of a dependency that has not been found up yet.
     fn time_between_checks(&self, dependency: &ActiveCheck, row: &Row) -> Duration {
         if is_down(dependency, row) {
-            self.pace_while_down
-        } else if dependency.has_failures() && !self.is_urgent {
-            self.pace
+            return self.pace;
+        }
+
+        let pace = self.pace_until_verdict(dependency);
+        if dependency.has_failures() && !self.is_urgent {
+            pace
         } else {
             // The dependency has not been checked since the request, or an alert waits for it.
-            self.pace.min(RECHECK)
+            pace.min(RECHECK)
         }
     }
 }
@@ -125,23 +138,21 @@ impl Dependencies {
         let Some(request) = self.requests.get(&slot) else {
             return false;
         };
-        request.needs_extra_checks(active) && now.since(active.last_start) + TICK < request.pace
+        let pace = request.pace_until_verdict(active);
+        request.needs_extra_checks(active) && now.since(active.last_start) + TICK < pace
     }
 
-    /// When [`Self::review`] must be called for a target; `None` if it has no failing dependent.
-    pub(super) fn next_review(&self, cx: &Context<'_>, slot: Slot) -> Option<Time> {
-        let request = self.requests.get(&slot)?;
-        Some(request.next_check(cx, slot).max(request.not_before))
+    /// When the next extra check of a target is due on behalf of a dependent, if it needs one.
+    pub(super) fn next_check(&self, cx: &Context<'_>, slot: Slot) -> Option<Time> {
+        self.requests.get(&slot)?.next_check(cx, slot)
     }
 
     /// Returns whether a target is due for an extra check on behalf of a dependent. Drops the request
     /// once the target has been found up, or if it is paused or no longer owned by this node.
     pub(super) fn review(&mut self, cx: &Context<'_>, slot: Slot) -> bool {
-        let Some(request) = self.requests.get_mut(&slot) else {
+        let Some(request) = self.requests.get(&slot) else {
             return false;
         };
-        request.not_before = cx.now + request.pace.min(TICK);
-
         if !cx.owns(slot) || cx.row(slot).is_paused() {
             self.requests.remove(&slot);
             return false;
@@ -159,7 +170,9 @@ impl Dependencies {
 
         // If the dependency's own schedule is fast enough, the request makes no checks. It still
         // stays, so that the nodes that send alerts keep getting the streak.
-        request.needs_extra_checks(active) && request.next_check(cx, slot) <= cx.now
+        request
+            .next_check(cx, slot)
+            .is_some_and(|due| due <= cx.now)
     }
 }
 

@@ -21,9 +21,11 @@ use model::State;
 use super::Scheduler;
 use super::deadlines::Deadlines;
 use super::dependencies::Dependencies;
-use crate::Defect;
 use crate::context::Context;
+use crate::defect::Defect;
 use crate::targets::{ActiveCheck, Role};
+use crate::timing::TICK;
+use crate::verdicts::Verdicts;
 
 /// The extra checks that are planned for the targets that this node owns.
 #[derive(Debug, Default)]
@@ -100,7 +102,8 @@ impl ExtraChecks {
 }
 
 impl Scheduler {
-    /// Plans the retry of a target whose streak has just been changed by a result.
+    /// Plans the retry of a target whose streak has just been changed by a result, or whose timing
+    /// has just been edited.
     pub(crate) fn retry_after_result(&mut self, cx: &Context<'_>, slot: Slot) {
         // A check that has timed out ends late. Its retry must still be no later than the next
         // check would be without retries.
@@ -132,8 +135,8 @@ impl Scheduler {
         self.set_extra_check_timer(cx, slot);
     }
 
-    /// Sets a target's timer to the time of its next extra check. Call this whenever that time may
-    /// have become earlier, and when a check has ended.
+    /// Makes a target's timer expire no later than its next extra check is due. Call this whenever
+    /// that time may have become earlier, and when a check has ended.
     pub(crate) fn set_extra_check_timer(&mut self, cx: &Context<'_>, slot: Slot) {
         let extra_checks = &mut self.extra_checks;
         if is_retried_by_defect(cx, slot) {
@@ -142,42 +145,49 @@ impl Scheduler {
         }
 
         let retry = extra_checks.retries.get(&slot).copied();
-        let for_dependent = extra_checks.dependencies.next_review(cx, slot);
-        if let Some(at) = retry.into_iter().chain(for_dependent).min() {
-            extra_checks.timers.insert(slot, at);
+        let for_dependent = extra_checks.dependencies.next_check(cx, slot);
+        for at in retry.into_iter().chain(for_dependent) {
+            extra_checks.timers.bring_forward(slot, at);
+        }
+
+        // Look at a dependency at least once a second, to notice that it needs no more checks.
+        if extra_checks.dependencies.has_failing_dependent(slot) {
+            extra_checks.timers.bring_forward(slot, cx.now + TICK);
         }
     }
 
     /// Queues the extra checks that are due, as many as one turn allows.
-    pub(crate) fn queue_extra_checks(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn queue_extra_checks(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         for _ in 0..self.slice {
             let Some(slot) = self.extra_checks.timers.take_due(cx.now) else {
                 return;
             };
-            self.handle_extra_check_timer(cx, slot);
+
+            let awaits_result = cx.active[slot.index()].in_flight || verdicts.awaits_proof(slot);
+            if awaits_result {
+                // Checks of a target never overlap, and the result may make the next one needless.
+                self.extra_checks.timers.insert(slot, cx.now + TICK);
+            } else if self.take_due_extra_check(cx, slot) {
+                self.catch_up(cx.active, slot);
+                // The end of that check sets the timer. This one only covers its cancellation.
+                self.extra_checks.timers.insert(slot, cx.now + TICK);
+            } else {
+                self.set_extra_check_timer(cx, slot);
+            }
         }
     }
 
-    /// Queues a target's extra check if it is due and still needed. Otherwise sets the timer again.
-    fn handle_extra_check_timer(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        // Checks of a target never overlap. The timer is set again when the running check ends.
-        let active = &cx.active[slot.index()];
-        if active.in_flight {
-            return;
+    /// Returns whether a target is due for an extra check. Forgets a retry whose time has come.
+    fn take_due_extra_check(&mut self, cx: &Context<'_>, slot: Slot) -> bool {
+        let retries = &mut self.extra_checks.retries;
+        let is_retry_due = retries.get(&slot).is_some_and(|at| *at <= cx.now);
+        if is_retry_due {
+            retries.remove(&slot);
         }
 
-        let extra_checks = &mut self.extra_checks;
-        let expired_retry = extra_checks
-            .retries
-            .extract_if(slot..=slot, |_, at| *at <= cx.now)
-            .next();
-        let is_retry_needed = needs_retry(active) || is_retried_by_defect(cx, slot);
-        let is_retry_due = expired_retry.is_some() && is_retry_needed;
-        let is_due_for_dependent = extra_checks.dependencies.review(cx, slot);
-
-        if is_retry_due || is_due_for_dependent {
-            self.catch_up(cx.active, slot);
-        }
-        self.set_extra_check_timer(cx, slot);
+        let is_retry_needed =
+            needs_retry(&cx.active[slot.index()]) || is_retried_by_defect(cx, slot);
+        let is_due_for_dependent = self.extra_checks.dependencies.review(cx, slot);
+        is_due_for_dependent || (is_retry_due && is_retry_needed)
     }
 }

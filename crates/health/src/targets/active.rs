@@ -42,6 +42,8 @@ pub(crate) struct ActiveCheck {
     pub(crate) is_streak_dirty: bool,
     /// This node has handed the target over, and has yet to send its final streak to the new owner.
     pub(crate) owes_streak: bool,
+    /// The last check has passed or failed, as opposed to being inconclusive or still running.
+    pub(crate) was_conclusive: bool,
     /// The last check confirmed the current status: it was conclusive and left no verdict pending.
     pub(crate) confirms_status: bool,
     /// A check has failed on this node. Reset when a check passes while the target is already up.

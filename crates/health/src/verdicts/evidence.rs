@@ -195,6 +195,11 @@ fn goes_down_after(active: &ActiveCheck, failures: u8) -> bool {
 }
 
 impl Verdicts {
+    /// Whether a target's last check has failed, and waits for a test of this node's network.
+    pub(crate) fn awaits_proof(&self, slot: Slot) -> bool {
+        self.unproven.contains_key(&slot)
+    }
+
     /// Counts the result of a regular check towards the target's status, and reports it as
     /// [`Effect::Judged`].
     ///

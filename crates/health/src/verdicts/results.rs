@@ -38,6 +38,7 @@ use crate::targets::{ActiveCheck, Counters, Role};
 /// status. Returns the state that the result calls for, or `None` if the state stays.
 fn count_in_streak(active: &mut ActiveCheck, passed: bool) -> Option<State> {
     let new_state = active.counters.step(active.rule, passed);
+    active.was_conclusive = true;
     active.confirms_status = new_state.is_none() && active.counters.is_at_rest();
     new_state
 }

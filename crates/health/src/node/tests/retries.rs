@@ -198,16 +198,7 @@ fn results_that_arrive_together_cause_no_burst_of_retries() {
 
 #[test]
 fn a_dependency_follows_the_retries_of_its_dependent_only_until_it_is_down() {
-    let gateway = changed(definition("gateway"), |target| {
-        target.interval = 60 * MINUTE
-    });
-    let shop = changed(retried("shop"), |target| {
-        target.alerting = Some(Box::new(Alerting {
-            depends_on: ["gateway".into()].into(),
-            ..Alerting::default()
-        }));
-    });
-    let mut harness = Harness::settled(&[gateway, shop]);
+    let mut harness = gateway_and_shop(60 * MINUTE, retried("shop"));
     harness.set("gateway", REFUSED);
     harness.answer("shop", &[REFUSED]);
     harness.run_for(12 * SECOND);
@@ -215,4 +206,106 @@ fn a_dependency_follows_the_retries_of_its_dependent_only_until_it_is_down() {
 
     harness.run_for(2 * MINUTE);
     assert_eq!(harness.seconds_between_checks("gateway"), [5, 5, 60, 60]);
+}
+
+#[test]
+fn shortening_the_retry_interval_brings_a_pending_retry_forward() {
+    let slow = changed(retried("shop"), |target| {
+        target.interval = 5 * MINUTE;
+        target.retry_interval = Some(4 * MINUTE);
+    });
+    let mut harness = Harness::settled(&[slow]);
+    harness.answer("shop", &[REFUSED]);
+    harness.load(&[retried("shop")]);
+    harness.run_for(11 * SECOND);
+    assert_eq!(harness.state("shop"), State::Down);
+}
+
+#[test]
+fn lengthening_the_retry_interval_postpones_a_pending_retry() {
+    let slower = changed(retried("shop"), |target| {
+        target.retry_interval = Some(30 * SECOND)
+    });
+    let mut harness = Harness::settled(&[retried("shop")]);
+    harness.answer("shop", &[REFUSED]);
+    harness.load(&[slower]);
+    harness.run_until_checked("shop");
+    assert_eq!(harness.seconds_between_checks("shop"), [30]);
+}
+
+#[test]
+fn a_retry_that_becomes_due_during_a_short_stall_is_not_lost() {
+    let shop = changed(retried("shop"), |target| target.interval = 30 * SECOND);
+    let mut harness = Harness::settled(&[shop]);
+    harness.answer("shop", &[REFUSED]);
+    harness.run_for(4 * SECOND);
+    harness.now = harness.now + 2 * SECOND;
+    harness.run_for(SECOND);
+    assert_eq!(harness.starts_of("shop").len(), 2);
+}
+
+/// A gateway with this interval, and a shop that depends on it.
+fn gateway_and_shop(interval: Duration, shop: Arc<Definition>) -> Harness {
+    let gateway = changed(definition("gateway"), |target| target.interval = interval);
+    let shop = changed(shop, |target| {
+        target.alerting = Some(Box::new(Alerting {
+            depends_on: ["gateway".into()].into(),
+            ..Alerting::default()
+        }));
+    });
+    Harness::settled(&[gateway, shop])
+}
+
+#[test]
+fn a_recovered_dependency_tolerates_a_short_failure_again() {
+    // The gateway's next scheduled check follows its recovery at a different time in each round.
+    for minutes_down in 3..8 {
+        let shop = changed(definition("shop"), |target| target.interval = MINUTE);
+        let mut harness = gateway_and_shop(5 * MINUTE, shop);
+        harness.set("gateway", REFUSED);
+        harness.set("shop", REFUSED);
+        harness.run_for(minutes_down * MINUTE);
+        assert_eq!(harness.state("gateway"), State::Down);
+
+        harness.set("shop", CheckResult::Passed);
+        harness.run_for(3 * MINUTE);
+        harness.answer("gateway", &[CheckResult::Passed; 2]);
+        harness.run_for(2 * SECOND);
+        assert_eq!(harness.state("gateway"), State::Up);
+
+        harness.answer("gateway", &[REFUSED]);
+        harness.run_for(MINUTE);
+        assert_eq!(harness.state("gateway"), State::Up);
+    }
+}
+
+#[test]
+fn a_dependency_that_cannot_be_checked_is_not_checked_at_the_retry_interval() {
+    let shop = changed(retried("shop"), |target| {
+        target.retry_interval = Some(SECOND)
+    });
+    let mut harness = gateway_and_shop(10 * SECOND, shop);
+    harness.set("gateway", REFUSED);
+    harness.answer("shop", &[REFUSED]);
+    harness.set("shop", CheckResult::Passed);
+    harness.answer("gateway", &[REFUSED]);
+
+    let unable = CheckResult::Inconclusive(InconclusiveReason::Unable);
+    harness.answer("gateway", &[unable]);
+    harness.starts.clear();
+    harness.run_for(MINUTE);
+    assert!(harness.starts_of("gateway").len() <= 7);
+}
+
+#[test]
+fn a_dependency_gets_at_most_one_extra_check_a_second() {
+    let shop = changed(definition("shop"), |target| {
+        target.interval = SECOND / 10;
+        target.timeout = SECOND / 10;
+    });
+    let mut harness = gateway_and_shop(60 * MINUTE, shop);
+    harness.set("gateway", REFUSED);
+    harness.set("shop", REFUSED);
+    harness.run_for(20 * SECOND);
+    assert!((15..=20).contains(&harness.starts_of("gateway").len()));
 }
