@@ -12,7 +12,7 @@ const SUMMARY: &str = "Alerts after about 40 s; ignores failures shorter than 10
 #[tokio::test]
 async fn the_summary_follows_the_timing_of_an_incomplete_form() {
     let (_handle, user) = admin().await;
-    let cases: [(&[(&str, &str)], &str); 7] = [
+    let cases: [(&[(&str, &str)], &str); 8] = [
         (&RETRIED, SUMMARY),
         (
             &[("settings", "{ tcp: x, interval: 1m, retry_interval: 5s }")],
@@ -29,6 +29,10 @@ async fn the_summary_follows_the_timing_of_an_incomplete_form() {
         (
             &[("fall", "1")],
             "Alerts after about 5 s, at the first failed check.",
+        ),
+        (
+            &[("fall", "3 of 5")],
+            "Alerts after about 25 s; ignores a single failure shorter than 20 s.",
         ),
         (&[("retry_interval", "1m")], ""),
         (&[("interval", "often")], ""),
