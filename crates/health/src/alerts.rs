@@ -5,8 +5,8 @@
 //! stored. Instead, the store holds *delivery records* for each sink: what may have been delivered
 //! (written before the request) and what was delivered (written after the response). One node sends
 //! to a sink, and the next takes over if that node fails (`sender.rs`). An alert passes through
-//! `evaluation.rs`, `due.rs`, `groups.rs`, `batching.rs`, `dispatch.rs`, `message.rs`, `outcome.rs`
-//! and `retry.rs`.
+//! `evaluation.rs`, `due.rs`, `sorting.rs`, `groups.rs`, `batching.rs`, `dispatch.rs`, `writes.rs`,
+//! `message.rs`, `outcome.rs` and `retry.rs`.
 //!
 //! - A *sink* is a destination for notifications, such as a chat channel or a pager.
 //! - A *subject* is a target or a node. An *incident* is one thing that is wrong with it: an
@@ -47,12 +47,15 @@ mod retention;
 mod retry;
 mod sender;
 mod silences;
+mod sorting;
 mod status;
+mod subjects;
 #[cfg(test)]
 mod tests;
 mod uncertain_delivery;
 mod usable_sinks;
 mod warnings;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -72,6 +75,7 @@ pub(crate) use record::DeliveryRecord;
 pub use sender::Failure;
 use silences::Silences;
 pub use status::{AlertStatus, Standing};
+use subjects::SharedTexts;
 pub(crate) use usable_sinks::UsableSinks;
 
 use crate::defect::Defect;
@@ -81,7 +85,8 @@ use crate::uplink::Avoided;
 /// `EVALUATE_PER_SUBJECT` times their number.
 const EVALUATE_EVERY: Duration = Duration::from_millis(50);
 const EVALUATE_PER_SUBJECT: Duration = Duration::from_micros(40);
-/// Finding due alerts and matching silences are done in slices. This pause between them lets checks run.
+/// Evaluations, writes and the matching of silences are done in slices. This pause between them
+/// lets checks run.
 pub(crate) const SLICE_EVERY: Duration = Duration::from_millis(10);
 
 /// An event that the alerts state machine handles.
@@ -136,6 +141,11 @@ pub(crate) struct Alerts {
     quiet: Arc<Quiet>,
     /// The targets and nodes that have an incident or a delivery record, by id.
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
+    shared_texts: SharedTexts,
+    /// The last subject that the search for healthy ones has visited; `None` between two searches.
+    last_swept: Option<Arc<str>>,
+    /// The next timeout of each flapping target, earliest first.
+    flapping_timeouts: BTreeSet<(Wall, Arc<str>)>,
     /// When each flapping target will count as stable again. A wrong wall clock cannot affect these times.
     stable_at: BTreeMap<Arc<str>, Time>,
     /// A dead man's switch is an external monitor that raises an alarm when this node stops calling it. The
@@ -173,6 +183,11 @@ pub(crate) struct Alerts {
     slice_size: usize,
     /// When the next slice runs; `None` unless an evaluation is in progress.
     next_slice_at: Option<Time>,
+    /// The queued writes of delivery records wait until this time.
+    writes_paused_until: Time,
+    /// How many alerts the passes of all sortings have visited.
+    #[cfg(test)]
+    pub(crate) sorted: usize,
     /// When `dispatch` must next run, to send the queued messages or to time out those in flight.
     next_dispatch: Option<Time>,
     /// When this node last saw a target whose checks were failing but that was not marked as down yet.
@@ -207,71 +222,6 @@ impl Alerts {
         }
     }
 
-    /// Applies the time limits of flapping targets, and schedules an evaluation for the next limit.
-    /// This needs a timer, because no input arrives when a target merely stays in its state.
-    ///
-    /// A target that has stayed in one state long enough stops flapping. An outage that has lasted
-    /// too long stops being part of the flapping, and gets an alert of its own.
-    fn expire_flapping(&mut self, now: Time, wall: Wall) {
-        self.expire_stability_timers(now);
-        if let Some(at) = self.expire_flapping_subjects(wall) {
-            self.evaluate_at_wall(now, wall, at);
-        }
-    }
-
-    /// Lets the recovery of a flapping warning go out once its target has been stable long enough.
-    /// This uses the monotonic clock, so that a wrong wall clock cannot send the recovery early.
-    fn expire_stability_timers(&mut self, now: Time) {
-        self.stable_at.retain(|_, until| *until > now);
-        if let Some(until) = self.stable_at.values().min() {
-            self.evaluate_at(*until);
-        }
-    }
-
-    /// Applies the two timeouts of flapping targets, and returns when the next timeout is due.
-    ///
-    /// The short outages of a flapping shop share one alert. If the shop stays down, that outage
-    /// gets an alert of its own. If the shop stays in one state long enough, the flapping ends.
-    fn expire_flapping_subjects(&mut self, wall: Wall) -> Option<Wall> {
-        let has_passed = |timeout: Wall| timeout <= wall;
-        let mut next_timeout = None;
-        for (id, subject) in &mut self.subjects {
-            let needs_own_alert = subject.continues_until.is_some_and(has_passed);
-            if needs_own_alert {
-                Arc::make_mut(subject).continues_until = None;
-                // Match the silences afresh, because an acknowledgement of the earlier outages no
-                // longer covers the current outage.
-                self.silences.forget(id);
-            }
-
-            let has_become_stable = subject.look_at.is_some_and(has_passed);
-            if has_become_stable {
-                end_flapping(Arc::make_mut(subject));
-            }
-
-            let timeouts = [next_timeout, subject.continues_until, subject.look_at];
-            next_timeout = timeouts.into_iter().flatten().min();
-        }
-        next_timeout
-    }
-
-    /// Drops subjects that have neither an incident nor a delivery record.
-    fn drop_healthy_subjects(&mut self) {
-        let deliveries = &self.deliveries;
-        self.subjects.retain(|id, subject| {
-            let has_record = || {
-                deliveries
-                    .values()
-                    .any(|delivery| delivery.records.contains_key(id))
-            };
-            let is_kept = !subject.incidents.is_empty() || has_record();
-            if !is_kept {
-                self.silences.forget(id);
-            }
-            is_kept
-        });
-    }
-
     /// The next output; drain until `None`.
     pub(crate) fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
@@ -280,13 +230,16 @@ impl Alerts {
     /// When [`Self::turn`] must be called next.
     pub(crate) fn deadline(&self) -> Option<Time> {
         let next_evaluation = self.next_slice_at.or(self.next_evaluation());
-        next_evaluation.into_iter().chain(self.next_dispatch).min()
+        let deadlines = [next_evaluation, self.next_dispatch, self.next_writes()];
+        deadlines.into_iter().flatten().min()
     }
 
-    /// When work that did not fit into one turn continues: an evaluation, or the silences' backlog.
+    /// When work that did not fit into one turn continues: an evaluation, the silences' backlog, or
+    /// the queued writes.
     fn next_slice(&self) -> Option<Time> {
         let silences = self.next_dispatch.filter(|_| self.silences.has_backlog());
-        self.next_slice_at.into_iter().chain(silences).min()
+        let slices = [self.next_slice_at, silences, self.next_writes()];
+        slices.into_iter().flatten().min()
     }
 
     /// When the next evaluation begins; `None` if nothing calls for one.
@@ -337,6 +290,7 @@ impl Alerts {
         }
 
         self.for_each_sink(|this, sink, delivery| this.dispatch(sink, delivery, now, wall));
+        self.continue_writes(now);
         self.publish_status();
     }
 
@@ -374,8 +328,8 @@ impl Alerts {
         }
     }
 
-    /// Runs one slice of each sink's evaluation. Once all have finished, drops the subjects that
-    /// are no longer needed.
+    /// Runs one slice of each sink's evaluation. Once all have finished, drops one slice of the
+    /// subjects that are no longer needed.
     fn continue_evaluations(
         &mut self,
         now: Time,
@@ -388,8 +342,13 @@ impl Alerts {
             this.continue_evaluation(sink, delivery, now, wall, is_any_target_failing)
         });
 
-        if self.next_slice_at.is_none() {
-            self.drop_healthy_subjects();
+        if self.next_slice_at.is_some() {
+            return;
+        }
+
+        let has_visited_all = self.drop_healthy_subjects();
+        if !has_visited_all {
+            self.next_slice_at = Some(now + SLICE_EVERY);
         }
     }
 
@@ -436,12 +395,4 @@ impl Alerts {
         // Wake after at most 15 s, because the wall clock may be corrected during a long wait.
         self.evaluate_at(now + Duration::from_millis(millis.clamp(10, 15_000)));
     }
-}
-
-/// Removes the flapping incident of a target that has become stable.
-fn end_flapping(subject: &mut Subject) {
-    subject.look_at = None;
-    let mut incidents = std::mem::take(&mut subject.incidents).into_vec();
-    incidents.retain(|incident| incident.kind != Kind::Flapping);
-    subject.incidents = incidents.into();
 }

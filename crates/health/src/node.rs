@@ -307,6 +307,7 @@ impl Node {
     fn sink_answered(&mut self, id: u64, answer: alerts::Answer) {
         let cx = &mut self.shared.context();
         self.journal.answered(cx, id, &answer);
+        self.record_deliveries();
 
         // A failed notification may be the first sign of a lost uplink.
         if let alerts::Answer::Refused(_) = answer {
@@ -314,6 +315,17 @@ impl Node {
             self.tell_uplink(quick_test);
         }
         self.tell_alerts(alerts::Input::Answered(id, answer));
+    }
+
+    /// Adds a slice of the delivered notifications to the journal, or all of them in a shutdown.
+    fn record_deliveries(&mut self) {
+        let limit = if self.scheduler.is_stopping() {
+            usize::MAX
+        } else {
+            self.config.slice.max(1)
+        };
+        self.journal
+            .record_delivered(&mut self.shared.context(), limit);
     }
 
     /// Starts no more checks and flushes the pending writes, because the process is about to end.
@@ -637,7 +649,9 @@ impl Node {
         consider(self.stats.deadline());
         consider(self.incidents.deadline());
 
-        let has_work_now = self.pauses.is_due() || self.has_bulk_work();
+        let has_work_now = self.pauses.is_due()
+            || self.has_bulk_work()
+            || self.journal.has_unrecorded_deliveries();
         consider(has_work_now.then_some(*now));
         Some(earliest)
     }

@@ -26,25 +26,135 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
+use super::cursor::Cursor;
 use super::delivery::{Alert, Batch, Delivery, Priority};
 use super::due::Due;
 use super::retry::Retry;
-use super::{Act, Alerts, Kind, Sink, after};
+use super::sorting::SortingTurn;
+use super::{Act, Alerts, Kind, Sink, Subject, after};
 use crate::defect::Defect;
 use crate::timing::{BATCH_WAIT_MAX, OVERDUE, PEER_VERDICT_WAIT, POLL_EVERY, RECHECK};
 
 /// The most alerts in one message.
 const ITEMS_MAX: usize = 10_000;
 
+/// What decides whether alerts wait for others. It covers only those that have not been attempted.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    has_outages: bool,
+    /// The alert about some outage has been due for [`OVERDUE`].
+    is_any_overdue: bool,
+    /// How many targets have just gone down, and the longest `falls_in` among them.
+    recently_down_count: usize,
+    longest_fall: Duration,
+    has_outage_recoveries: bool,
+    /// The longest `rises_in` of a recovered target whose group has members that are still down.
+    longest_rise: Duration,
+    /// `None` unless both problems and recoveries are due, because nothing can be blocked then.
+    blocking: Option<Blocking>,
+}
+
+/// The incidents with a due problem, and those with a due recovery. One that has both belongs to a
+/// target or node that has recovered and failed again. The new alert is held until the recovery has
+/// been attempted, so that the sink receives them in order.
+#[derive(Debug, Default)]
+struct Blocking {
+    problems: BTreeSet<(Arc<str>, Kind)>,
+    recoveries: BTreeSet<(Arc<str>, Kind)>,
+}
+
+impl Blocking {
+    fn add(&mut self, alert: &Alert) {
+        match alert.act {
+            Act::Begins => self.problems.insert(alert.incident()),
+            Act::Ends => self.recoveries.insert(alert.incident()),
+            Act::Repeats | Act::Acknowledges => false,
+        };
+    }
+
+    fn has_failed_again(&self, alert: &Alert) -> bool {
+        let incident = alert.incident();
+        self.recoveries.contains(&incident) && self.problems.contains(&incident)
+    }
+}
+
+impl Survey {
+    /// Starts a survey of the `due` alerts.
+    pub(super) fn new(due: &[Alert]) -> Self {
+        let has_act = |act| due.iter().any(|alert| alert.act == act);
+        let may_block = has_act(Act::Begins) && has_act(Act::Ends);
+        Self {
+            blocking: may_block.then(Blocking::default),
+            ..Self::default()
+        }
+    }
+
+    fn add_outage(&mut self, sink: &Sink, alert: &Alert, subject: Option<&Subject>, wall: Wall) {
+        self.has_outages = true;
+        let Some(subject) = subject else {
+            return;
+        };
+
+        let due_at = outage_alert_due_at(sink, alert, subject);
+        self.is_any_overdue |= due_at.is_some_and(|due_at| after(due_at, OVERDUE) <= wall);
+
+        if has_just_gone_down(alert, subject, wall) {
+            self.recently_down_count += 1;
+            self.longest_fall = self.longest_fall.max(subject.falls_in);
+        }
+    }
+
+    fn add_recovery(&mut self, delivery: &Delivery, alert: &Alert, subject: Option<&Subject>) {
+        self.has_outage_recoveries = true;
+        if let Some(subject) = subject
+            && delivery.is_open(alert.record.group)
+        {
+            self.longest_rise = self.longest_rise.max(subject.rises_in);
+        }
+    }
+
+    /// Whether the outages suggest that more targets are about to go down: at least two have just
+    /// gone down, and not all targets have been checked since.
+    ///
+    /// This node cannot see the failing checks of other nodes. It therefore waits for `falls_in`,
+    /// which is about one check interval, in which they would notice a failure with the same cause.
+    fn may_be_mass_outage(&self, waited: Duration) -> bool {
+        self.recently_down_count >= 2 && waited < self.longest_fall
+    }
+
+    /// Whether other members of a recovery's group are still down, and may not have had the time
+    /// that a target needs to be marked as up.
+    fn expects_more_recoveries(&self, waited: Duration) -> bool {
+        waited < self.longest_rise
+    }
+}
+
+/// The messages that are being filled with the due alerts.
+#[derive(Debug)]
+pub(super) struct Batches {
+    waiting: Waiting,
+    /// The alerts of each key, in messages of at most [`ITEMS_MAX`].
+    by_key: BTreeMap<BatchKey, Vec<Vec<Alert>>>,
+}
+
+impl Batches {
+    fn add(&mut self, key: BatchKey, alert: Alert) {
+        let messages = self.by_key.entry(key).or_default();
+        match messages.last_mut() {
+            Some(alerts) if alerts.len() < ITEMS_MAX => alerts.push(alert),
+            _ => messages.push(vec![alert]),
+        }
+    }
+}
+
 /// Which of the alerts that have not been attempted yet are held back.
+#[derive(Debug)]
 struct Waiting {
     /// Outage alerts wait, because more are likely to follow.
     holds_outages: bool,
     /// The recoveries of outages wait for the rest of their group.
     holds_recoveries: bool,
-    /// The incidents of targets and nodes that have recovered and failed again. The new alert is held until the
-    /// recovery has been attempted, so that the sink receives them in order.
-    blocked: BTreeSet<(Arc<str>, Kind)>,
+    blocking: Option<Blocking>,
 }
 
 impl Waiting {
@@ -55,7 +165,8 @@ impl Waiting {
             return Some(usual_priority(alert));
         }
 
-        let has_failed_again = self.blocked.contains(&alert.incident());
+        let blocking = self.blocking.as_ref();
+        let has_failed_again = blocking.is_some_and(|blocking| blocking.has_failed_again(alert));
         if self.holds(alert, has_failed_again) {
             None
         } else if has_failed_again && alert.act == Act::Ends {
@@ -92,7 +203,7 @@ fn usual_priority(alert: &Alert) -> Priority {
 
 /// What the alerts of one message have in common. The order of the fields decides between messages that are
 /// equally urgent.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct BatchKey {
     priority: Priority,
     /// How many attempts have failed or had an uncertain result; `None` unless the message is a
@@ -111,170 +222,135 @@ struct BatchKey {
 }
 
 impl Alerts {
-    /// Sorts the due alerts into messages and queues them. Leaves out the alerts that must wait,
-    /// and schedules another evaluation for them.
-    pub(super) fn enqueue(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        due: Due,
-        now: Time,
-        wall: Wall,
-        is_any_target_failing: &dyn Fn() -> bool,
+    /// Adds one slice of the due alerts to `survey`.
+    pub(super) fn add_to_survey(
+        &self,
+        survey: &mut Survey,
+        slice: &[Alert],
+        turn: &SortingTurn<'_>,
     ) {
-        let waiting = self.decide_waiting(sink, delivery, &due, now, wall, is_any_target_failing);
-        if waiting.holds_outages || waiting.holds_recoveries {
-            self.evaluate_at(now + POLL_EVERY);
+        let delivery = &*turn.delivery;
+        let mut subjects = Cursor::new(&self.subjects);
+        for alert in slice.iter().filter(|alert| delivery.is_unattempted(alert)) {
+            if let Some(blocking) = &mut survey.blocking {
+                blocking.add(alert);
+            }
+
+            // Warnings have a separate wait, in `warnings.rs`.
+            if alert.record.kind != Kind::Outage {
+                continue;
+            }
+
+            let subject = subjects.find(&alert.id).map(Arc::as_ref);
+            match alert.act {
+                Act::Begins => survey.add_outage(turn.sink, alert, subject, turn.wall),
+                Act::Ends => survey.add_recovery(delivery, alert, subject),
+                Act::Repeats | Act::Acknowledges => {}
+            }
+        }
+    }
+
+    /// Decides from the finished `survey` which new alerts wait briefly, so that related ones can
+    /// share one message, and schedules another evaluation for them. Returns empty batches.
+    pub(super) fn begin_batches(&mut self, survey: Survey, turn: &mut SortingTurn<'_>) -> Batches {
+        let holds_outages = self.decide_outages_wait(&survey, turn);
+        let holds_recoveries = decide_recoveries_wait(&survey, turn.delivery, turn.now);
+        if holds_outages || holds_recoveries {
+            self.evaluate_at(turn.now + POLL_EVERY);
         }
 
-        let mut batches: BTreeMap<BatchKey, Vec<Alert>> = BTreeMap::new();
-        for alert in due.alerts {
+        let waiting = Waiting {
+            holds_outages,
+            holds_recoveries,
+            blocking: survey.blocking,
+        };
+        Batches {
+            waiting,
+            by_key: BTreeMap::new(),
+        }
+    }
+
+    /// Sorts one slice of the due alerts into messages. Leaves out the alerts that must wait, and
+    /// schedules another evaluation for them.
+    pub(super) fn add_to_batches(
+        &mut self,
+        batches: &mut Batches,
+        slice: Vec<Alert>,
+        turn: &SortingTurn<'_>,
+    ) {
+        let delivery = &*turn.delivery;
+        for alert in slice {
             // Skip the alert until its next attempt is due. That is later if the last attempt
             // failed, or may have missed some recipients.
             let retry = delivery.retries.get(&alert);
             if let Some(retry) = retry
-                && retry.not_before > now
+                && retry.not_before > turn.now
             {
                 self.evaluate_at(retry.not_before);
                 continue;
             }
             if let Some(at) = alert
                 .uncertain_delivery()
-                .and_then(|uncertain_delivery| uncertain_delivery.wait_until(wall))
+                .and_then(|uncertain_delivery| uncertain_delivery.wait_until(turn.wall))
             {
-                self.evaluate_at_wall(now, wall, at);
+                self.evaluate_at_wall(turn.now, turn.wall, at);
                 continue;
             }
 
-            if let Some(key) = self.batch_key(sink, delivery, &alert, retry, &waiting) {
-                batches.entry(key).or_default().push(alert);
+            if let Some(key) = self.batch_key(turn.sink, delivery, &alert, retry, &batches.waiting)
+            {
+                batches.add(key, alert);
+            }
+        }
+    }
+
+    /// Queues the messages, without the alerts that a silence has suppressed during the sorting.
+    pub(super) fn enqueue(&mut self, mut batches: Batches, turn: &mut SortingTurn<'_>) {
+        if turn.due.have_silences_changed {
+            self.refresh_silences(turn.now, turn.wall);
+            for messages in batches.by_key.values_mut() {
+                messages.retain_mut(|alerts| {
+                    self.drop_silenced_alerts(alerts, turn.due);
+                    !alerts.is_empty()
+                });
             }
         }
 
-        fill_queue(delivery, batches);
+        fill_queue(turn.delivery, batches);
     }
 
-    /// Decides which new alerts wait briefly, so that related ones can share one message. Also
-    /// starts or clears the timers that limit those waits.
-    fn decide_waiting(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        due: &Due,
-        now: Time,
-        wall: Wall,
-        is_any_target_failing: &dyn Fn() -> bool,
-    ) -> Waiting {
-        let problems = unattempted_alerts(delivery, due, Act::Begins);
-        let recoveries = unattempted_alerts(delivery, due, Act::Ends);
-        // A subject that has recovered and failed again must report its recovery first.
-        let blocked = blocked_incidents(&problems, &recoveries);
-
-        // Warnings have a separate wait, in `hold_back_warnings`.
-        let outages = only_outages(problems);
-        let outage_recoveries = only_outages(recoveries);
-
-        let outages_waited =
-            time_waited_if_below_max(&mut delivery.outages_waiting_since, &outages, now);
-        let holds_outages = outages_waited.is_some_and(|waited| {
-            are_more_alerts_imminent(sink, due, waited, wall)
-                || self.waits_for_suspected_outages(
-                    sink,
-                    &outages,
-                    waited,
-                    now,
-                    wall,
-                    is_any_target_failing,
-                )
-        });
-
-        let holds_recoveries = self.decide_recoveries_wait(delivery, &outage_recoveries, now);
-
-        Waiting {
-            holds_outages,
-            holds_recoveries,
-            blocked,
+    /// Returns whether the new outage alerts should wait, so that further ones can share their
+    /// message. Starts or clears the timer that limits the wait.
+    fn decide_outages_wait(&mut self, survey: &Survey, turn: &mut SortingTurn<'_>) -> bool {
+        let since = &mut turn.delivery.outages_waiting_since;
+        if !survey.has_outages {
+            *since = None;
+            return false;
         }
+
+        time_waited_if_below_max(since, turn.now).is_some_and(|waited| {
+            are_more_alerts_imminent(turn.sink, turn.due, waited, turn.wall)
+                || self.waits_for_suspected_outages(survey, waited, turn)
+        })
     }
 
-    /// Whether the alerts about `outages` wait because further outages are suspected. A mere
-    /// suspicion is no reason to delay an alert that is overdue.
+    /// Whether the new outage alerts wait because further outages are suspected.
     fn waits_for_suspected_outages(
         &mut self,
-        sink: &Sink,
-        outages: &[&Alert],
+        survey: &Survey,
         waited: Duration,
-        now: Time,
-        wall: Wall,
-        is_any_target_failing: &dyn Fn() -> bool,
+        turn: &SortingTurn<'_>,
     ) -> bool {
-        if self.is_any_overdue(sink, outages, wall) {
-            return false;
-        }
-
-        self.may_be_mass_outage(outages, waited, wall)
-            || self.has_just_seen_failing_checks(now, is_any_target_failing)
-    }
-
-    /// Returns whether `recoveries` should wait, so that further recoveries can share their
-    /// message. Starts or clears the timer that limits the wait.
-    fn decide_recoveries_wait(
-        &self,
-        delivery: &mut Delivery,
-        recoveries: &[&Alert],
-        now: Time,
-    ) -> bool {
-        let since = &mut delivery.recoveries_waiting_since;
-        let Some(waited) = time_waited_if_below_max(since, recoveries, now) else {
-            return false;
-        };
-
-        recoveries
-            .iter()
-            .any(|recovery| self.expects_more_recoveries(delivery, recovery, waited))
-    }
-
-    /// Whether one of the alerts about `outages` has been due for [`OVERDUE`], which ends the wait
-    /// for further outages.
-    ///
-    /// Only a cluster needs this. Each node that takes over the sending restarts the batching
-    /// timer, which could delay an alert again and again.
-    fn is_any_overdue(&self, sink: &Sink, outages: &[&Alert], wall: Wall) -> bool {
+        // A mere suspicion is no reason to delay an alert that is overdue. Only a cluster needs
+        // this rule: each node that takes over the sending restarts the batching timer, which could
+        // delay an alert again and again.
         let is_clustered = self.members.is_some();
-        is_clustered
-            && outages
-                .iter()
-                .filter_map(|alert| self.outage_alert_due_at(sink, alert))
-                .any(|due_at| after(due_at, OVERDUE) <= wall)
-    }
-
-    /// When the alert about a failing target became due. Returns `None` for a gap or a lost node,
-    /// whose alert becomes due only some time after the start in its record.
-    fn outage_alert_due_at(&self, sink: &Sink, alert: &Alert) -> Option<Wall> {
-        let subject = self.subjects.get(&alert.id)?;
-        if subject.is_unchecked || subject.is_node {
-            return None;
+        if is_clustered && survey.is_any_overdue {
+            return false;
         }
-        let sink_delay = sink.after;
-        let delay_ends_at = after(alert.record.began, sink_delay);
-        // If the outage began as a gap, the target may have gone down only after the delay ended.
-        let went_down_at = subject.since;
-        Some(delay_ends_at.max(went_down_at))
-    }
 
-    /// Whether other members of a recovery's group are still down, and may not have had the time
-    /// that a target needs to be marked as up (`rises_in`).
-    fn expects_more_recoveries(
-        &self,
-        delivery: &Delivery,
-        recovery: &Alert,
-        waited: Duration,
-    ) -> bool {
-        delivery.is_open(recovery.record.group)
-            && self
-                .subjects
-                .get(&recovery.id)
-                .is_some_and(|subject| waited < subject.rises_in)
+        survey.may_be_mass_outage(waited)
+            || self.has_just_seen_failing_checks(turn.now, turn.is_any_target_failing)
     }
 
     /// The key of the message that a due alert belongs in. Alerts with equal keys are sent
@@ -319,25 +395,6 @@ impl Alerts {
         sink.is_keyed
     }
 
-    /// Whether `outages` suggests that more targets are about to go down: at least two have just
-    /// gone down, and not all targets have been checked since.
-    ///
-    /// This node cannot see the failing checks of other nodes. It therefore waits for `falls_in`,
-    /// which is about one check interval, in which they would notice a failure with the same cause.
-    fn may_be_mass_outage(&self, outages: &[&Alert], waited: Duration, wall: Wall) -> bool {
-        let mut recently_down = outages.iter().filter_map(|alert| {
-            let subject = self.subjects.get(&alert.id)?;
-            // The record of an outage that follows a gap has the gap's start, so use the start of
-            // the target's latest outage if that is later.
-            let went_down = subject.outages.starts().next();
-            let began = went_down.map_or(alert.record.began, |at| at.max(alert.record.began));
-            let is_recent = after(began, BATCH_WAIT_MAX) > wall;
-            is_recent.then_some(subject)
-        });
-        let has_several = recently_down.clone().nth(1).is_some();
-        has_several && recently_down.any(|subject| waited < subject.falls_in)
-    }
-
     /// Whether a target that is not marked as down yet is failing on this node, or was a moment
     /// ago. That moment lets the outages that peers find at the same time arrive. Updates
     /// `failing_seen_at`.
@@ -354,41 +411,44 @@ impl Alerts {
     }
 }
 
-/// The due alerts with this `act` that no node is known to have tried to send.
-fn unattempted_alerts<'a>(delivery: &Delivery, due: &'a Due, act: Act) -> Vec<&'a Alert> {
-    due.alerts
-        .iter()
-        .filter(|alert| alert.act == act && delivery.is_unattempted(alert))
-        .collect()
-}
-
-fn only_outages(mut alerts: Vec<&Alert>) -> Vec<&Alert> {
-    alerts.retain(|alert| alert.record.kind == Kind::Outage);
-    alerts
-}
-
-/// The incidents that are in both lists; see [`Waiting::blocked`].
-fn blocked_incidents(problems: &[&Alert], recoveries: &[&Alert]) -> BTreeSet<(Arc<str>, Kind)> {
-    let recovering: BTreeSet<_> = recoveries.iter().map(|alert| alert.incident()).collect();
-    problems
-        .iter()
-        .map(|alert| alert.incident())
-        .filter(|incident| recovering.contains(incident))
-        .collect()
-}
-
-/// Returns how long `alerts` have waited; `None` if there are none or the wait has reached
-/// [`BATCH_WAIT_MAX`]. Sets `since` when the first alert appears, and clears it when no alert is left.
-fn time_waited_if_below_max(
-    since: &mut Option<Time>,
-    alerts: &[&Alert],
-    now: Time,
-) -> Option<Duration> {
-    if alerts.is_empty() {
+/// Returns whether the recoveries of outages should wait, so that further ones can share their
+/// message. Starts or clears the timer that limits the wait.
+fn decide_recoveries_wait(survey: &Survey, delivery: &mut Delivery, now: Time) -> bool {
+    let since = &mut delivery.recoveries_waiting_since;
+    if !survey.has_outage_recoveries {
         *since = None;
-        return None;
+        return false;
     }
 
+    time_waited_if_below_max(since, now)
+        .is_some_and(|waited| survey.expects_more_recoveries(waited))
+}
+
+/// When the alert about a failing target became due. Returns `None` for a gap or a lost node, whose
+/// alert becomes due only some time after the start in its record.
+fn outage_alert_due_at(sink: &Sink, alert: &Alert, subject: &Subject) -> Option<Wall> {
+    if subject.is_unchecked || subject.is_node {
+        return None;
+    }
+    let sink_delay = sink.after;
+    let delay_ends_at = after(alert.record.began, sink_delay);
+    // If the outage began as a gap, the target may have gone down only after the delay ended.
+    let went_down_at = subject.since;
+    Some(delay_ends_at.max(went_down_at))
+}
+
+/// Whether the outage of `alert` began within [`BATCH_WAIT_MAX`].
+fn has_just_gone_down(alert: &Alert, subject: &Subject, wall: Wall) -> bool {
+    // The record of an outage that follows a gap has the gap's start, so use the start of the
+    // target's latest outage if that is later.
+    let went_down = subject.outages.starts().next();
+    let began = went_down.map_or(alert.record.began, |at| at.max(alert.record.began));
+    after(began, BATCH_WAIT_MAX) > wall
+}
+
+/// Returns how long some alerts have waited; `None` if the wait has reached [`BATCH_WAIT_MAX`].
+/// Sets `since` at the first call.
+fn time_waited_if_below_max(since: &mut Option<Time>, now: Time) -> Option<Duration> {
     let waited = now.since(*since.get_or_insert(now));
     (waited < BATCH_WAIT_MAX).then_some(waited)
 }
@@ -406,13 +466,13 @@ fn are_more_alerts_imminent(sink: &Sink, due: &Due, waited: Duration, wall: Wall
         || due.next_due_at.is_some_and(is_soon)
 }
 
-/// Queues the messages, most urgent first. Splits any with more than [`ITEMS_MAX`] alerts.
-fn fill_queue(delivery: &mut Delivery, batches: BTreeMap<BatchKey, Vec<Alert>>) {
-    for (key, alerts) in batches {
+/// Queues the messages, most urgent first.
+fn fill_queue(delivery: &mut Delivery, batches: Batches) {
+    for (key, messages) in batches.by_key {
         delivery
             .queue
-            .extend(alerts.chunks(ITEMS_MAX).map(|alerts| Batch {
-                alerts: alerts.to_vec(),
+            .extend(messages.into_iter().map(|alerts| Batch {
+                alerts,
                 priority: key.priority,
                 failures: key.failures,
                 // This is decided when the message is built.

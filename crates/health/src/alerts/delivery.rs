@@ -33,6 +33,7 @@ use super::record::{DeliveryRecord, NO_GROUP, Ring};
 use super::retry::Retries;
 use super::sender::{Failure, Failures, SINK_FAILING_KEY, SINK_THROTTLED_KEY};
 use super::warnings::WarningCategory;
+use super::writes::AwaitedWrites;
 use super::{Act, Kind, Message, Sink};
 
 /// The delivery state of one sink on this node.
@@ -52,6 +53,8 @@ pub(super) struct Delivery {
     pub(super) senders: Vec<Arc<str>>,
     /// What the sink has or may have received, by the id of the target or node.
     pub(super) records: BTreeMap<Arc<str>, Vec<DeliveryRecord>>,
+    /// The ids whose `records` have changed but wait to be stored, each with the number of its write.
+    pub(super) unwritten: BTreeMap<Arc<str>, u64>,
     /// A delivery record that arrives before its incident looks as if the incident had ended. For each target
     /// or node with such a record, this holds the time until which no recovery is sent.
     pub(super) awaited_incidents: BTreeMap<Arc<str>, Time>,
@@ -225,6 +228,14 @@ impl Batch {
         self.alerts[0].record.kind
     }
 
+    /// The positions of the alerts, in the order of their ids. This is cheap, because the alerts
+    /// are nearly in that order.
+    pub(super) fn positions_by_id(&self) -> Vec<usize> {
+        let mut positions = Vec::from_iter(0..self.alerts.len());
+        positions.sort_by_key(|position| &self.alerts[*position].id);
+        positions
+    }
+
     /// Whether the message has failed before.
     pub(super) const fn is_retry(&self) -> bool {
         self.failures.is_some()
@@ -238,12 +249,26 @@ pub(super) struct Attempt {
     /// The message, until it is handed to the agent.
     pub(super) unsent: Option<Box<Message>>,
     pub(super) batch: Batch,
+    /// The result of [`Batch::positions_by_id`].
+    pub(super) positions_by_id: Vec<usize>,
     /// The store writes that must be durable before the message is sent.
-    pub(super) unconfirmed_writes: BTreeSet<u64>,
+    pub(super) awaited_writes: AwaitedWrites,
     pub(super) started: Time,
-    /// The deadline for the writes in `unconfirmed_writes`, or for the response once the message is
-    /// sent.
+    /// The deadline for the writes in `awaited_writes` once all are issued, or for the response
+    /// once the message is sent.
     pub(super) deadline: Time,
+}
+
+impl Attempt {
+    /// The alerts about the target or node `id`.
+    fn alerts_about(&self, id: &str) -> impl Iterator<Item = &Alert> {
+        let alert_at = |position: &usize| &self.batch.alerts[*position];
+        let positions = &self.positions_by_id;
+        let first = positions.partition_point(|position| *alert_at(position).id < *id);
+
+        let from_first = positions[first..].iter().map(alert_at);
+        from_first.take_while(move |alert| *alert.id == *id)
+    }
 }
 
 impl Delivery {
@@ -297,25 +322,18 @@ impl Delivery {
                 .is_some_and(|count| *count > 0)
     }
 
-    /// Counts, for each group, the recoveries in `due` that no node is known to have attempted, and
-    /// stores the counts in [`Self::unsent_recoveries`].
-    pub(super) fn recount_unsent_recoveries(&mut self, due: &[Alert]) {
-        let in_flight: BTreeSet<AlertKey> = self
-            .in_flight()
-            .filter(|alert| alert.act == Act::Ends)
-            .map(Alert::key)
-            .collect();
-
-        let mut counts = BTreeMap::new();
-        for alert in due.iter().filter(|alert| alert.act == Act::Ends) {
-            // A recovery may have been delivered since an earlier slice of the evaluation found it.
-            // Its record is then gone.
-            let is_owed = self.record_in(alert.record.group, &alert.id).is_some();
-            if is_owed && self.is_unattempted(alert) && !in_flight.contains(&alert.key()) {
-                *counts.entry(alert.record.group).or_default() += 1;
-            }
+    /// Whether `alert` is a recovery that the sink is owed, and that no node is known to have
+    /// attempted; see [`Self::unsent_recoveries`].
+    pub(super) fn is_unsent_recovery(&self, alert: &Alert) -> bool {
+        if alert.act != Act::Ends {
+            return false;
         }
-        self.unsent_recoveries = counts;
+
+        // A recovery may have been delivered since an earlier slice of the evaluation found it.
+        // Its record is then gone.
+        let is_owed = self.record_in(alert.record.group, &alert.id).is_some();
+        let mut in_flight = self.in_flight_about(&alert.id);
+        is_owed && self.is_unattempted(alert) && !in_flight.any(|sent| sent.key() == alert.key())
     }
 
     /// Subtracts the recoveries in `batch` from [`Self::unsent_recoveries`], at their first
@@ -403,6 +421,12 @@ impl Delivery {
         if !self.queue.is_empty() || self.evaluation_in_progress.is_some() {
             self.outdated.insert(Arc::clone(id));
         }
+    }
+
+    /// The alerts in flight about the target or node `id`.
+    pub(super) fn in_flight_about(&self, id: &str) -> impl Iterator<Item = &Alert> {
+        let attempts = self.attempts.iter();
+        attempts.flat_map(move |attempt| attempt.alerts_about(id))
     }
 
     pub(super) fn in_flight(&self) -> impl Iterator<Item = &Alert> {

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use base::{Time, Wall, hash64};
 
 use super::delivery::{Alert, Attempt, Batch, Delivery, Priority};
+use super::writes::AwaitedWrites;
 use super::{Act, Alerts, Answer, DeliveryRecord, Kind, Output, Sink};
 use crate::defect::Defect;
 use crate::timing::{RESULT_GRACE, SAFE_AFTER, SLOW_SINK, SPREAD};
@@ -81,10 +82,15 @@ impl Alerts {
         }
     }
 
-    /// Hands over the messages whose delivery records are durable, or that have waited [`SAFE_AFTER`] for that.
+    /// Hands over the messages whose delivery records are durable, or that have waited
+    /// [`SAFE_AFTER`] for that since their last write.
     fn send_ready_messages(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         for attempt in &mut delivery.attempts {
-            let is_ready = attempt.unconfirmed_writes.is_empty() || attempt.deadline <= now;
+            if !attempt.awaited_writes.are_issued() {
+                continue;
+            }
+
+            let is_ready = attempt.awaited_writes.are_durable() || attempt.deadline <= now;
             if is_ready && let Some(message) = attempt.unsent.take() {
                 attempt.deadline = now + sink.deadline + RESULT_GRACE;
                 self.outputs.push_back(Output::Send(message));
@@ -192,7 +198,7 @@ impl Alerts {
         self.reset_batching_timer(delivery, &batch);
 
         group_new_alerts(sink, &mut batch);
-        let unconfirmed_writes = self.store_first_records(sink, delivery, &batch);
+        let awaited_writes = self.store_first_records(sink, delivery, &batch);
 
         let message = self.message(sink, delivery, &batch, wall);
         batch.closes_group = message.items.iter().any(|item| item.closes_group);
@@ -200,30 +206,30 @@ impl Alerts {
         delivery.attempts.push(Attempt {
             id: message.id,
             unsent: Some(Box::new(message)),
+            positions_by_id: batch.positions_by_id(),
             batch,
-            unconfirmed_writes,
+            awaited_writes,
             started: now,
             deadline: writes_deadline,
         });
     }
 
-    /// Stores a delivery record for each alert in `batch` that has none, and returns the numbers of
-    /// the writes. If this node dies while sending, the next sender then knows that the sink may
-    /// need a recovery.
+    /// Stores a delivery record for each alert in `batch` that has none, and returns the writes. If
+    /// this node dies while sending, the next sender then knows that the sink may need a recovery.
     fn store_first_records(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
         batch: &Batch,
-    ) -> BTreeSet<u64> {
+    ) -> AwaitedWrites {
+        let mut writes = AwaitedWrites::default();
         if Defect::NotifiesBeforeWriting.is_in(self.defect) {
-            return BTreeSet::new();
+            return writes;
         }
 
-        let mut writes = BTreeSet::new();
         for alert in batch.alerts.iter().filter(|alert| alert.is_first) {
             delivery.put_record(&alert.id, alert.record.clone());
-            writes.insert(self.write_records(sink, delivery, &alert.id));
+            writes.add(self.write_records(sink, delivery, &alert.id));
         }
         writes
     }
@@ -238,7 +244,7 @@ fn take_batch(sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> 
         let index = next_in_queue(delivery, now)?;
         let mut batch = delivery.queue.remove(index)?;
         batch.alerts.retain(|alert| {
-            !delivery.outdated.contains(&alert.id) && !in_flight.conflicts_with(alert)
+            !delivery.outdated.contains(&alert.id) && !in_flight.conflicts_with(delivery, alert)
         });
         if !batch.alerts.is_empty() {
             return Some(batch);
@@ -250,18 +256,14 @@ fn take_batch(sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> 
 /// related alert must wait. Otherwise, a recovery could arrive before the alert that it ends.
 #[derive(Default)]
 struct InFlight {
-    incidents: BTreeSet<(Arc<str>, Kind)>,
     groups_with_recoveries: BTreeSet<u64>,
     groups_with_other_alerts: BTreeSet<u64>,
 }
 
 impl InFlight {
-    /// Collects the incidents and groups of the requests to `sink` that are still unanswered.
+    /// Collects the groups of the requests to `sink` that are still unanswered.
     fn new(sink: &Sink, delivery: &Delivery) -> Self {
-        let mut in_flight = Self {
-            incidents: delivery.in_flight().map(Alert::incident).collect(),
-            ..Self::default()
-        };
+        let mut in_flight = Self::default();
 
         // Groups matter only to a keyed sink, such as PagerDuty, which sees each as one incident.
         if sink.is_keyed {
@@ -279,14 +281,15 @@ impl InFlight {
 
     /// Whether `alert` must wait, because it could overtake a related request. Within a group, a
     /// recovery waits for the other types of alert, and those wait for a recovery.
-    fn conflicts_with(&self, alert: &Alert) -> bool {
+    fn conflicts_with(&self, delivery: &Delivery, alert: &Alert) -> bool {
         let conflicting_groups = if alert.act == Act::Ends {
             &self.groups_with_other_alerts
         } else {
             &self.groups_with_recoveries
         };
+        let mut about_subject = delivery.in_flight_about(&alert.id);
         conflicting_groups.contains(&alert.record.group)
-            || self.incidents.contains(&alert.incident())
+            || about_subject.any(|sent| sent.record.kind == alert.record.kind)
     }
 }
 

@@ -40,6 +40,7 @@ use super::delivery::{Alert, Delivery};
 use super::groups::Groups;
 use super::record::DeliveryRecord;
 use super::silences::{Query, Silences, Suppression};
+use super::sorting::Sorting;
 use super::{
     Act, AlertReason, CERTAIN, FLAPS, Flapping, Incident, Kind, PENDING, STEPS, Sink, Subject,
     after,
@@ -67,11 +68,13 @@ pub(super) struct Evaluation<'a> {
 pub(super) struct Due {
     pub(super) alerts: Vec<Alert>,
     pub(super) groups: Groups,
+    /// The progress of the sorting, which follows the search; `None` during the search.
+    pub(super) sorting: Option<Sorting>,
     /// When the next alert becomes due without further input.
     pub(super) next_due_at: Option<Wall>,
     /// Some incidents have not been matched against the silences yet, so their alerts are missing.
     pub(super) is_incomplete: bool,
-    /// A silence has changed since the evaluation began.
+    /// A silence has changed since the search began or, once that is over, since the sorting began.
     pub(super) have_silences_changed: bool,
     /// A target's alert that the sink has not received is on hold until a check confirms the
     /// incident.
@@ -93,7 +96,7 @@ pub(super) struct Due {
     /// The outages whose alerts become due within [`DEPENDENCY_WAIT`], when the sink's `after` ends.
     outages_due_soon: BTreeSet<Arc<str>>,
     /// Some tracked target depends on another.
-    has_dependents: bool,
+    pub(super) has_dependents: bool,
     /// All open incidents have been visited, so the search has moved on to the delivery records.
     has_visited_all_subjects: bool,
     /// The sink is outside its hours.
@@ -127,7 +130,7 @@ impl Evaluation<'_> {
             }
             // These steps need the alerts about all open incidents, so they follow the last slice.
             self.suppress_dependents(delivery);
-            self.due.groups = Groups::new(&self.due.alerts, self.defect);
+            self.due.groups = Groups::new(self.due, self.defect);
         }
 
         self.find_recoveries_and_repeats(delivery, slice_size)

@@ -1,7 +1,7 @@
 //! Runs the evaluation of one sink: decides whether this node is its sender, searches for the due
 //! alerts slice by slice, and drops those that must not be sent.
 //!
-//! Start reading at [`Alerts::begin_evaluation`]. `due.rs` has the search, and `batching.rs` queues
+//! Start reading at [`Alerts::begin_evaluation`]. `due.rs` has the search, and `sorting.rs` queues
 //! its result.
 //!
 //! - An *evaluation* is one search for the alerts that are due for a sink. It runs in *slices* of a
@@ -31,12 +31,14 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 use ownership::Member;
 
+use super::cursor::Cursor;
 use super::delivery::{Alert, Delivery};
 use super::due::{Due, Evaluation};
 use super::record::NO_GROUP;
 use super::retry::Retries;
 use super::sender::{Failure, SINK_FAILING_KEY, SINK_REJECTED_KEY, SINK_THROTTLED_KEY};
 use super::silences::{Query, Suppression};
+use super::sorting::{Selection, Sorting, SortingTurn};
 use super::{
     Act, Alerts, DeliveryRecord, Hours, SLICE_EVERY, Sink, UsableSinks, after, node_of_fault,
 };
@@ -107,9 +109,11 @@ impl Alerts {
     fn discard_previous_evaluation(&self, delivery: &mut Delivery) {
         delivery.queue.clear();
         delivery.outdated.clear();
+
+        let mut subjects = Cursor::new(&self.subjects);
         delivery
             .silenced_by
-            .retain(|id, _| self.subjects.contains_key(id));
+            .retain(|id, _| subjects.get(id).is_some());
     }
 
     /// Ends the overdue waits in [`Delivery::awaited_incidents`], and schedules an evaluation for
@@ -122,6 +126,9 @@ impl Alerts {
         // Nothing expires while this node's link is lossy, because the incident may be in transit.
         if !self.bad_links.is_lossy(sink) {
             delivery.awaited_incidents.retain(|id, until| {
+                if now < *until {
+                    return true;
+                }
                 let records = delivery.records.get(id).map_or(&[][..], Vec::as_slice);
                 now < *until + self.extra_wait_for_lossy_peer(id, records)
             });
@@ -227,6 +234,31 @@ impl Alerts {
             return;
         };
 
+        if due.sorting.is_none() {
+            self.continue_search(sink, delivery, &mut due, wall);
+        }
+
+        if let Some(sorting) = due.sorting.take() {
+            let mut turn = SortingTurn {
+                sink,
+                delivery,
+                due: &mut due,
+                now,
+                wall,
+                is_any_target_failing,
+            };
+            let Some(unfinished) = self.sort_slice(sorting, &mut turn) else {
+                return;
+            };
+            due.sorting = Some(unfinished);
+        }
+
+        delivery.evaluation_in_progress = Some(due);
+        self.next_slice_at = Some(now + SLICE_EVERY);
+    }
+
+    /// Runs the next slice of the search for due alerts. After the last slice, starts the sorting.
+    fn continue_search(&mut self, sink: &Sink, delivery: &mut Delivery, due: &mut Due, wall: Wall) {
         let evaluation = Evaluation {
             sink,
             subjects: &self.subjects,
@@ -235,17 +267,14 @@ impl Alerts {
             wall,
             awaits_targets: self.awaits_targets,
             defect: self.defect,
-            due: &mut due,
+            due,
         };
         let is_finished = evaluation.search_slice(delivery, self.slice_size);
 
-        self.store_recheck_times(sink, delivery, &mut due);
+        self.store_recheck_times(sink, delivery, due);
 
         if is_finished {
-            self.finish_evaluation(sink, delivery, due, now, wall, is_any_target_failing);
-        } else {
-            delivery.evaluation_in_progress = Some(due);
-            self.next_slice_at = Some(now + SLICE_EVERY);
+            due.sorting = Some(Sorting::start(delivery, due));
         }
     }
 
@@ -259,111 +288,87 @@ impl Alerts {
         }
     }
 
-    /// Turns the alerts that a finished search has found into the sink's queue of messages.
-    fn finish_evaluation(
+    /// Drops the alerts that must not be sent from one `slice` of the due ones.
+    pub(super) fn select_alerts_to_send(
         &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        mut due: Due,
-        now: Time,
-        wall: Wall,
-        is_any_target_failing: &dyn Fn() -> bool,
-    ) {
-        self.select_alerts_to_send(sink, delivery, &mut due, now, wall);
-
-        // The alerts that remain show whether the sink still counts as failing.
-        self.keep_failing_while_delivery_is_uncertain(sink, delivery, &due.alerts, now);
-        self.forget_obsolete_failures(sink, delivery, &due, now);
-
-        self.arrange_groups(sink, delivery, &mut due, now, wall);
-        self.hold_back_warnings(sink, delivery, &mut due.alerts, now);
-
-        // If `arrange_groups` has scheduled rechecks, another evaluation must store their times.
-        self.needs_evaluation |= !delivery.rechecks.is_empty();
-
-        self.enqueue(sink, delivery, due, now, wall, is_any_target_failing);
-    }
-
-    /// Settles which alerts the sink gets: drops from `due` those that must not be sent, and adds
-    /// those that close or acknowledge a group. Schedules an evaluation for the next due alert.
-    fn select_alerts_to_send(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        due: &mut Due,
-        now: Time,
-        wall: Wall,
+        selection: &mut Selection,
+        slice: &mut Vec<Alert>,
+        turn: &mut SortingTurn<'_>,
     ) {
         // Count before dropping, because an unreliable recovery must still keep its group open.
-        delivery.recount_unsent_recoveries(&due.alerts);
-        self.drop_unreliable_alerts(sink, delivery, due, now, wall);
-        if let Some(next) = due.next_due_at {
-            self.evaluate_at_wall(now, wall, next);
+        for alert in slice.iter() {
+            if turn.delivery.is_unsent_recovery(alert) {
+                let group = alert.record.group;
+                *selection.unsent_recoveries.entry(group).or_default() += 1;
+            }
         }
 
-        restore_groups_of_retries(delivery, &mut due.alerts);
-
-        due.alerts.extend(closing_recoveries(delivery));
-        due.alerts
-            .extend(self.due_acknowledgements(sink, delivery, now, wall));
-        self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
+        self.drop_unreliable_alerts(selection, slice, turn);
+        restore_groups_of_retries(turn.delivery, slice);
+        self.drop_needless_recoveries(turn.sink, turn.delivery, slice);
+        self.note_selected(slice, turn);
     }
 
-    /// Puts related outages into one group, so that a pager rings once for them. Holds back the
-    /// alerts that wait for more changes of their group, and notes in [`Delivery::rechecks`] which
-    /// groups to check again.
-    fn arrange_groups(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        due: &mut Due,
-        now: Time,
-        wall: Wall,
-    ) {
-        let groups = std::mem::take(&mut due.groups);
-        let next_evaluation_at =
-            groups.arrange(sink, delivery, &self.subjects, &mut due.alerts, wall);
-        if let Some(at) = next_evaluation_at {
-            self.evaluate_at_wall(now, wall, at);
+    /// Notes what follows from the fact that `alerts` are due.
+    fn note_selected(&mut self, alerts: &[Alert], turn: &mut SortingTurn<'_>) {
+        self.keep_failing_while_delivery_is_uncertain(turn.sink, turn.delivery, alerts, turn.now);
+        turn.delivery.retries.mark(alerts);
+
+        let groups = &mut turn.due.groups;
+        groups.note_attempted_recoveries(turn.delivery, alerts);
+    }
+
+    /// Adds the alerts that close or acknowledge a group to the selected ones. Schedules an
+    /// evaluation for the next due alert.
+    pub(super) fn finish_selection(&mut self, selection: Selection, turn: &mut SortingTurn<'_>) {
+        turn.delivery.unsent_recoveries = selection.unsent_recoveries;
+        if let Some(next) = turn.due.next_due_at {
+            self.evaluate_at_wall(turn.now, turn.wall, next);
         }
+
+        let mut added = Vec::from_iter(closing_recoveries(turn.delivery));
+        added.extend(self.due_acknowledgements(turn.sink, turn.delivery, turn.now, turn.wall));
+        self.drop_needless_recoveries(turn.sink, turn.delivery, &mut added);
+        self.note_selected(&added, turn);
+        turn.due.alerts.append(&mut added);
+
+        // The selected alerts show whether the sink still counts as failing.
+        self.forget_obsolete_failures(turn.sink, turn.delivery, turn.due, turn.now);
     }
 
-    /// Drops the alerts that may be wrong. A later search finds them again if they are still due.
+    /// Drops the `alerts` that may be wrong. A later search finds them again if they are still due.
     fn drop_unreliable_alerts(
         &mut self,
-        sink: &Sink,
-        delivery: &Delivery,
-        due: &mut Due,
-        now: Time,
-        wall: Wall,
+        selection: &Selection,
+        alerts: &mut Vec<Alert>,
+        turn: &mut SortingTurn<'_>,
     ) {
         // Drop the alerts of the targets and nodes that have changed during the search.
-        due.alerts
-            .retain(|alert| !delivery.outdated.contains(&alert.id));
+        alerts.retain(|alert| !turn.delivery.outdated.contains(&alert.id));
 
-        // A silence that was added during the search may suppress alerts that were found before it.
-        if due.have_silences_changed {
-            self.refresh_silences(now, wall);
-            self.drop_silenced_alerts(due);
+        if selection.must_match_silences {
+            self.refresh_silences(turn.now, turn.wall);
+            self.drop_silenced_alerts(alerts, turn.due);
         }
 
         // Do not report a target as unchecked merely because this node has lost its uplink. While
         // the link is lossy, other nodes may be checking the target without this node knowing.
-        if self.bad_links.is_lossy(sink) {
+        if self.bad_links.is_lossy(turn.sink) {
             let is_caused_by_uplink =
                 |alert: &Alert| alert.act == Act::Begins && self.lacks_uplink(&alert.id);
-            due.alerts.retain(|alert| !is_caused_by_uplink(alert));
+            alerts.retain(|alert| !is_caused_by_uplink(alert));
         }
     }
 
-    /// Drops the alerts about open incidents that a silence suppresses. Also drops those that cannot
-    /// be matched within this turn's work budget, and then marks `due` as incomplete.
-    fn drop_silenced_alerts(&mut self, due: &mut Due) {
-        due.alerts.retain(|alert| {
+    /// Drops the `alerts` about open incidents that a silence suppresses. Also drops those that
+    /// cannot be matched within this turn's work budget, and then marks `due` as incomplete.
+    pub(super) fn drop_silenced_alerts(&mut self, alerts: &mut Vec<Alert>, due: &mut Due) {
+        let mut subjects = Cursor::new(&self.subjects);
+        alerts.retain(|alert| {
             if alert.act != Act::Begins {
                 return true;
             }
-            let Some(subject) = self.subjects.get(&alert.id) else {
+            let Some(subject) = subjects.find(&alert.id) else {
                 return true;
             };
 
@@ -390,7 +395,7 @@ impl Alerts {
             return;
         }
 
-        delivery.retries.retain(&due.alerts);
+        delivery.retries.forget_unmarked();
         let has_nothing_to_send =
             due.alerts.is_empty() && delivery.attempts.is_empty() && !due.has_pending;
         if has_nothing_to_send {

@@ -24,7 +24,7 @@
 //! An *evaluation* is one search for the alerts that are due. Each builds a new [`Groups`] from the
 //! delivery records and the subjects, so a new sender continues where the last one stopped. An
 //! alert that is removed because it must wait is found again by a later evaluation. Start reading
-//! at [`Groups::arrange`].
+//! at [`Groups::begin_arranging`].
 
 mod correlation;
 mod sharing;
@@ -37,6 +37,7 @@ use model::State;
 
 use super::cursor::Cursor;
 use super::delivery::{Alert, Delivery};
+use super::due::Due;
 use super::{Act, CERTAIN, DeliveryRecord, Kind, Sink, Subject, after};
 use crate::defect::Defect;
 use crate::timing::{
@@ -56,6 +57,11 @@ pub(super) struct Groups {
     /// Some outage is about to be sent for the first time, and so could join a group. If not,
     /// `by_cause` is not needed and stays empty.
     has_new_outages: bool,
+    /// The groups of which a recovery has been attempted or is in flight.
+    with_attempted_recovery: BTreeSet<u64>,
+    /// The due changes of the groups. All are taken out of the due alerts at first, because each
+    /// can extend its group's wait.
+    changes: Vec<Alert>,
     defect: Option<Defect>,
 }
 
@@ -110,13 +116,30 @@ impl Wait {
 }
 
 impl Groups {
-    pub(super) fn new(due: &[Alert], defect: Option<Defect>) -> Self {
+    /// Creates an empty summary, once `due` has the alerts about all open incidents.
+    pub(super) fn new(due: &Due, defect: Option<Defect>) -> Self {
+        let is_new_outage = |alert: &Alert| alert.is_first && alert.record.kind == Kind::Outage;
         Self {
-            has_new_outages: due
-                .iter()
-                .any(|alert| alert.is_first && alert.record.kind == Kind::Outage),
+            has_new_outages: due.alerts.iter().any(is_new_outage),
+            by_cause: OutagesByCause::new(due),
             defect,
             ..Self::default()
+        }
+    }
+
+    /// Notes the groups that the messages in flight may close.
+    pub(super) fn note_recoveries_in_flight(&mut self, delivery: &Delivery) {
+        for recovery in delivery.in_flight().filter(|alert| alert.act == Act::Ends) {
+            self.with_attempted_recovery.insert(recovery.record.group);
+        }
+    }
+
+    /// Notes the groups that an earlier attempt to send one of the due `alerts` may have closed.
+    pub(super) fn note_attempted_recoveries(&mut self, delivery: &Delivery, alerts: &[Alert]) {
+        for alert in alerts {
+            if alert.act == Act::Ends && delivery.is_attempted(alert) {
+                self.with_attempted_recovery.insert(alert.record.group);
+            }
         }
     }
 
@@ -140,33 +163,39 @@ impl Groups {
         }
     }
 
-    /// Combines the due `alerts` of one sink so that one cause wakes the operator only once.
+    /// Begins to combine the due alerts of one sink so that one cause wakes the operator only once.
     ///
     /// For example, a switch fails and takes a shop down. When a mail server behind it is found
     /// down a minute later, its alert joins the shop's group and does not ring the pager again.
     ///
-    /// Removes the alerts that should wait for further changes of their group, and lists the groups
-    /// to check again in `delivery.rechecks`. Returns when the next evaluation is needed.
-    pub(super) fn arrange(
-        mut self,
+    /// Pass all due alerts to [`Self::join_and_take_changes`] next, and then call
+    /// [`Self::finish_arranging`].
+    pub(super) fn begin_arranging(
+        &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
         subjects: &BTreeMap<Arc<str>, Arc<Subject>>,
-        alerts: &mut Vec<Alert>,
         wall: Wall,
-    ) -> Option<Wall> {
+    ) {
         forget_ended_gaps(delivery, subjects);
         delivery.rechecks.clear();
 
         // A sink with `repeat` (Alertmanager) groups alerts by its own rules.
-        if self.by_key.is_empty() || sink.repeat.is_some() {
-            return None;
+        if sink.repeat.is_some() {
+            *self = Self::default();
         }
+        self.index_joinable_groups(delivery, wall);
+    }
 
-        self.index_joinable_groups(delivery, alerts, wall);
-
-        // Take out all changes of the groups, because each change can extend its group's wait.
-        let changes = self.join_groups_and_take_changes(sink, delivery, subjects, alerts, wall);
+    /// Adds the changes that need not wait any longer to `alerts`, and lists the groups to check
+    /// again in `delivery.rechecks`. Returns when the next evaluation is needed.
+    pub(super) fn finish_arranging(
+        mut self,
+        delivery: &mut Delivery,
+        alerts: &mut Vec<Alert>,
+        wall: Wall,
+    ) -> Option<Wall> {
+        let changes = std::mem::take(&mut self.changes);
         let next_recheck = self.schedule_rechecks(delivery, wall);
         let next_wait_end = self.put_back_ready_changes(changes, delivery, alerts, wall);
         earlier(next_recheck, next_wait_end)
@@ -195,17 +224,21 @@ impl Groups {
         next_ready_at
     }
 
-    /// Lets each new outage join a group with the same cause. Then removes from `alerts`, and
-    /// returns, the *changes* of existing groups, such as a member that joins or recovers. Changes
-    /// wait for each other, so that one message can report them all.
-    fn join_groups_and_take_changes(
+    /// Lets each new outage join a group with the same cause. Then takes the *changes* of
+    /// existing groups out of `alerts`, such as a member that joins or recovers. Changes wait for
+    /// each other, so that one message can report them all.
+    pub(super) fn join_and_take_changes(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
         subjects: &BTreeMap<Arc<str>, Arc<Subject>>,
         alerts: &mut Vec<Alert>,
         wall: Wall,
-    ) -> Vec<Alert> {
+    ) {
+        if self.by_key.is_empty() {
+            return;
+        }
+
         let mut subject_cursor = Cursor::new(subjects);
         let changes = alerts.extract_if(.., |alert| {
             let Some(subject) = subject_cursor.find(&alert.id) else {
@@ -222,7 +255,8 @@ impl Groups {
             }
             self.add_to_wait_if_change(sink, delivery, alert, subject, wall)
         });
-        changes.collect()
+        let mut changes = changes.collect();
+        self.changes.append(&mut changes);
     }
 
     /// Lets `alert` wait for further changes of its group, if it is itself a change of an existing
@@ -262,15 +296,16 @@ impl Groups {
 
     /// Reduces `by_cause` to the groups that a new outage can still join, and prepares it for
     /// searching.
-    fn index_joinable_groups(&mut self, delivery: &Delivery, alerts: &[Alert], wall: Wall) {
+    fn index_joinable_groups(&mut self, delivery: &Delivery, wall: Wall) {
         // Without new outages, `by_cause` is empty and is not searched.
         if !self.has_new_outages {
             return;
         }
 
-        let closing = closing_groups(delivery, alerts);
-        let is_joinable =
-            |key| self.by_key[&key].sharing.accepts_joiners(wall) && !closing.contains(&key);
+        // The sink may have closed the key of such a group already, and a key is never opened twice.
+        let is_closing =
+            |key| self.with_attempted_recovery.contains(&key) && !delivery.is_open(key);
+        let is_joinable = |key| self.by_key[&key].sharing.accepts_joiners(wall) && !is_closing(key);
         self.by_cause.retain_and_sort(is_joinable);
     }
 
@@ -364,18 +399,6 @@ fn awaits_confirmation(record: &DeliveryRecord, subject: &Subject) -> bool {
         .is_some_and(|outage| outage.level < CERTAIN && record.level < CERTAIN)
 }
 
-/// The groups that are no longer open, and of which a recovery has been attempted or is in flight.
-/// The sink may have closed their keys already. A key is never opened twice, so no outage may join.
-fn closing_groups(delivery: &Delivery, alerts: &[Alert]) -> BTreeSet<u64> {
-    let attempted = alerts.iter().filter(|alert| delivery.is_attempted(alert));
-    attempted
-        .chain(delivery.in_flight())
-        .filter(|alert| alert.act == Act::Ends)
-        .map(|alert| alert.record.group)
-        .filter(|key| !delivery.is_open(*key))
-        .collect()
-}
-
 /// Whether the record of a target that joins `group` must be marked as acknowledged from the start,
 /// which causes it to be stored with a second, unused key for older releases.
 ///
@@ -390,9 +413,11 @@ const fn inherits_acknowledgement(joiner: &DeliveryRecord, group: &Group) -> boo
 /// outage.
 fn forget_ended_gaps(delivery: &mut Delivery, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) {
     let has_no_outage = |subject: &Arc<Subject>| subject.incident(Kind::Outage).is_none();
-    delivery.gaps_ended.retain(|id, _| {
-        delivery.records.contains_key(id) && subjects.get(id).is_some_and(has_no_outage)
-    });
+    let mut records = Cursor::new(&delivery.records);
+    let mut subjects = Cursor::new(subjects);
+    delivery
+        .gaps_ended
+        .retain(|id, _| records.get(id).is_some() && subjects.get(id).is_some_and(has_no_outage));
 }
 
 /// Whether a recovery may wait for others of its group, which it may only while the target is up.

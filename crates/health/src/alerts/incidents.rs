@@ -369,6 +369,8 @@ impl Incidents {
         let is_behind = !self.to_examine.is_empty() || self.holds.is_busy();
         self.backlog_at = is_behind.then(|| cx.now + alerts::SLICE_EVERY);
         if is_behind {
+            // The changes to the delivery records have been decided already, and need not wait.
+            self.alerts.continue_writes(cx.now);
             return;
         }
 

@@ -46,16 +46,18 @@ impl Alerts {
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::Avoid(servers) => self.avoid(servers),
             Input::Restored => self.mark_restored(),
-            Input::Stopping => self.begin_shutdown(wall),
+            Input::Stopping => self.begin_shutdown(now, wall),
             Input::StoodStill => self.catch_up_after_stall(now, wall),
             Input::Reconnected => self.catch_up_after_reconnection(now),
         }
     }
 
-    /// Notes that this node is stopping, and cancels the messages that it has not begun to send.
-    fn begin_shutdown(&mut self, wall: Wall) {
+    /// Notes that this node is stopping, cancels the messages that it has not begun to send, and
+    /// stores all delivery records.
+    fn begin_shutdown(&mut self, now: Time, wall: Wall) {
         self.is_stopping = true;
         self.withdraw_unsent(wall);
+        self.issue_queued_writes(now);
     }
 
     /// Pauses sending after this process has stalled, and cancels the unsent messages. A peer may
@@ -191,6 +193,7 @@ impl Alerts {
         subject: Option<Arc<Subject>>,
     ) {
         let before = self.subjects.get(&id).cloned();
+        let subject = subject.map(|subject| with_same_name(subject, before.as_deref()));
         let subject = match before.as_deref() {
             Some(before) => Some(with_facts_for_recovery(subject, before, wall)),
             None => subject,
@@ -212,17 +215,9 @@ impl Alerts {
     /// Keeps a subject while it has an incident or a sink may need its recovery. Otherwise forgets
     /// it.
     fn store_subject_if_needed(&mut self, id: Arc<str>, subject: Option<Arc<Subject>>) {
-        let may_need_recovery = self
-            .deliveries
-            .values()
-            .any(|delivery| delivery.records.contains_key(&id));
-        if let Some(subject) = subject
-            && (may_need_recovery || !subject.incidents.is_empty())
-        {
-            self.subjects.insert(id, subject);
-        } else {
-            self.subjects.remove(&id);
-            self.silences.forget(&id);
+        match subject {
+            Some(subject) if self.must_track(&id, &subject) => self.track_subject(id, subject),
+            _ => self.forget_subject(&id),
         }
     }
 
@@ -345,7 +340,8 @@ impl Alerts {
 
         // A peer's record of an outage may arrive before the outage itself. Wait for the outage, or
         // this node would take it for ended and send a recovery.
-        let subject = self.subjects.get(&id).map(Arc::as_ref);
+        let tracked = self.subjects.get_key_value(&id);
+        let subject = tracked.map(|(_, subject)| subject.as_ref());
         let early_record = records
             .iter()
             .find(|record| is_ahead_of_incident(record, &id, subject, delivery));
@@ -354,6 +350,8 @@ impl Alerts {
             delivery.awaited_incidents.insert(Arc::clone(&id), deadline);
         }
 
+        // Share the subject's copy of the id, which saves memory in a mass outage.
+        let id = tracked.map_or(id, |(shared_id, _)| Arc::clone(shared_id));
         delivery.records.insert(id, records);
     }
 
@@ -407,12 +405,23 @@ impl Alerts {
             .values_mut()
             .flat_map(|delivery| &mut delivery.attempts);
         for attempt in attempts {
-            let was_awaited = attempt.unconfirmed_writes.remove(&write);
-            if was_awaited && attempt.unconfirmed_writes.is_empty() {
+            let was_last_write = attempt.awaited_writes.confirm(write);
+            if was_last_write {
                 return self.dispatch_at(now);
             }
         }
     }
+}
+
+/// Lets `subject` share the name of its earlier state, which the keys of the maps keep alive.
+fn with_same_name(mut subject: Arc<Subject>, before: Option<&Subject>) -> Arc<Subject> {
+    if let Some(before) = before
+        && before.name == subject.name
+        && let Some(unshared) = Arc::get_mut(&mut subject)
+    {
+        unshared.name = Arc::clone(&before.name);
+    }
+    subject
 }
 
 /// Returns the new state of a target or node, plus the facts from its state `before` that are

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use base::Wall;
 use model::State;
 
+use super::cursor::Cursor;
 use super::delivery::{Alert, Batch, Delivery};
 use super::record::{DeliveryRecord, Ring};
 use super::{Act, Alerts, End, Item, Kind, Message, Sink, Subject};
@@ -60,15 +61,17 @@ impl Alerts {
     /// alert, moves the silence's title from `delivery` into the description.
     fn describe_batch(&self, delivery: &mut Delivery, batch: &Batch, wall: Wall) -> Vec<Item> {
         let mut items = Vec::with_capacity(batch.alerts.len());
+        let mut subjects = Cursor::new(&self.subjects);
         for alert in &batch.alerts {
-            let mut item = self.describe_alert(delivery, alert, wall);
+            let mut item = describe_alert(delivery, alert, subjects.find(&alert.id), wall);
             if alert.act == Act::Begins {
                 item.held_by = delivery.silenced_by.remove(&alert.id);
             }
             items.push(item);
         }
 
-        items.sort_by_key(|item| item.began);
+        // This sorts the keys, and moves each of the large items only once.
+        items.sort_by_cached_key(|item| item.began);
         items
     }
 
@@ -112,53 +115,62 @@ impl Alerts {
             record: record.clone(),
             is_first: false,
         };
-        Some(self.describe_alert(delivery, &alert, wall))
+        Some(describe_alert(
+            delivery,
+            &alert,
+            self.subjects.get(id),
+            wall,
+        ))
     }
+}
 
-    /// Describes one alert for a message: when its incident began and ended, and how it relates to
-    /// its group.
-    fn describe_alert(&self, delivery: &Delivery, alert: &Alert, wall: Wall) -> Item {
-        let Alert { id, record, .. } = alert;
-        // Use a placeholder for a deleted target, whose recovery may still have to be sent.
-        let tracked = self.subjects.get(id).cloned();
-        let subject = tracked.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
+/// Describes one alert for a message: when its incident began and ended, and how it relates to its
+/// group. `tracked` is the alert's subject, if this node knows it.
+fn describe_alert(
+    delivery: &Delivery,
+    alert: &Alert,
+    tracked: Option<&Arc<Subject>>,
+    wall: Wall,
+) -> Item {
+    let Alert { id, record, .. } = alert;
+    // Use a placeholder for a deleted target, whose recovery may still have to be sent.
+    let placeholder = || Arc::new(Subject::forgotten(id, wall));
+    let subject = tracked.map_or_else(placeholder, Arc::clone);
 
-        // `Kind::Outage` also covers gaps, in which the target is not known to have gone down.
-        let is_outage_or_gap = record.kind == Kind::Outage;
-        let went_down_at = if is_outage_or_gap {
-            subject.outage_start(record.began, record.level)
-        } else {
-            None
-        };
-        let is_gap = is_outage_or_gap && went_down_at.is_none();
+    // `Kind::Outage` also covers gaps, in which the target is not known to have gone down.
+    let is_outage_or_gap = record.kind == Kind::Outage;
+    let went_down_at = if is_outage_or_gap {
+        subject.outage_start(record.began, record.level)
+    } else {
+        None
+    };
+    let is_gap = is_outage_or_gap && went_down_at.is_none();
 
-        let is_recovery = alert.act == Act::Ends;
-        let ended = is_recovery.then(|| {
-            let at = ended_at(delivery, alert, &subject, is_gap);
-            (at.unwrap_or(wall), how_it_ended(&subject))
-        });
+    let is_recovery = alert.act == Act::Ends;
+    let ended = is_recovery.then(|| {
+        let at = ended_at(delivery, alert, &subject, is_gap);
+        (at.unwrap_or(wall), how_it_ended(&subject))
+    });
 
-        let rings_again = alert.is_first
-            && is_outage_or_gap
-            && has_outlasted_shared_ring(delivery, alert, &subject);
+    let rings_again =
+        alert.is_first && is_outage_or_gap && has_outlasted_shared_ring(delivery, alert, &subject);
 
-        Item {
-            kind: record.kind,
-            // `began` identifies the incident, and `since` is the start to show.
-            began: record.began,
-            since: went_down_at.unwrap_or(record.began),
-            is_gap,
-            times: record.delivery_count,
-            group: record.group,
-            joins_group: alert.is_first && delivery.is_open(record.group),
-            shares_ring: !matches!(record.ring, Ring::Own(_)),
-            rings_again,
-            closes_group: is_recovery && closes_group(delivery, record),
-            ended,
-            // `Self::describe_batch` fills this in.
-            held_by: None,
-            subject,
-        }
+    Item {
+        kind: record.kind,
+        // `began` identifies the incident, and `since` is the start to show.
+        began: record.began,
+        since: went_down_at.unwrap_or(record.began),
+        is_gap,
+        times: record.delivery_count,
+        group: record.group,
+        joins_group: alert.is_first && delivery.is_open(record.group),
+        shares_ring: !matches!(record.ring, Ring::Own(_)),
+        rings_again,
+        closes_group: is_recovery && closes_group(delivery, record),
+        ended,
+        // `Alerts::describe_batch` fills this in.
+        held_by: None,
+        subject,
     }
 }
 

@@ -31,7 +31,7 @@ use super::delivery::{Alert, Attempt, Batch, Delivery, RequestedPause, add_membe
 use super::record::DeliveryRecord;
 use super::retry::Diagnosis;
 use super::sender::{Failure, SINK_FAILING_KEY, SINK_REJECTED_KEY, SINK_THROTTLED_KEY};
-use super::{Act, Alerts, Answer, Key, Output, Sink};
+use super::{Act, Alerts, Answer, Key, Sink};
 use crate::defect::Defect;
 
 /// A message that did not reach all of its recipients.
@@ -534,26 +534,6 @@ impl Alerts {
         if has_changed {
             self.write(Key::Failure(Arc::clone(&sink.name), failure_key), None);
         }
-    }
-
-    /// Requests a write to the store, or a deletion if `value` is `None`. Returns the number under
-    /// which the write is confirmed.
-    pub(super) fn write(&mut self, key: Key, value: Option<Vec<u8>>) -> u64 {
-        self.last_number += 1;
-        let write = Output::Write(self.last_number, key, value);
-        self.outputs.push_back(write);
-        self.last_number
-    }
-
-    /// Writes a subject's delivery records for this sink to the store, and returns the write's
-    /// number.
-    pub(super) fn write_records(&mut self, sink: &Sink, delivery: &Delivery, id: &Arc<str>) -> u64 {
-        let record = delivery
-            .records
-            .get(id)
-            .map(|all| DeliveryRecord::encode_all(all));
-        let key = Key::Delivery(Arc::clone(&sink.name), Arc::clone(id));
-        self.write(key, record)
     }
 }
 

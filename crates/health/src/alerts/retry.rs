@@ -58,6 +58,8 @@ pub(super) struct Retry {
     /// The alert's last failure counts towards showing the sink as failing. This does not affect
     /// when or how the alert is retried.
     counts_against_sink: bool,
+    /// The current evaluation has found that the alert is still due.
+    is_marked: bool,
 }
 
 impl Retry {
@@ -134,6 +136,10 @@ pub(super) struct Retries {
 
 impl Retries {
     pub(super) fn get(&self, alert: &Alert) -> Option<&Retry> {
+        // Retries are rare, so save the cost of the key.
+        if self.alerts.is_empty() {
+            return None;
+        }
         self.alerts.get(&alert.key())
     }
 
@@ -172,10 +178,25 @@ impl Retries {
         self.alerts.values().any(|retry| retry.counts_against_sink)
     }
 
-    /// Forgets the retry state of all alerts that are not in `pending`.
-    pub(super) fn retain(&mut self, pending: &[Alert]) {
-        let keep = |alert: &Alert| Some((alert.key(), *self.get(alert)?));
-        self.alerts = pending.iter().filter_map(keep).collect();
+    /// Begins a search for the alerts that are no longer due.
+    pub(super) fn unmark_all(&mut self) {
+        for retry in self.alerts.values_mut() {
+            retry.is_marked = false;
+        }
+    }
+
+    /// Marks the `due` alerts, so that [`Self::forget_unmarked`] keeps their retry state.
+    pub(super) fn mark(&mut self, due: &[Alert]) {
+        for alert in due {
+            if let Some(retry) = self.alerts.get_mut(&alert.key()) {
+                retry.is_marked = true;
+            }
+        }
+    }
+
+    /// Forgets the retry state of all alerts that are no longer due.
+    pub(super) fn forget_unmarked(&mut self) {
+        self.alerts.retain(|_, retry| retry.is_marked);
     }
 
     /// Whether the back-off allows a message now.

@@ -24,28 +24,35 @@ use crate::timing::{GATHER, WARNING_WAIT_MAX};
 pub(super) type WarningCategory = (Act, Kind);
 
 impl Alerts {
-    /// Removes from `alerts` the warnings and recoveries that still wait for others of their kind.
-    /// Notes in `delivery` when each wait began, and schedules an evaluation for its end.
-    pub(super) fn hold_back_warnings(
+    /// The categories that still wait for more alerts, given how long each one `waits`. Notes in
+    /// `delivery` when each wait began, and schedules an evaluation for its end.
+    pub(super) fn waiting_warnings(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
-        alerts: &mut Vec<Alert>,
+        waits: &BTreeMap<WarningCategory, Duration>,
         now: Time,
-    ) {
+    ) -> BTreeSet<WarningCategory> {
         // A sink with `repeat` (Alertmanager) groups alerts by its own rules.
         if sink.repeat.is_some() {
-            return;
+            return BTreeSet::new();
         }
-
-        let waits = self.shortest_waits(delivery, alerts);
 
         // Forget the start of each wait that is no longer needed, so that a later one starts anew.
         delivery
             .warnings_waiting_since
             .retain(|warning_category, _| waits.contains_key(warning_category));
 
-        let still_waiting = self.run_wait_timers(delivery, &waits, now);
+        self.run_wait_timers(delivery, waits, now)
+    }
+
+    /// Removes from `alerts` the warnings and recoveries whose category is `still_waiting`.
+    pub(super) fn drop_waiting_warnings(
+        &self,
+        delivery: &Delivery,
+        alerts: &mut Vec<Alert>,
+        still_waiting: &BTreeSet<WarningCategory>,
+    ) {
         alerts.retain(|alert| {
             let is_waiting = self
                 .warning_category(delivery, alert)
@@ -77,16 +84,17 @@ impl Alerts {
         still_waiting
     }
 
-    /// How long each category, such as all new certificate warnings, waits for more alerts.
+    /// Adds `alerts` to `waits`, which says how long each category, such as all new certificate
+    /// warnings, waits for more alerts.
     ///
     /// That is the shortest `warning_wait` of its alerts. A category that expects no more alerts
     /// has no entry.
-    fn shortest_waits(
+    pub(super) fn shorten_warning_waits(
         &self,
         delivery: &Delivery,
         alerts: &[Alert],
-    ) -> BTreeMap<WarningCategory, Duration> {
-        let mut waits = BTreeMap::new();
+        waits: &mut BTreeMap<WarningCategory, Duration>,
+    ) {
         for alert in alerts {
             let Some(warning_category) = self.warning_category(delivery, alert) else {
                 continue;
@@ -103,7 +111,6 @@ impl Alerts {
             let shortest = waits.entry(warning_category).or_insert(wait);
             *shortest = wait.min(*shortest);
         }
-        waits
     }
 
     /// Returns the alert's category: the warnings or recoveries of one kind that wait to be sent

@@ -72,6 +72,9 @@ impl Node {
         self.update_zones();
 
         self.advance_uplink_tests();
+        if is_tick && self.journal.has_unrecorded_deliveries() {
+            self.record_deliveries();
+        }
         self.advance_alerts(is_tick, is_housekeeping_due);
 
         // Apply the effects of what the steps above have written to the store.

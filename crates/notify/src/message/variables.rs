@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use jiff::tz::TimeZone;
 use model::alerting::{Act, IncidentKind, Item, Message};
 use net::text::rfc3339;
+use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::{Value, json};
 
 use crate::Origin;
@@ -14,6 +15,9 @@ use crate::message::wording::{
     first_failure, format_time, has_repeated_outages, is_flapping, lasted, lasted_text, line, link,
     noun, since, state, subject_link,
 };
+
+/// More than the JSON of a usual item. Growing the body of a large message would copy megabytes.
+const BYTES_PER_ITEM: usize = 1 << 10;
 
 /// The variables of a template, which are also the default body of a webhook.
 pub(crate) fn context(message: &Message, origin: &Origin, zone: &TimeZone) -> Value {
@@ -27,12 +31,82 @@ pub(crate) fn scoped_context(
     origin: &Origin,
     zone: &TimeZone,
 ) -> Value {
-    let description = Description::new(message, scope, origin.now);
-    let items = message
-        .items
-        .iter()
-        .map(|item| context_of(item, origin, zone));
+    let mut context = context_without_items(message, scope, origin, zone);
+    context["items"] = Items {
+        message,
+        origin,
+        zone,
+    }
+    .contexts()
+    .collect();
+    context
+}
 
+/// [`context`] as JSON. The variables of all items take tens of megabytes in a mass outage, so this
+/// builds those of one item at a time.
+pub(crate) fn context_as_json(message: &Message, origin: &Origin, zone: &TimeZone) -> Vec<u8> {
+    let context = LazyContext {
+        without_items: context_without_items(message, Scope::Change, origin, zone),
+        items: Items {
+            message,
+            origin,
+            zone,
+        },
+    };
+
+    let mut json = Vec::with_capacity(message.items.len() * BYTES_PER_ITEM);
+    serde_json::to_writer(&mut json, &context).expect("all keys are strings");
+    json
+}
+
+/// The variables of a message, of which `items` is built while it is serialized.
+struct LazyContext<'a> {
+    without_items: Value,
+    items: Items<'a>,
+}
+
+impl Serialize for LazyContext<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = serializer.serialize_map(None)?;
+        for (name, value) in self.without_items.as_object().into_iter().flatten() {
+            if name == "items" {
+                fields.serialize_entry(name, &self.items)?;
+            } else {
+                fields.serialize_entry(name, value)?;
+            }
+        }
+        fields.end()
+    }
+}
+
+/// The variable `items`.
+struct Items<'a> {
+    message: &'a Message,
+    origin: &'a Origin,
+    zone: &'a TimeZone,
+}
+
+impl Items<'_> {
+    fn contexts(&self) -> impl Iterator<Item = Value> {
+        let items = self.message.items.iter();
+        items.map(|item| context_of(item, self.origin, self.zone))
+    }
+}
+
+impl Serialize for Items<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.contexts())
+    }
+}
+
+/// The variables of a message, with null in the place of `items`.
+fn context_without_items(
+    message: &Message,
+    scope: Scope,
+    origin: &Origin,
+    zone: &TimeZone,
+) -> Value {
+    let description = Description::new(message, scope, origin.now);
     let first = &message.items[0];
     let event = match message.act {
         Act::Begins | Act::Repeats | Act::Acknowledges => "problem",
@@ -40,7 +114,7 @@ pub(crate) fn scoped_context(
     };
     let is_uniform = (message.items.iter()).all(|item| incident(item) == incident(first));
 
-    let mut context = json!({
+    json!({
         "event": event,
         "incident": if is_uniform { incident(first) } else { "mixed" },
         "state": state(first),
@@ -55,10 +129,8 @@ pub(crate) fn scoped_context(
         "sink": &*message.sink,
         "time": rfc3339(origin.now),
         "local_time": format_time(origin.now, zone),
-    });
-    // The macro would copy the items, which take tens of megabytes in a mass outage.
-    context["items"] = items.collect();
-    context
+        "items": null,
+    })
 }
 
 fn context_of(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {

@@ -6,11 +6,12 @@ use config_reader::decode::is_empty;
 use config_reader::yaml::{Kind, Node};
 use config_reader::{message, term};
 use model::alerting::Answer;
+use net::http_client::HttpRequest;
 use serde_json::Value;
 
 use crate::Bulletin;
 use crate::message::samples::{of_every_state, origin};
-use crate::message::variables::context;
+use crate::message::variables::{context, context_as_json};
 use crate::sinks::endpoint::{self, Endpoint};
 use crate::sinks::kind::{Delivery, SinkKind};
 use crate::sinks::parser::{NO_STATES, Parser, Source};
@@ -77,6 +78,24 @@ impl SinkKind for Webhook {
 
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
         let Self(endpoint, template) = self;
+        let request = self.request(&delivery);
+
+        let mut secrets = endpoint.secrets();
+        template.add_secrets(&mut secrets);
+        endpoint::send(delivery.client, &request, &secrets, |_| None).await
+    }
+}
+
+impl Webhook {
+    /// Renders the body. Its variables are several times as large, and are dropped here because the
+    /// response may be slow.
+    fn request(&self, delivery: &Delivery<'_>) -> HttpRequest {
+        let Self(endpoint, template) = self;
+        if *template == Template::Default && delivery.bulletin.is_none() {
+            let body = context_as_json(delivery.message, delivery.origin, &delivery.style.zone);
+            return endpoint.post("application/json", body);
+        }
+
         let mut context = match delivery.bulletin {
             Some(bulletin) => bulletin.context(delivery.origin.now),
             None => context(delivery.message, delivery.origin, &delivery.style.zone),
@@ -88,7 +107,7 @@ impl SinkKind for Webhook {
             tracing::warn!(event = "template_ambiguous", sink, "{caveat} '{sink}'");
         }
 
-        let request = match template.render(&context) {
+        match template.render(&context) {
             Ok((kind, body)) => endpoint.post(kind, body),
             Err(why) => {
                 tracing::error!(
@@ -100,13 +119,7 @@ impl SinkKind for Webhook {
                 context["template_error"] = why.into();
                 endpoint.json(&context)
             }
-        };
-        // The variables are several times as large as the body, and the response may be slow.
-        drop(context);
-
-        let mut secrets = endpoint.secrets();
-        template.add_secrets(&mut secrets);
-        endpoint::send(delivery.client, &request, &secrets, |_| None).await
+        }
     }
 }
 

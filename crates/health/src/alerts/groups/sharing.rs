@@ -24,6 +24,7 @@ use base::Wall;
 use model::State;
 
 use super::correlation::{CorrelationKey, correlation_keys};
+use crate::alerts::due::Due;
 use crate::alerts::record::{DeliveryRecord, Ring};
 use crate::alerts::{Kind, Subject, after};
 use crate::defect::Defect;
@@ -178,9 +179,21 @@ impl Sharing {
 /// After [`Self::retain_and_sort`], each list is sorted by start, and no range lies within an
 /// earlier one. The ends are therefore ascending too.
 #[derive(Debug, Default)]
-pub(super) struct OutagesByCause(BTreeMap<CorrelationKey, Vec<(OnsetRange, u64)>>);
+pub(super) struct OutagesByCause {
+    lists: BTreeMap<CorrelationKey, Vec<(OnsetRange, u64)>>,
+    /// Some tracked target depends on another. If not, no target can be the cause of another's
+    /// outage, which saves a list for each.
+    has_dependents: bool,
+}
 
 impl OutagesByCause {
+    pub(super) const fn new(due: &Due) -> Self {
+        Self {
+            lists: BTreeMap::new(),
+            has_dependents: due.has_dependents,
+        }
+    }
+
     /// Adds the outage of `record` under each of its possible causes, if it was in a first message
     /// or waits for its recheck.
     ///
@@ -196,13 +209,17 @@ impl OutagesByCause {
         };
 
         for cause in correlation_keys(subject) {
-            self.0.entry(cause).or_default().push((range, record.group));
+            let is_target = matches!(cause, CorrelationKey::Target(_));
+            if self.has_dependents || !is_target {
+                let outages = self.lists.entry(cause).or_default();
+                outages.push((range, record.group));
+            }
         }
     }
 
     /// Keeps the outages of the groups that can be joined, and prepares them for searching.
     pub(super) fn retain_and_sort(&mut self, is_joinable: impl Fn(u64) -> bool) {
-        for outages in self.0.values_mut() {
+        for outages in self.lists.values_mut() {
             outages.retain(|(_, group)| is_joinable(*group));
             outages.sort_unstable_by_key(|(range, group)| (range.passed_at, *group));
             // Drop each range that lies within an earlier one, because whatever overlaps it
@@ -229,7 +246,7 @@ impl OutagesByCause {
             .filter_map(move |cause| {
                 // A target joins no group unless it is known when the target began to fail.
                 let onset = onset?;
-                let outages = self.0.get(&cause)?;
+                let outages = self.lists.get(&cause)?;
                 // A dependency that the targets share can be the cause only while it is down.
                 if !cause.may_be_cause(all_subjects) {
                     return None;

@@ -16,6 +16,7 @@ use store::Held;
 use super::gaps::{Gaps, zone_loss_key};
 use super::{Effect, Incidents};
 use crate::alerts;
+use crate::alerts::writes::RecordsWrite;
 use crate::alerts::{DeliveryRecord, Key, UsableSinks, Warning};
 use crate::context::Context;
 
@@ -26,6 +27,14 @@ fn update_node_set(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, values: &[Ve
     } else {
         nodes.insert(Arc::clone(node));
     }
+}
+
+/// The entries under `key` that this process has not written.
+fn peer_entries<'a>(cx: &'a Context<'_>, key: &[u8]) -> Vec<Held<'a>> {
+    let store = &cx.cluster.store;
+    let mut entries = store.entries(key);
+    entries.retain(|entry| Some(entry.version.origin) != store.origin());
+    entries
 }
 
 impl Incidents {
@@ -44,9 +53,28 @@ impl Incidents {
             value = self.keep_unapplied_deliveries(cx, &key_bytes, value);
         }
 
-        let version = cx.cluster.write(cx.now, key_bytes.clone(), value);
-        self.awaiting_own_disk.insert(key_bytes, version);
+        self.write_to_store(cx, write_number, key_bytes, value);
+    }
+
+    /// Writes `value` under `key`, and tracks the write until it is on two disks.
+    fn write_to_store(
+        &mut self,
+        cx: &mut Context<'_>,
+        write_number: u64,
+        key: Vec<u8>,
+        value: Option<Vec<u8>>,
+    ) {
+        let version = cx.cluster.write(cx.now, key.clone(), value);
+        self.awaiting_own_disk.insert(key, version);
         self.awaiting_second_disk.insert(version, write_number);
+    }
+
+    /// Executes a queued `write` of delivery records ahead of its turn, because the stored entries
+    /// under its `key` have changed. The state machine has not seen those, so they are kept.
+    fn write_ahead_of_queue(&mut self, cx: &mut Context<'_>, key: Vec<u8>, write: RecordsWrite) {
+        let peer_entries = peer_entries(cx, &key);
+        let value = self.with_unapplied_deliveries(&key, &peer_entries, write.value);
+        self.write_to_store(cx, write.number, key, value);
     }
 
     /// Returns `value` plus the delivery records that peers have stored under `key` and that the
@@ -60,10 +88,7 @@ impl Incidents {
         key: &Vec<u8>,
         value: Option<Vec<u8>>,
     ) -> Option<Vec<u8>> {
-        let store = &cx.cluster.store;
-        let mut peer_entries = store.entries(key);
-        peer_entries.retain(|entry| Some(entry.version.origin) != store.origin());
-
+        let peer_entries = peer_entries(cx, key);
         self.note_seen_peer_entries(cx, key, &peer_entries);
         self.with_unapplied_deliveries(key, &peer_entries, value)
     }
@@ -135,6 +160,13 @@ impl Incidents {
     /// disk. A key has several entries, each with a value, if nodes have written it concurrently.
     pub(crate) fn entry_stored(&mut self, cx: &mut Context<'_>, key: Key) {
         let key_bytes = key.to_bytes();
+
+        // Applying the stored values would undo a change that waits to be written. They are applied
+        // together with that change, once it is on disk.
+        if let Some(write) = self.alerts.take_queued_write(&key, cx.now) {
+            return self.write_ahead_of_queue(cx, key_bytes, write);
+        }
+
         let entries = cx.cluster.store.entries(&key_bytes);
 
         // Apply nothing while this node's latest write of the key is pending, because the older

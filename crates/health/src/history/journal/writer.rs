@@ -3,7 +3,7 @@
 //! An entry normally gets its own record, in the same turn as the change that it describes. During a mass
 //! outage, entries are collected into large records instead, which cost a fraction of the memory and traffic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall, hash64};
@@ -43,6 +43,8 @@ pub(crate) struct JournalWriter {
     excerpts: BTreeMap<Slot, Arc<str>>,
     /// For each notification in flight, the entries to write if it is delivered.
     sending: BTreeMap<u64, Sending>,
+    /// The delivered notifications whose entries did not fit into one turn, oldest first.
+    delivered: VecDeque<Delivered>,
     sightings: Sightings,
     /// A record with sightings has been deleted since the last review.
     has_lost_sightings: bool,
@@ -54,8 +56,24 @@ pub(crate) struct JournalWriter {
 
 #[derive(Debug, Default)]
 struct Sending {
-    outages: Vec<Entry>,
+    outages: Vec<NotifiedOutage>,
     others: Vec<(Observed, Notification)>,
+}
+
+/// An outage that a notification is about. This is much smaller than its [`Entry`].
+#[derive(Debug)]
+struct NotifiedOutage {
+    name: Arc<str>,
+    began: Wall,
+    notification: Notification,
+}
+
+/// The outages of a delivered notification that are not in the journal yet.
+#[derive(Debug)]
+struct Delivered {
+    at: Wall,
+    outages: std::vec::IntoIter<NotifiedOutage>,
+    has_several: bool,
 }
 
 impl JournalWriter {
@@ -112,6 +130,7 @@ impl JournalWriter {
     pub(crate) fn stop(&mut self, cx: &mut Context<'_>) {
         self.paths.record(cx, &mut self.sightings, true);
         self.write_sightings(cx);
+        self.record_delivered(cx, usize::MAX);
         self.flush(cx);
     }
 
@@ -201,12 +220,10 @@ impl JournalWriter {
             };
             match Observed::of_item(item) {
                 Some(about) => sending.others.push((about, notification)),
-                None => sending.outages.push(Entry {
+                None => sending.outages.push(NotifiedOutage {
                     name: Arc::clone(&item.subject.name),
-                    outage: item.began,
-                    number: 0,
-                    at: item.began,
-                    fact: Fact::Notified(notification),
+                    began: item.began,
+                    notification,
                 }),
             }
         }
@@ -214,7 +231,7 @@ impl JournalWriter {
         self.sending.insert(message.id, sending);
     }
 
-    /// Records a notification if it has reached any recipient.
+    /// Notes a notification if it has reached any recipient. [`Self::record_delivered`] must follow.
     pub(crate) fn answered(&mut self, cx: &mut Context<'_>, id: u64, answer: &Answer) {
         let sending = self.sending.remove(&id).unwrap_or_default();
         let is_partial = matches!(answer, Answer::Partial(reached, _) | Answer::Doubtful(reached, _) if !reached.is_empty());
@@ -223,15 +240,42 @@ impl JournalWriter {
                 self.sightings.notified(cx, about, notification);
             }
             self.write_sightings(cx);
-            let entries = sending.outages;
-            let at = cx.wall();
-            let is_batch = entries.len() > 1;
-            for entry in entries {
-                self.append(cx, Entry { at, ..entry });
+
+            self.delivered.push_back(Delivered {
+                at: cx.wall(),
+                has_several: sending.outages.len() > 1,
+                outages: sending.outages.into_iter(),
+            });
+        }
+    }
+
+    /// Whether [`Self::record_delivered`] has work.
+    pub(crate) fn has_unrecorded_deliveries(&self) -> bool {
+        !self.delivered.is_empty()
+    }
+
+    /// Records at most `limit` outages of the delivered notifications.
+    pub(crate) fn record_delivered(&mut self, cx: &mut Context<'_>, mut limit: usize) {
+        while let Some(mut delivered) = self.delivered.pop_front() {
+            for outage in delivered.outages.by_ref().take(limit) {
+                let entry = Entry {
+                    name: outage.name,
+                    outage: outage.began,
+                    number: 0,
+                    at: delivered.at,
+                    fact: Fact::Notified(outage.notification),
+                };
+                self.append(cx, entry);
+                limit -= 1;
             }
+
             // After a crash, nobody would send this message again, so its entries must not wait.
-            if is_batch {
+            if delivered.has_several {
                 self.flush(cx);
+            }
+
+            if delivered.outages.len() > 0 {
+                return self.delivered.push_front(delivered);
             }
         }
     }
