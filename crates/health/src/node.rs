@@ -817,6 +817,14 @@ impl Node {
         self.shared.targets.rows().get(slot)
     }
 
+    /// The node's own buffer with the definition in `slot`, if that definition is `encoded`. A
+    /// caller can keep this buffer instead of a copy.
+    #[must_use]
+    pub fn shared_definition(&self, slot: Slot, encoded: &[u8]) -> Option<Arc<[u8]>> {
+        let stored = self.latest_row(slot)?.shared_definition();
+        model::definition::is_stored_as(encoded, stored).then(|| Arc::clone(stored))
+    }
+
     /// Whether some node has yielded this target, and no node is known to have checked it recently.
     pub(crate) fn is_passed_around(&self, row: &Row) -> bool {
         let is_stale = || {

@@ -359,9 +359,6 @@ impl Worker {
         self.in_flight.set(self.in_flight.get() - 1);
         let count = {
             let mut done = self.done.borrow_mut();
-            if done.capacity() == 0 {
-                done.reserve_exact(BATCH);
-            }
             done.push(finished);
             done.len()
         };
@@ -371,7 +368,8 @@ impl Worker {
     }
 
     fn flush(&self) {
-        let done = self.done.take();
+        // Most batches are far from full, and many may wait for the driver. Keep the spare room here.
+        let done = Vec::from_iter(self.done.borrow_mut().drain(..));
         if !done.is_empty() {
             (self.sink)(done);
         }

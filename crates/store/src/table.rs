@@ -1,30 +1,26 @@
 //! The entries, indexed by key and by origin.
 //!
-//! An entry costs 48 bytes besides its key and value, plus 11 to 21 bytes in the hash index. A value that a
-//! reader also holds is shared through an `Arc`. If such a value contains its key, the key is not stored
-//! again. The entries of each key form a linked list. The entries of each origin form another, ordered by
+//! An entry costs 40 bytes besides its key and value (`content.rs`), plus 9 to 18 bytes in the hash index.
+//! The entries of each key form a linked list. The entries of each origin form another, ordered by
 //! sequence number, so finding what a peer lacks needs no full scan. This module does not know when an entry
 //! is superseded.
 //!
 //! An entry is identified by its *dot*: its origin, given as a local index (`Slot`), and its
 //! sequence number within that origin.
 
+mod content;
 mod index;
 #[cfg(test)]
 mod tests;
 
-use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
 use crate::{Dot, Slot};
+use content::{KeyRef, Layout, SeqAndInitial, Shape};
 
 /// The entry index that marks the end of a list or an empty bucket.
 const NONE: u32 = u32::MAX;
-/// The bit of `Entry::key_len_and_flag` that marks a tombstone.
-const DELETED: u16 = 1 << 15;
-/// How many offsets at the start of a value are searched for its key, to avoid storing the key twice.
-const SEARCH_OFFSETS: usize = 16;
 
 /// The index of an entry; reused after the entry is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,42 +48,11 @@ impl EntryRef {
 }
 
 #[derive(Clone, Debug)]
-enum Content {
-    /// The key followed by the value, owned by the table alone.
-    Own(Box<[u8]>),
-    /// Key and value, shared with a reader.
-    Shared(Arc<[u8]>),
-    /// A shared value that contains its key, except for the key's first byte. The fields are the value, that
-    /// first byte, and the offset of the rest of the key within the value.
-    Inside(Arc<[u8]>, u8, u16),
-}
-
-/// A borrowed key, stored in one or two slices.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct KeyRef<'a> {
-    head: &'a [u8],
-    tail: &'a [u8],
-}
-
-impl<'a> KeyRef<'a> {
-    pub(crate) const fn len(self) -> usize {
-        self.head.len() + self.tail.len()
-    }
-
-    pub(crate) fn whole(self) -> Cow<'a, [u8]> {
-        match self.tail {
-            [] => self.head.into(),
-            tail => [self.head, tail].concat().into(),
-        }
-    }
-}
-
-#[derive(Clone, Debug)]
 struct Entry {
-    seq: u64,
-    content: Content,
-    /// The key's length, combined with the [`DELETED`] bit. It is 0 in a free entry.
-    key_len_and_flag: u16,
+    seq_and_initial: SeqAndInitial,
+    /// The key and the value, as `shape` describes them. Readers may share this buffer.
+    bytes: Arc<[u8]>,
+    shape: Shape,
     origin: Slot,
     /// The next entry under the same key, or the next one in the free list.
     next: u32,
@@ -97,17 +62,31 @@ struct Entry {
 }
 
 impl Entry {
-    fn key_len(&self) -> usize {
-        usize::from(self.key_len_and_flag & !DELETED)
+    const fn seq(&self) -> u64 {
+        self.seq_and_initial.seq()
     }
 
-    const fn is_tombstone(&self) -> bool {
-        self.key_len_and_flag & DELETED != 0
+    fn is_in_use(&self) -> bool {
+        self.shape != Shape::FREE
     }
 
-    /// Whether the entry holds a write. Keys are never empty, so length 0 marks a free entry.
-    const fn is_in_use(&self) -> bool {
-        self.key_len_and_flag != 0
+    fn key(&self) -> KeyRef<'_> {
+        let len = self.shape.key_len();
+        match self.shape.layout() {
+            Layout::Tombstone | Layout::KeyFirst => KeyRef::Whole(&self.bytes[..len]),
+            Layout::KeyInside { offset } => KeyRef::Split {
+                initial: self.seq_and_initial.initial(),
+                rest: &self.bytes[usize::from(offset)..][..len - 1],
+            },
+        }
+    }
+
+    /// The offset of the value in `bytes`.
+    fn value_start(&self) -> usize {
+        match self.shape.layout() {
+            Layout::Tombstone | Layout::KeyFirst => self.shape.key_len(),
+            Layout::KeyInside { .. } => 0,
+        }
     }
 }
 
@@ -185,51 +164,20 @@ impl Table {
 
     /// An entry's key, which may be stored in two slices.
     pub(crate) fn key(&self, id: EntryId) -> KeyRef<'_> {
-        let entry = self.entry(id.0);
-        let len = entry.key_len();
-        let (head, tail): (&[u8], &[u8]) = match &entry.content {
-            Content::Own(bytes) => (&bytes[..len], &[]),
-            Content::Shared(bytes) => (&bytes[..len], &[]),
-            Content::Inside(value, first, from) => {
-                let from = usize::from(*from);
-                (std::slice::from_ref(first), &value[from..from + len - 1])
-            }
-        };
-        KeyRef { head, tail }
+        self.entry(id.0).key()
     }
 
     /// The value; `None` for a delete.
     pub(crate) fn value(&self, id: EntryId) -> Option<&[u8]> {
         let entry = self.entry(id.0);
-        let key_len = entry.key_len();
-        (!entry.is_tombstone()).then(|| match &entry.content {
-            Content::Own(bytes) => &bytes[key_len..],
-            Content::Shared(bytes) => &bytes[key_len..],
-            Content::Inside(value, ..) => value,
-        })
+        let is_tombstone = entry.shape.layout() == Layout::Tombstone;
+        (!is_tombstone).then(|| &entry.bytes[entry.value_start()..])
     }
 
-    /// Returns a shared buffer with an entry's value, and the offset of the value in it. The first
-    /// call moves the entry's bytes into that buffer, so that they are in memory only once.
-    pub(crate) fn share(&mut self, id: EntryId) -> (Arc<[u8]>, usize) {
-        let entry = self.entry_mut(id.0);
-        let key_len = entry.key_len();
-        if let Content::Own(bytes) = &entry.content {
-            // Many values repeat their key, except for its first byte. In that case, keep only the
-            // value and that byte.
-            let (key, value) = bytes.split_at(key_len);
-            let (&first_byte, rest_of_key) = key.split_first().expect("keys are never empty");
-            entry.content = match find_within(value, rest_of_key) {
-                Some(offset) => Content::Inside(value.into(), first_byte, offset),
-                None => Content::Shared(bytes[..].into()),
-            };
-        }
-
-        match &entry.content {
-            Content::Shared(key_and_value) => (Arc::clone(key_and_value), key_len),
-            Content::Inside(value, ..) => (Arc::clone(value), 0),
-            Content::Own(_) => unreachable!("it was just shared"),
-        }
+    /// Returns the buffer with an entry's value, and the offset of the value in it.
+    pub(crate) fn share(&self, id: EntryId) -> (Arc<[u8]>, usize) {
+        let entry = self.entry(id.0);
+        (Arc::clone(&entry.bytes), entry.value_start())
     }
 
     /// The entry's origin and sequence number.
@@ -237,13 +185,13 @@ impl Table {
         let entry = self.entry(id.0);
         Dot {
             slot: entry.origin,
-            seq: entry.seq,
+            seq: entry.seq(),
         }
     }
 
     /// The entry's sequence number.
     pub(crate) fn seq(&self, id: EntryId) -> u64 {
-        self.entry(id.0).seq
+        self.entry(id.0).seq()
     }
 
     /// The entries under a key.
@@ -276,7 +224,7 @@ impl Table {
     /// reuses the indexes of removed entries.
     pub(crate) fn holds(&self, id: EntryId, dot: Dot) -> bool {
         let entry = self.entry(id.0);
-        entry.is_in_use() && entry.origin == dot.slot && entry.seq == dot.seq
+        entry.is_in_use() && entry.origin == dot.slot && entry.seq() == dot.seq
     }
 
     /// Live entries of an origin, newest first.
@@ -300,7 +248,7 @@ impl Table {
     /// search is short if `hint` names that entry or one shortly after it.
     fn oldest_since(&self, origin: Slot, first: u64, hint: Option<EntryId>) -> u32 {
         let list = self.list(origin);
-        let is_wanted = |id: u32| id != NONE && self.entry(id).seq >= first;
+        let is_wanted = |id: u32| id != NONE && self.entry(id).seq() >= first;
 
         // The hinted entry may have been removed, or reused for another origin.
         let is_of_origin =
@@ -350,22 +298,20 @@ impl Table {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> EntryId {
-        // Keep the index at most three quarters full.
-        if (self.key_count + 1) * 4 > self.index.len() * 3 {
+        // Keep the index at most seven eighths full.
+        if (self.key_count + 1) * 8 > self.index.len() * 7 {
             self.grow_index();
         }
 
-        let key_len = u16::try_from(key.len()).expect("keys are at most 1,024 bytes");
-        let tombstone_flag = if value.is_none() { DELETED } else { 0 };
-        let bytes = [key, value.unwrap_or_default()].concat().into_boxed_slice();
+        let (bytes, layout) = content::pack(key, value);
 
         // The new entry becomes the head of its key's list.
         let (bucket_index, hash) = self.find_bucket(key);
         let next = self.index[bucket_index].first;
         let id = self.allocate(Entry {
-            seq,
-            content: Content::Own(bytes),
-            key_len_and_flag: key_len | tombstone_flag,
+            seq_and_initial: SeqAndInitial::new(seq, key),
+            bytes,
+            shape: Shape::new(key.len(), layout),
             origin,
             next,
             older: NONE,
@@ -393,9 +339,8 @@ impl Table {
     fn release(&mut self, id: u32) {
         let next_free = self.first_free;
         let entry = self.entry_mut(id);
-        entry.content = Content::Own(Box::default());
-        // Keys are never empty, so length 0 marks a free entry.
-        entry.key_len_and_flag = 0;
+        entry.bytes = Arc::default();
+        entry.shape = Shape::FREE;
         entry.next = next_free;
         self.first_free = id;
     }
@@ -436,8 +381,8 @@ impl Table {
 
     /// Inserts an entry into its origin's list, which is ordered by sequence number.
     fn link_to_origin(&mut self, id: u32) {
-        let Entry { origin, seq, .. } = *self.entry(id);
-        let origin = usize::from(origin);
+        let seq = self.entry(id).seq();
+        let origin = usize::from(self.entry(id).origin);
         if self.lists.len() <= origin {
             self.lists.resize(origin + 1, EMPTY_LIST);
         }
@@ -471,7 +416,7 @@ impl Table {
     /// The entry of `list` with the highest sequence number below `seq`, or [`NONE`].
     fn predecessor(&self, list: List, seq: u64) -> u32 {
         // Search from the last insertion point, unless the entry belongs at the end.
-        let is_newest = list.newest != NONE && self.entry(list.newest).seq < seq;
+        let is_newest = list.newest != NONE && self.entry(list.newest).seq() < seq;
         let mut id = if is_newest || list.hint == NONE {
             list.newest
         } else {
@@ -479,12 +424,12 @@ impl Table {
         };
 
         // Walk back past the higher numbers, and then forward past the lower ones.
-        while id != NONE && self.entry(id).seq > seq {
+        while id != NONE && self.entry(id).seq() > seq {
             id = self.entry(id).older;
         }
         while id != NONE {
             let newer = self.entry(id).newer;
-            if newer == NONE || self.entry(newer).seq > seq {
+            if newer == NONE || self.entry(newer).seq() > seq {
                 break;
             }
             id = newer;
@@ -521,15 +466,4 @@ impl Table {
         }
         list.len -= 1;
     }
-}
-
-/// The offset of `rest`, a key without its first byte, if it occurs near the start of `value`.
-fn find_within(value: &[u8], rest: &[u8]) -> Option<u16> {
-    if rest.is_empty() || rest.len() > value.len() {
-        return None;
-    }
-    let mut windows = value.windows(rest.len()).take(SEARCH_OFFSETS);
-    windows
-        .position(|window| window == rest)
-        .and_then(|offset| u16::try_from(offset).ok())
 }

@@ -19,12 +19,13 @@ use super::{Driver, Message};
 /// A compiled target, or the reason why this node cannot probe it.
 pub(crate) type Compiled = Result<Arc<Prepared>, Arc<str>>;
 
-/// An encoded definition. Its address identifies one call of [`Driver::define`].
+/// An encoded definition. If the target reads files, its address identifies one call of
+/// [`Driver::define`].
 pub(crate) type Encoded = Arc<[u8]>;
 
 /// A target that is checked here.
 pub(super) struct Defined {
-    /// The encoded definition. It is rarely needed, and takes a quarter of the memory this way.
+    /// The encoded definition. It is rarely needed, and usually shares the memory of the node's row.
     encoded: Encoded,
     /// In microseconds, which keeps this struct small.
     timeout_micros: u64,
@@ -72,6 +73,12 @@ impl Driver {
         self.workers.forget(slot);
 
         let mut defined = Defined::new(definition, source);
+        // A target that reads files keeps its own copy, because `Encoded` must identify this call.
+        if !defined.reads_files
+            && let Some(shared) = self.node.shared_definition(slot, &defined.encoded)
+        {
+            defined.encoded = shared;
+        }
         self.prepare(slot, &mut defined, definition);
         self.defined.insert(slot, defined);
 

@@ -17,6 +17,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 #[derive(Clone, Debug)]
 pub struct Log(Arc<Queue>);
 
+/// The capacity that a buffer keeps after a burst of lines.
+const KEPT_BYTES: usize = 16 << 10;
+
 #[derive(Debug, Default)]
 struct Queue {
     waiting: Mutex<Waiting>,
@@ -97,6 +100,7 @@ impl Queue {
             let dropped = self.take(&mut lines);
             write_blocking(&mut out, &lines);
             lines.clear();
+            lines.shrink_to(KEPT_BYTES);
             if dropped > 0 {
                 // The output works again, so this line can be queued like any other.
                 tracing::warn!(

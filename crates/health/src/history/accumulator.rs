@@ -4,6 +4,8 @@
 //! expires, time is *unobserved*. A pause, a dead checker or a partition therefore counts neither as up nor
 //! as down.
 
+mod compact;
+
 use base::{Duration, Wall};
 use model::State;
 
@@ -11,6 +13,7 @@ use super::cell::{Cell, RANKS, Sum};
 use super::ledger::Phase;
 use super::ring::Ring;
 use super::step::Step;
+use compact::{Counted, OptionalWall};
 
 /// The settings needed to record a target's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,14 +45,18 @@ pub struct Seen {
 /// The observations of a target since the period began.
 #[derive(Clone, Debug)]
 pub(super) struct Accumulator {
-    pub(super) terms: Terms,
+    /// The hash of the target's name.
+    pub(super) name: u64,
+    /// See [`Terms`]. Nanoseconds take half the memory of a `Duration`.
+    good_for_ns: u64,
+    content_ns: u64,
     is_owner: bool,
     /// The last check does not count towards uptime: it was inconclusive or during maintenance.
     is_excluded: bool,
     /// The time in this period that was not counted because checks were inconclusive.
     omitted_ms: u32,
     /// The time of the last valid result; `None` while this node does not have to check the target.
-    checked: Option<Wall>,
+    checked: OptionalWall,
     /// The last check passed.
     has_passed: bool,
     /// No result was expected at the last check.
@@ -59,14 +66,14 @@ pub(super) struct Accumulator {
     shared: Option<(u32, u32)>,
     /// When the state inherited from the previous owner expires. Time in that state is not counted yet. If
     /// the target's history has recent data, `trust` moves this value to `until`, which starts the count.
-    inherited: Option<Wall>,
+    inherited: OptionalWall,
     /// The uptime, downtime and flags counted in this period. `saved` is the part that is already stored.
-    counted: Cell,
-    saved: Cell,
+    counted: Counted,
+    saved: Counted,
     has_outage: bool,
     /// When the current state began. `saved_at` is the time of the last save in this state.
     since: Wall,
-    saved_at: Option<Wall>,
+    saved_at: OptionalWall,
     /// The time up to which durations have been counted.
     at: Wall,
     /// When the last result expires.
@@ -85,20 +92,22 @@ pub(super) struct Accumulator {
 impl Accumulator {
     pub(super) fn new(terms: Terms, now: Wall) -> Self {
         Self {
-            terms,
+            name: terms.name,
+            good_for_ns: nanos(terms.good_for),
+            content_ns: nanos(terms.content),
             is_owner: false,
             is_excluded: false,
             omitted_ms: 0,
-            checked: None,
+            checked: OptionalWall::NONE,
             has_passed: false,
             is_excused: false,
             shared: None,
-            inherited: None,
-            counted: Cell::default(),
-            saved: Cell::default(),
+            inherited: OptionalWall::NONE,
+            counted: Counted::default(),
+            saved: Counted::default(),
             has_outage: false,
             since: now,
-            saved_at: None,
+            saved_at: OptionalWall::NONE,
             at: now,
             until: now,
             excused_until: Wall(0),
@@ -107,6 +116,23 @@ impl Accumulator {
             content: (0, 0),
             times: Vec::new(),
         }
+    }
+
+    pub(super) const fn terms(&self) -> Terms {
+        Terms {
+            name: self.name,
+            good_for: Duration::from_nanos(self.good_for_ns),
+            content: Duration::from_nanos(self.content_ns),
+        }
+    }
+
+    /// Applies the settings of an edited target.
+    pub(super) fn set_terms(&mut self, terms: Terms, now: Wall) {
+        if nanos(terms.good_for) != self.good_for_ns {
+            self.renew(now);
+        }
+        self.good_for_ns = nanos(terms.good_for);
+        self.content_ns = nanos(terms.content);
     }
 
     /// Adds the time since the last call to the current state's duration.
@@ -132,11 +158,17 @@ impl Accumulator {
     /// Shifts all times after a clock jump, so that the last result stays valid for as long as before.
     pub(super) fn move_to(&mut self, now: Wall) {
         let by = now.0 - self.at.0;
-        let optional = self.inherited.iter_mut().chain(&mut self.saved_at);
-        let optional = optional.chain(&mut self.checked);
-        let optional = optional.chain([&mut self.excused_until]);
-        for time in optional.chain([&mut self.at, &mut self.until, &mut self.since]) {
-            time.0 = time.0.saturating_add(by);
+        let shift = |time: Wall| Wall(time.0.saturating_add(by));
+        for optional in [&mut self.inherited, &mut self.saved_at, &mut self.checked] {
+            *optional = optional.get().map(shift).into();
+        }
+        for time in [
+            &mut self.at,
+            &mut self.until,
+            &mut self.since,
+            &mut self.excused_until,
+        ] {
+            *time = shift(*time);
         }
     }
 
@@ -144,25 +176,29 @@ impl Accumulator {
         if self.is_owner && self.is_excluded && !self.is_excused && self.state == State::Up {
             // The last check was inconclusive, so the time since then counts as neither up nor down. Mark the
             // period as partial once such time exceeds 1.5 times the validity of a result (`good_for`).
-            let span = (seen.at.0 - self.until.0).clamp(0, millis(self.terms.good_for));
+            let span = (seen.at.0 - self.until.0).clamp(0, millis(self.terms().good_for));
             self.omitted_ms = self
                 .omitted_ms
                 .saturating_add(u32::try_from(span).unwrap_or(0));
             self.counted.is_partial |=
-                i64::from(self.omitted_ms) > millis(self.terms.good_for) * 3 / 2;
+                i64::from(self.omitted_ms) > millis(self.terms().good_for) * 3 / 2;
         }
 
         self.advance(seen.at);
-        (self.is_owner, self.is_excluded, self.inherited) = (true, !seen.counts, None);
+        self.is_owner = true;
+        self.is_excluded = !seen.counts;
+        self.inherited = OptionalWall::NONE;
         self.has_passed = seen.passed.is_some();
         self.enter(seen.state);
 
         // A result that leaves the state unknown adds no uptime, so it does not end a gap in the history.
-        if seen.counts && seen.state != State::Unknown || seen.is_excused || self.checked.is_none()
+        if seen.counts && seen.state != State::Unknown
+            || seen.is_excused
+            || self.checked.get().is_none()
         {
             self.expect(seen.at, seen.is_excused);
         }
-        let expiry = Wall(seen.at.0.saturating_add(millis(self.terms.good_for)));
+        let expiry = Wall(seen.at.0.saturating_add(millis(self.terms().good_for)));
         self.excused_until = if seen.is_excused { expiry } else { Wall(0) };
 
         if !seen.counts {
@@ -171,10 +207,10 @@ impl Accumulator {
         }
         self.until = expiry;
 
-        if !matches!(seen.state, State::Up | State::Down) || self.terms.content.is_zero() {
+        if !matches!(seen.state, State::Up | State::Down) || self.terms().content.is_zero() {
             return;
         }
-        let content = self.terms.content;
+        let content = self.terms().content;
         let points = match seen.passed {
             Some(took) if took <= content => 2,
             Some(took) if took <= content * 4 => 1,
@@ -193,20 +229,21 @@ impl Accumulator {
 
     /// Expects another result before the result from time `checked` expires. If none arrives, a gap begins.
     fn expect(&mut self, checked: Wall, is_excused: bool) {
-        self.checked = (self.state != State::Paused).then_some(checked);
+        self.checked = (self.state != State::Paused).then_some(checked).into();
         self.is_excused = is_excused;
     }
 
     /// Takes over the time of the previous owner's last check, unless this node has a result of its own.
     pub(super) fn resume(&mut self, checked: Wall, is_excused: bool) {
-        if self.checked.is_none() {
-            (self.checked, self.is_excused) = (Some(checked), is_excused);
+        if self.checked.get().is_none() {
+            self.checked = Some(checked).into();
+            self.is_excused = is_excused;
         }
     }
 
     /// Treats the last result as if it had arrived at `now`, which postpones the start of a gap.
     pub(super) fn renew(&mut self, now: Wall) {
-        self.checked = self.checked.map(|checked| checked.max(now));
+        self.checked = self.checked.get().map(|checked| checked.max(now)).into();
     }
 
     /// Records that results are expected, because maintenance has ended or a job has sent its first
@@ -217,8 +254,8 @@ impl Accumulator {
 
     /// The time of the last result, if the result has expired by `now`.
     pub(super) fn expired(&self, now: Wall) -> Option<Wall> {
-        let checked = self.checked.filter(|_| !self.is_excused)?;
-        let expiry = Wall(checked.0.saturating_add(millis(self.terms.good_for)));
+        let checked = self.checked.get().filter(|_| !self.is_excused)?;
+        let expiry = Wall(checked.0.saturating_add(millis(self.terms().good_for)));
         (expiry < now).then_some(checked)
     }
 
@@ -230,10 +267,11 @@ impl Accumulator {
 
     fn enter(&mut self, state: State) {
         if state == State::Paused {
-            self.checked = None;
+            self.checked = OptionalWall::NONE;
         }
         if std::mem::replace(&mut self.state, state) != state {
-            (self.since, self.saved_at) = (self.at, None);
+            self.since = self.at;
+            self.saved_at = OptionalWall::NONE;
         }
         if self.is_owner && state == State::Down {
             self.has_outage |= !self.is_excluded;
@@ -246,7 +284,7 @@ impl Accumulator {
         self.advance(at);
         if !self.is_owner {
             (self.is_owner, self.is_excluded, self.state) = (true, false, state);
-            self.inherited = Some(Wall(at.0.saturating_add(millis(span))));
+            self.inherited = Some(Wall(at.0.saturating_add(millis(span)))).into();
         }
     }
 
@@ -275,11 +313,12 @@ impl Accumulator {
     }
 
     pub(super) const fn is_waiting(&self) -> bool {
-        self.inherited.is_some()
+        self.inherited.get().is_some()
     }
 
     pub(super) fn trust(&mut self) {
-        self.until = self.inherited.take().unwrap_or(self.until);
+        self.until = self.inherited.get().unwrap_or(self.until);
+        self.inherited = OptionalWall::NONE;
     }
 
     /// Whether a passed check of this node's own is still valid at `now`.
@@ -296,8 +335,11 @@ impl Accumulator {
     /// Stops counting, because another node owns the target.
     pub(super) fn leave(&mut self, at: Wall) {
         self.advance(at);
-        (self.is_owner, self.until, self.inherited) = (false, self.at, None);
-        (self.checked, self.excused_until) = (None, Wall(0));
+        self.is_owner = false;
+        self.until = self.at;
+        self.inherited = OptionalWall::NONE;
+        self.checked = OptionalWall::NONE;
+        self.excused_until = Wall(0);
     }
 
     /// Stops counting uptime and downtime until the next check, because check results were dropped.
@@ -307,8 +349,8 @@ impl Accumulator {
     }
 
     /// The counted durations. An outage counts as at least 1 ms, so that it is stored as soon as it begins.
-    fn durations(&self) -> Cell {
-        Cell {
+    fn durations(&self) -> Counted {
+        Counted {
             down_ms: self.counted.down_ms.max(self.has_outage.into()),
             ..self.counted
         }
@@ -320,7 +362,7 @@ impl Accumulator {
 
     /// Whether to save now: since the last save, the state has changed or the outage has doubled in length.
     pub(super) fn is_urgent(&self) -> bool {
-        self.saved_at.is_none_or(|saved| {
+        self.saved_at.get().is_none_or(|saved| {
             self.state == State::Down && self.at.0 - saved.0 >= saved.0 - self.since.0
         })
     }
@@ -330,7 +372,8 @@ impl Accumulator {
         if now <= self.until {
             self.shared = Some((period, cell.up_ms.saturating_add(cell.down_ms)));
         }
-        (self.saved, self.saved_at) = (self.durations(), Some(self.at));
+        self.saved = self.durations();
+        self.saved_at = Some(self.at).into();
     }
 
     /// This node's observations in this period.
@@ -340,7 +383,7 @@ impl Accumulator {
         Cell {
             score: score.map_or(0, |score| 1 + score as u8),
             steps: self.steps(),
-            ..self.durations()
+            ..self.durations().cell()
         }
     }
 
@@ -384,10 +427,10 @@ impl Accumulator {
 
     /// Begins a new period and returns whether any time was counted in the old one.
     pub(super) fn reset(&mut self) -> bool {
-        (self.saved, self.has_outage, self.content) = (Cell::default(), false, (0, 0));
+        (self.saved, self.has_outage, self.content) = (Counted::default(), false, (0, 0));
         self.times.clear();
         self.omitted_ms = 0;
-        !std::mem::take(&mut self.counted).is_empty()
+        !std::mem::take(&mut self.counted).cell().is_empty()
     }
 
     fn steps(&self) -> [Step; 5] {
@@ -406,6 +449,10 @@ impl Accumulator {
 /// Whether the clock was set back, as opposed to an event arriving slightly late.
 pub(super) const fn is_set_back(from: Wall, to: Wall) -> bool {
     to.0 < from.0 - 60_000
+}
+
+fn nanos(span: Duration) -> u64 {
+    u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
 fn millis(span: Duration) -> i64 {
@@ -435,6 +482,11 @@ mod tests {
     fn spans(accumulator: &Accumulator, at: i64) -> (u32, u32) {
         let cell = accumulator.as_of(Wall(at * 1_000)).cell();
         (cell.up_ms / 1_000, cell.down_ms / 1_000)
+    }
+
+    #[test]
+    fn an_accumulator_fills_a_block_of_160_bytes() {
+        assert_eq!(size_of::<Accumulator>(), 160);
     }
 
     /// A target that has been up since its first check at time 0.

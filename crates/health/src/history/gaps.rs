@@ -175,7 +175,7 @@ impl History {
             return;
         };
         let (Terms { name, good_for, .. }, Some(checked)) =
-            (accumulator.terms, accumulator.expired(at))
+            (accumulator.terms(), accumulator.expired(at))
         else {
             return;
         };

@@ -30,7 +30,7 @@ impl History {
         if let (Some(ledger), Some(Some(accumulator))) = (&mut self.ledger, accumulator)
             && let Some((since, phase)) = accumulator.take_phase(at)
         {
-            ledger.change(accumulator.terms.name, since, phase);
+            ledger.change(accumulator.name, since, phase);
         }
     }
 
@@ -69,7 +69,7 @@ impl History {
         };
         for accumulator in self.accumulators.iter().flatten() {
             if let Some(phase) = accumulator.phase() {
-                ledger.restate(accumulator.terms.name, at, phase);
+                ledger.restate(accumulator.name, at, phase);
             }
         }
         ledger.begin(at);

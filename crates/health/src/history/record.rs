@@ -56,11 +56,7 @@ impl History {
                     accumulator.seen(&Seen { at, ..seen })
                 });
 
-                if let Some(name) = self
-                    .at(slot)
-                    .filter(|_| seen.counts)
-                    .map(|it| it.terms.name)
-                {
+                if let Some(name) = self.at(slot).filter(|_| seen.counts).map(|it| it.name) {
                     self.gaps.checked(name, self.period);
                 }
             }
@@ -73,7 +69,7 @@ impl History {
                 let at = self.corrected_time(at);
                 let good_for = self
                     .at(slot)
-                    .map(|it| it.terms.good_for)
+                    .map(|it| it.terms().good_for)
                     .unwrap_or_default();
                 let checked = self
                     .gaps
@@ -87,7 +83,7 @@ impl History {
                 self.find_gap(slot, at);
             }
             Note::Unchecked(slot) => {
-                if let Some(name) = self.at(slot).map(|it| it.terms.name) {
+                if let Some(name) = self.at(slot).map(|it| it.name) {
                     self.mark_gap(name, self.period);
                 }
             }
@@ -128,9 +124,9 @@ impl History {
                     .accumulators
                     .get_mut(slot.index())
                     .and_then(Option::take)
-                    && self.by_name.get(&accumulator.terms.name) == Some(&slot)
+                    && self.by_name.get(&accumulator.name) == Some(&slot)
                 {
-                    self.by_name.remove(&accumulator.terms.name);
+                    self.by_name.remove(&accumulator.name);
                 }
             }
             Note::Dropped => self
@@ -192,10 +188,7 @@ impl History {
 
     fn define(&mut self, slot: Slot, terms: Terms) {
         let wall = self.wall;
-        if self
-            .at(slot)
-            .is_some_and(|old| old.terms.name != terms.name)
-        {
+        if self.at(slot).is_some_and(|old| old.name != terms.name) {
             self.note(Note::Gone(slot));
         }
         if self.accumulators.len() <= slot.index() {
@@ -204,9 +197,7 @@ impl History {
         let fresh = || Box::new(Accumulator::new(terms, wall));
         self.find_gap(slot, wall);
         let accumulator = self.accumulators[slot.index()].get_or_insert_with(fresh);
-        if std::mem::replace(&mut accumulator.terms, terms).good_for != terms.good_for {
-            accumulator.renew(wall);
-        }
+        accumulator.set_terms(terms, wall);
         self.by_name.insert(terms.name, slot);
     }
 
@@ -215,7 +206,7 @@ impl History {
         let name = self
             .at(slot)
             .filter(|accumulator| accumulator.is_waiting())
-            .map(|accumulator| accumulator.terms.name);
+            .map(|accumulator| accumulator.name);
         let Some(location) = name.and_then(|name| self.cell_store.find(name)) else {
             return;
         };
@@ -273,7 +264,7 @@ impl History {
         for slot in (0..).map(Slot).take(self.accumulators.len()) {
             if let Some(accumulator) = self.at(slot) {
                 accumulator.advance(at);
-                let name = accumulator.terms.name;
+                let name = accumulator.name;
                 self.find_gap(slot, at);
                 self.follow_phase(slot, at);
                 if is_saved(self, name) {
@@ -291,7 +282,7 @@ impl History {
         let Some(accumulator) = accumulator.filter(|accumulator| accumulator.is_unsaved()) else {
             return;
         };
-        let name = accumulator.terms.name;
+        let name = accumulator.name;
         let period = self.period;
         let Some(location) = self.cell_store.location(name) else {
             return;

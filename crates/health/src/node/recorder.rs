@@ -45,7 +45,7 @@ struct Ownership {
     /// Whether the notes show this node as the owner.
     is_owner: bool,
     /// How long the previous owner's state stays valid after a takeover.
-    trusted_for: Duration,
+    trusted_for_ms: u32,
 }
 
 /// Whether a target is held after a maintenance window, and what its checks have shown since. While
@@ -152,7 +152,8 @@ impl Recorder {
         // its own.
         if is_clustered {
             let noted = self.noted_ownership.entry(slot).or_default();
-            noted.trusted_for = longest_wait_for_result(definition);
+            let trusted_for = longest_wait_for_result(definition);
+            noted.trusted_for_ms = u32::try_from(trusted_for.as_millis()).unwrap_or(u32::MAX);
         }
 
         // Queue the target for `note_ownership_change`. A standalone node needs that too, to note
@@ -290,7 +291,8 @@ impl Recorder {
             self.notes.push(if counts_uptime {
                 // A new owner has no result yet, so it trusts the state that the previous one left.
                 let inherited_state = state_for_uptime(row.state(), row.is_outage());
-                Note::Trusted(slot, at, inherited_state, noted.trusted_for)
+                let trusted_for = Duration::from_millis(noted.trusted_for_ms.into());
+                Note::Trusted(slot, at, inherited_state, trusted_for)
             } else {
                 // Stop counting: the target has another owner, or its time is excused by
                 // maintenance.

@@ -186,6 +186,11 @@ impl Row {
         &self.definition
     }
 
+    /// The buffer of the encoded definition.
+    pub(crate) const fn shared_definition(&self) -> &Arc<[u8]> {
+        &self.definition
+    }
+
     fn status_bytes(&self) -> &[u8] {
         &self.status[usize::from(self.at & !FLAGS)..]
     }
@@ -532,5 +537,6 @@ mod tests {
     #[test]
     fn a_row_and_an_optional_row_both_take_forty_bytes() {
         assert_eq!((size_of::<Row>(), size_of::<Option<Row>>()), (40, 40));
+        assert!(16 + size_of::<[Option<Row>; crate::targets::CHUNK]>() <= 1_280);
     }
 }

@@ -9,7 +9,9 @@ use base::Slot;
 
 use super::row::Row;
 
-pub(crate) const CHUNK: usize = 32;
+/// With its reference counts, a chunk fills a block of 1,280 bytes. One more row would need the
+/// allocator's next size, 1,536.
+pub(crate) const CHUNK: usize = 31;
 
 type Chunk = Arc<[Option<Row>; CHUNK]>;
 

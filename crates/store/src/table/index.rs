@@ -6,7 +6,7 @@
 
 use base::hash64;
 
-use super::{Content, EMPTY_BUCKET, EntryId, KeyRef, NONE, Table};
+use super::{EMPTY_BUCKET, EntryId, NONE, Table};
 
 impl Table {
     /// Removes an entry from its key's list, and the key from the index if the list becomes empty.
@@ -51,19 +51,7 @@ impl Table {
 
     /// Whether the entry `id` has this key.
     fn has_key(&self, id: u32, key: &[u8]) -> bool {
-        let entry = self.entry(id);
-        if entry.key_len() != key.len() {
-            return false;
-        }
-
-        match &entry.content {
-            Content::Own(bytes) => bytes[..key.len()] == *key,
-            Content::Shared(bytes) => bytes[..key.len()] == *key,
-            Content::Inside(..) => {
-                let KeyRef { head, tail } = self.key(EntryId(id));
-                key.strip_prefix(head) == Some(tail)
-            }
-        }
+        self.entry(id).key().is(key)
     }
 
     /// Doubles the hash index, and inserts all occupied buckets again.

@@ -8,17 +8,21 @@ use super::*;
 
 #[test]
 fn sharing_a_value_preserves_it_and_keeps_one_copy_in_memory() {
-    let values: [(&[u8], &[u8], usize); 4] = [
+    let values: [(&[u8], &[u8], usize); 7] = [
         (b"key", b"value", 3),
         // The key "fname" reuses "name" from its value. For "sname", "name" starts too late in the
         // value.
         (b"fname", b"..name and more", 0),
         (b"sname", b"0123456789012345name", 5),
         (b"f", b"", 1),
+        (b"fname", b"012345678901234name", 0),
+        (b"\xffname", b"name", 5),
+        (&[b'k'; crate::KEY_MAX], b"value", crate::KEY_MAX),
     ];
     for (key, value, from) in values {
         let mut table = Table::new();
-        let at = table.insert(0, 1, key, Some(value));
+        let at = table.insert(0, crate::message::SEQ_MAX, key, Some(value));
+        assert_eq!(table.seq(at), crate::message::SEQ_MAX);
         let other = table.insert(0, 2, b"other", None);
         let (shared, begins) = table.share(at);
         assert_eq!((&shared[begins..], begins), (value, from));
@@ -37,7 +41,6 @@ fn sharing_a_value_preserves_it_and_keeps_one_copy_in_memory() {
             [at],
             "the index has grown"
         );
-        table.share(other);
         assert_eq!(
             (&*table.key(other).whole(), table.value(other)),
             (&b"other"[..], None)
@@ -49,8 +52,8 @@ fn sharing_a_value_preserves_it_and_keeps_one_copy_in_memory() {
 }
 
 #[test]
-fn an_entry_takes_forty_eight_bytes() {
-    assert_eq!(size_of::<Entry>(), 48);
+fn an_entry_takes_forty_bytes() {
+    assert_eq!(size_of::<Entry>(), 40);
 }
 
 /// A reference model of the table, which maps each dot to (key, value, index).
