@@ -128,7 +128,7 @@ impl Targets {
 
 /// Encodes a definition for a row. If the store holds the same bytes, the row shares the store's buffer. If
 /// the store has no definition or a newer one, the row gets its own copy.
-pub(crate) fn encode(store: &mut Store, winner: &Winner) -> Arc<[u8]> {
+pub(crate) fn encode(store: &Store, winner: &Winner) -> Arc<[u8]> {
     let key = definition_key(winner.source, &winner.definition.name);
     let content = definition::encode(&winner.definition);
     let stored = store.get(&key);

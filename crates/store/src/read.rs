@@ -36,7 +36,7 @@ impl Store {
 
     /// Like [`Self::get`], but returns a shared buffer and the value's offset in it. Later writes
     /// do not change the buffer.
-    pub fn share(&mut self, key: &[u8]) -> Option<(Arc<[u8]>, usize)> {
+    pub fn share(&self, key: &[u8]) -> Option<(Arc<[u8]>, usize)> {
         let winner = self.winner(key)?;
         self.table.value(winner)?;
         Some(self.table.share(winner))
@@ -44,7 +44,7 @@ impl Store {
 
     /// Like [`Self::share`], but for the entry with this version, even if a concurrent write wins
     /// over it.
-    pub fn share_write(&mut self, key: &[u8], version: Version) -> Option<(Arc<[u8]>, usize)> {
+    pub fn share_write(&self, key: &[u8], version: Version) -> Option<(Arc<[u8]>, usize)> {
         let has_version = |entry_id: &EntryId| self.version_of(*entry_id) == version;
         let entry_id = self.table.under(key).find(has_version)?;
         Some(self.table.share(entry_id))

@@ -208,7 +208,7 @@ impl Node {
     /// Builds the row of a new target, with any status that the target already has.
     fn build_initial_row(&mut self, slot: Slot, winner: &Winner) -> Row {
         let name = &winner.definition.name;
-        let bytes = shared_or_encoded_definition(&mut self.shared.cluster.store, winner);
+        let bytes = shared_or_encoded_definition(&self.shared.cluster.store, winner);
 
         // Begin with a status from an older release's records, or else with `unknown`.
         let status = self
@@ -269,7 +269,7 @@ impl Node {
 
         // With the same provenance, continue only if the store has a copy that the row does not
         // share.
-        let store = &mut self.shared.cluster.store;
+        let store = &self.shared.cluster.store;
         let key = definition_key(after.source, &after.definition.name);
         if has_same_provenance && store.get(&key).is_none() {
             return;
@@ -291,7 +291,7 @@ impl Node {
 
     /// Changes only a target's title, which its checks, votes and timers do not depend on.
     fn retitle(&mut self, slot: Slot, after: &Winner) {
-        let bytes = shared_or_encoded_definition(&mut self.shared.cluster.store, after);
+        let bytes = shared_or_encoded_definition(&self.shared.cluster.store, after);
         if let Some(real_row) = self.shared.targets.overridden_row_mut(slot) {
             *real_row = real_row.with_definition(Arc::clone(&bytes), provenance(after));
         }
@@ -344,7 +344,7 @@ impl Node {
     /// A target's row with the definition of `winner`, marked as paused if an operator's pause
     /// selects it.
     fn redefined_row(&mut self, slot: Slot, winner: &Winner) -> Row {
-        let bytes = shared_or_encoded_definition(&mut self.shared.cluster.store, winner);
+        let bytes = shared_or_encoded_definition(&self.shared.cluster.store, winner);
         let row = self.row(slot).with_definition(bytes, provenance(winner));
         self.pauses.apply(row)
     }

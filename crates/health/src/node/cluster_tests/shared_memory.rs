@@ -6,13 +6,17 @@ use crate::cluster::{definition_key, status_key};
 /// Lists what a node holds twice: row data that is copied from the store, or rows that the view has copied.
 fn duplicates(cluster: &TestCluster, at: usize) -> Vec<String> {
     let node = cluster.node(at);
-    // `Store::share` needs a mutable store, so use a clone. The clone points to the original's allocations.
-    let mut store = cluster.store(at).clone();
+    let store = cluster.store(at);
     let mut duplicates = Vec::new();
     for (_, row) in node.shared.targets.rows().iter() {
         let definition = store.share(&definition_key(row.source, row.name()));
         if !definition.is_some_and(|(bytes, _)| row.shares_definition(&bytes)) {
             duplicates.push(format!("the definition of {}", row.name()));
+        }
+        let encoded = model::definition::encode(&row.definition());
+        let for_agent = node.shared_definition(row.slot, &encoded);
+        if !for_agent.is_some_and(|bytes| row.shares_definition(&bytes)) {
+            duplicates.push(format!("the agent's definition of {}", row.name()));
         }
         let status = store.share(&status_key(row.name()));
         if !status.is_some_and(|(bytes, _)| row.shares_entry(&bytes)) {

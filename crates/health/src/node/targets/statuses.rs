@@ -50,11 +50,7 @@ impl Node {
 
     /// Returns the store's buffer with a target's status, and the offset at which the status
     /// begins, so that the row need not copy it. `version` must just have been read from the store.
-    pub(super) fn stored_status_bytes(
-        &mut self,
-        name: &str,
-        version: Version,
-    ) -> (Arc<[u8]>, usize) {
+    pub(super) fn stored_status_bytes(&self, name: &str, version: Version) -> (Arc<[u8]>, usize) {
         self.shared
             .cluster
             .store
