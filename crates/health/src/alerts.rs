@@ -5,8 +5,8 @@
 //! stored. Instead, the store holds *delivery records* for each sink: what may have been delivered
 //! (written before the request) and what was delivered (written after the response). One node sends
 //! to a sink, and the next takes over if that node fails (`sender.rs`). An alert passes through
-//! `evaluation.rs`, `due.rs`, `sorting.rs`, `groups.rs`, `batching.rs`, `dispatch.rs`, `writes.rs`,
-//! `message.rs`, `outcome.rs` and `retry.rs`.
+//! `evaluation.rs`, `due.rs`, `sorting.rs`, `groups.rs`, `waiting.rs`, `batching.rs`,
+//! `dispatch.rs`, `writes.rs`, `message.rs`, `outcome.rs` and `retry.rs`.
 //!
 //! - A *sink* is a destination for notifications, such as a chat channel or a pager.
 //! - A *subject* is a target or a node. An *incident* is one thing that is wrong with it: an
@@ -54,6 +54,7 @@ mod subjects;
 mod tests;
 mod uncertain_delivery;
 mod usable_sinks;
+mod waiting;
 mod warnings;
 mod writes;
 

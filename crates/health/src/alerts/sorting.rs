@@ -12,9 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Time, Wall};
 
-use super::batching::{Batches, Survey};
+use super::batching::Batches;
 use super::delivery::{Alert, Delivery};
 use super::due::Due;
+use super::waiting::Survey;
 use super::warnings::WarningCategory;
 use super::{Alerts, Sink};
 
@@ -137,7 +138,10 @@ impl Alerts {
                 let survey = Survey::new(&turn.due.alerts);
                 Some(Pass::Survey(waiting_warnings, survey))
             }
-            Pass::Survey(_, survey) => Some(Pass::Batch(self.begin_batches(survey, turn))),
+            Pass::Survey(_, survey) => {
+                let waiting = self.decide_waiting(survey, turn);
+                Some(Pass::Batch(Batches::new(waiting)))
+            }
             Pass::Batch(batches) => {
                 self.enqueue(batches, turn);
                 None

@@ -31,6 +31,7 @@ mod resets;
 mod revisions;
 mod sections;
 mod shared_memory;
+mod sliced_alerts;
 mod slices;
 mod started_runs;
 mod status_notices;

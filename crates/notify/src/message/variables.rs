@@ -169,3 +169,20 @@ fn context_of(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {
 fn incident(item: &Item) -> &'static str {
     item.incident_kind().map_or("warning", IncidentKind::name)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::message::samples::{of_every_state, origin};
+
+    #[test]
+    fn the_json_that_is_built_item_by_item_equals_that_of_all_variables() {
+        let origin = origin();
+        for mut message in of_every_state("oncall") {
+            message.items.extend_from_within(..);
+            let json = context_as_json(&message, &origin, &TimeZone::UTC);
+            let expected = context(&message, &origin, &TimeZone::UTC).to_string();
+            assert_eq!(String::from_utf8(json).unwrap(), expected);
+        }
+    }
+}
