@@ -86,7 +86,7 @@ use crate::uplink::Avoided;
 /// `EVALUATE_PER_SUBJECT` times their number.
 const EVALUATE_EVERY: Duration = Duration::from_millis(50);
 const EVALUATE_PER_SUBJECT: Duration = Duration::from_micros(40);
-/// Evaluations, writes and the matching of silences are done in slices. This pause between them
+/// Searches, writes and the matching of silences are done in slices. This pause between them
 /// lets checks run.
 pub(crate) const SLICE_EVERY: Duration = Duration::from_millis(10);
 
@@ -349,7 +349,8 @@ impl Alerts {
 
         let has_visited_all = self.drop_healthy_subjects();
         if !has_visited_all {
-            self.next_slice_at = Some(now + SLICE_EVERY);
+            // Continue at the next tick, because the next evaluation waits for this.
+            self.continue_at(now);
         }
     }
 
@@ -383,6 +384,11 @@ impl Alerts {
     /// Ensures that the queued and in-flight messages are attended to by the time `at`.
     fn dispatch_at(&mut self, at: Time) {
         self.next_dispatch = Some(self.next_dispatch.map_or(at, |next| next.min(at)));
+    }
+
+    /// Ensures that the next slice of the evaluations runs by the time `at`.
+    fn continue_at(&mut self, at: Time) {
+        self.next_slice_at = Some(self.next_slice_at.map_or(at, |next| next.min(at)));
     }
 
     /// Ensures that an evaluation begins at the time `at`, even if no input arrives.

@@ -251,10 +251,14 @@ impl Alerts {
                 return;
             };
             due.sorting = Some(unfinished);
+
+            // Continue at the next tick, because the alerts become outdated while they wait.
+            self.continue_at(now);
+        } else {
+            self.continue_at(now + SLICE_EVERY);
         }
 
         delivery.evaluation_in_progress = Some(due);
-        self.next_slice_at = Some(now + SLICE_EVERY);
     }
 
     /// Runs the next slice of the search for due alerts. After the last slice, starts the sorting.
