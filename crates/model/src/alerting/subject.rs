@@ -234,7 +234,7 @@ impl Subject {
             outages: RecentOutages::of(status),
             interval: definition.interval,
             falls_in: definition.interval + definition.timeout + Duration::from_secs(1),
-            down_within: definition.verdict_time()
+            down_within: definition.detection_time()
                 + definition.timeout * 2
                 + Duration::from_secs(2),
             rises_in: rises + definition.timeout + Duration::from_secs(1),
