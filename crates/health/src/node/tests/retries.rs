@@ -239,7 +239,7 @@ fn a_retry_that_becomes_due_during_a_short_stall_is_not_lost() {
     let mut harness = Harness::settled(&[shop]);
     harness.answer("shop", &[REFUSED]);
     harness.run_for(4 * SECOND);
-    harness.now = harness.now + 2 * SECOND;
+    harness.now += 2 * SECOND;
     harness.run_for(SECOND);
     assert_eq!(harness.starts_of("shop").len(), 2);
 }
