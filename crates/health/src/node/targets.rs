@@ -216,10 +216,22 @@ impl Node {
             .take_migrated(name)
             .unwrap_or_else(|| Status::new(self.shared.context().wall()));
         let no_votes = None;
-        let new_row = Row::new(slot, bytes, provenance(winner), &status, &no_votes);
-        let row = self.pauses.apply(new_row);
+        let mut new_row = Row::new(slot, bytes, provenance(winner), &status, &no_votes);
 
+        // Targets that are added together have the same status until their first checks. A buffer
+        // for each would then leave holes between long-lived allocations, which stay resident.
+        if let Some(neighbour) = self.row_before(slot) {
+            new_row.share_equal_status(neighbour);
+        }
+
+        let row = self.pauses.apply(new_row);
         self.adopt_stored_status(row, name)
+    }
+
+    /// The row in the slot that precedes `slot`.
+    fn row_before(&self, slot: Slot) -> Option<&Row> {
+        let previous = Slot(slot.0.checked_sub(1)?);
+        self.shared.targets.rows().get(previous)
     }
 
     /// Returns a new target's `row` with any status that the store already holds for it, from a

@@ -143,6 +143,13 @@ impl Row {
         }
     }
 
+    /// Uses the buffer of `other`'s status instead of its own, if both have the same bytes.
+    pub(crate) fn share_equal_status(&mut self, other: &Self) {
+        if self.status == other.status {
+            self.status = Arc::clone(&other.status);
+        }
+    }
+
     /// Returns a copy of the row with another definition.
     pub(crate) fn with_definition(
         &self,

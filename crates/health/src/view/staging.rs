@@ -160,6 +160,11 @@ impl Staging {
         {
             self.make_ready(version, stage);
         }
+
+        if self.unpersisted.is_empty() {
+            // Release the memory that a burst of changes left in the queue.
+            self.unpersisted.shrink_to(64);
+        }
     }
 
     fn make_ready(&mut self, version: Version, stage: Stage) {
