@@ -542,6 +542,24 @@ mod tests {
     }
 
     #[test]
+    fn rows_share_a_status_only_if_it_is_equal() {
+        let added_at = |wall: Wall| {
+            let origin = (Source::File, false);
+            let status = Status::new(wall);
+            Row::new(Slot(7), packed(&definition("web")), origin, &status, &None)
+        };
+        let first = added_at(Wall(1));
+
+        let mut together = added_at(Wall(1));
+        together.share_equal_status(&first);
+        assert!(together.shares_entry(&first.status));
+
+        let mut later = added_at(Wall(2));
+        later.share_equal_status(&first);
+        assert_eq!(later, added_at(Wall(2)));
+    }
+
+    #[test]
     fn a_row_and_an_optional_row_both_take_forty_bytes() {
         assert_eq!((size_of::<Row>(), size_of::<Option<Row>>()), (40, 40));
         assert!(16 + size_of::<[Option<Row>; crate::targets::CHUNK]>() <= 1_280);
