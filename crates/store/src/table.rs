@@ -1,6 +1,6 @@
 //! The entries, indexed by key and by origin.
 //!
-//! An entry costs 40 bytes besides its key and value (`content.rs`), plus 9 to 18 bytes in the hash index.
+//! An entry costs 40 bytes besides its key and value (`content.rs`), plus 11 to 21 bytes in the hash index.
 //! The entries of each key form a linked list. The entries of each origin form another, ordered by
 //! sequence number, so finding what a peer lacks needs no full scan. This module does not know when an entry
 //! is superseded.
@@ -298,8 +298,8 @@ impl Table {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> EntryId {
-        // Keep the index at most seven eighths full.
-        if (self.key_count + 1) * 8 > self.index.len() * 7 {
+        // Keep the index at most three quarters full.
+        if (self.key_count + 1) * 4 > self.index.len() * 3 {
             self.grow_index();
         }
 

@@ -4,24 +4,25 @@
 //! only writer and readers take no lock, so a reader may see fields from different checks. The last
 //! [`RECENT`] results of each target are kept in memory only.
 
-mod recent;
-
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU32, AtomicU64};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use base::{Slot, Time, Wall};
+use base::{Duration, Slot, Time, Wall};
 use health::{
-    Asset, CheckRecord, CheckResult, Expiry, InconclusiveReason, Outcome, Phases, Private,
+    Asset, CheckRecord, CheckResult, Expiry, InconclusiveReason, Outcome, Phases, Private, Reason,
     RecentResults, TlsFallback,
 };
 
-pub use recent::RECENT;
-use recent::{Cursor, Recent};
-
+/// How many outcomes of each target are kept.
+pub const RECENT: usize = 24;
 const PAGE: usize = 256;
+/// A result is packed into a word with its time above these bits, which lasts until the year 2109.
+const RESULT_BITS: u32 = 22;
+/// Stands for a pass, and is followed by the doubts. No stored reason has such a low byte.
+const PASSED: u32 = 240;
 
 /// The statistics of all checked slots, in pages that never move.
 #[derive(Debug, Default)]
@@ -57,12 +58,13 @@ pub struct Reading {
     pub tls_fallback: Option<Arc<TlsFallback>>,
 }
 
-/// With its reference counts, this fills a block of 256 bytes.
+/// With its reference counts, this fills a block of 384 bytes.
 #[derive(Debug, Default)]
 struct Entry {
     checked_at: AtomicU64,
     passed_at: AtomicU64,
-    cursor: Cursor,
+    /// The number of results, which wraps from twice [`RECENT`] to [`RECENT`].
+    written: AtomicU16,
     http_status: AtomicU16,
     phases: [AtomicU32; 5],
     /// The time, shifted left by a bit that is set for a domain.
@@ -70,7 +72,9 @@ struct Entry {
     tls_fallback: ArcSwapOption<TlsFallback>,
     address: [AtomicU64; 2],
     detail: ArcSwapOption<Arc<str>>,
-    recent: Recent,
+    recent: [AtomicU64; RECENT],
+    /// In microseconds.
+    latencies: [AtomicU32; RECENT],
 }
 
 impl Statistics {
@@ -260,18 +264,20 @@ impl Entry {
             self.detail.store(outcome.detail.clone().map(Arc::new));
         }
 
-        let record = CheckRecord {
-            at: wall,
-            result,
-            latency: outcome.phases.total(),
-        };
-        self.recent.push(&self.cursor, record);
+        let written = usize::from(self.written.load(Relaxed));
+        let micros = u32::try_from(outcome.phases.total().as_micros()).unwrap_or(u32::MAX);
+        self.recent[written % RECENT].store(pack(wall, result), Relaxed);
+        self.latencies[written % RECENT].store(micros, Relaxed);
+        let next = (written + 1).min(RECENT + (written + 1) % RECENT);
+        let next = u16::try_from(next).expect("below twice a small constant");
+        self.written.store(next, Relaxed);
     }
 
     fn read(&self) -> Reading {
-        let Some(last) = self.last() else {
+        let written = self.written.load(Relaxed);
+        if written == 0 {
             return Reading::default();
-        };
+        }
         let checked_at = self.checked_at.load(Relaxed);
         let [upper, lower] = &self.address;
         let bits = u128::from(upper.load(Relaxed)) << 64 | u128::from(lower.load(Relaxed));
@@ -279,7 +285,7 @@ impl Entry {
         let detail = self.detail.load_full();
         Reading {
             checked_at: (checked_at > 0).then_some(Time(checked_at)),
-            last: Some(last),
+            last: self.last(),
             phases: self.phases(),
             detail: detail.map(|detail| Arc::<str>::clone(&detail).into()),
             address: (bits != 0).then(|| Ipv6Addr::from_bits(bits).to_canonical()),
@@ -291,7 +297,7 @@ impl Entry {
     }
 
     fn last(&self) -> Option<CheckRecord> {
-        self.recent.last(&self.cursor)
+        self.result_at(self.written.load(Relaxed).checked_sub(1)?.into())
     }
 
     fn phases(&self) -> Phases {
@@ -307,7 +313,19 @@ impl Entry {
     }
 
     fn recent(&self) -> Vec<CheckRecord> {
-        self.recent.all(&self.cursor)
+        let written = usize::from(self.written.load(Relaxed));
+        let first = written.saturating_sub(RECENT);
+        (first..written).filter_map(|n| self.result_at(n)).collect()
+    }
+
+    fn result_at(&self, n: usize) -> Option<CheckRecord> {
+        let (at, result) = unpack(self.recent[n % RECENT].load(Relaxed))?;
+        let micros = self.latencies[n % RECENT].load(Relaxed);
+        Some(CheckRecord {
+            at,
+            result,
+            latency: Duration::from_micros(micros.into()),
+        })
     }
 }
 
@@ -318,11 +336,31 @@ fn to_v6(address: IpAddr) -> Ipv6Addr {
     }
 }
 
+/// A reason keeps 14 bits of its argument, which is enough for the codes of all protocols.
+fn pack(at: Wall, result: CheckResult) -> u64 {
+    let code = match result {
+        CheckResult::Passed => PASSED,
+        CheckResult::Failed(reason) => reason.to_stored() % (1 << RESULT_BITS),
+        CheckResult::Inconclusive(inconclusive) => PASSED + 1 + inconclusive as u32,
+    };
+    at.0.max(0).cast_unsigned() << RESULT_BITS | u64::from(code)
+}
+
+/// `None` if nothing has been stored yet.
+fn unpack(word: u64) -> Option<(Wall, CheckResult)> {
+    let result = match u32::try_from(word % (1 << RESULT_BITS)).expect("22 bits") {
+        _ if word == 0 => return None,
+        PASSED => CheckResult::Passed,
+        code @ PASSED..256 => {
+            CheckResult::Inconclusive(*InconclusiveReason::ALL.get((code - PASSED - 1) as usize)?)
+        }
+        code => CheckResult::Failed(Reason::from_stored(code)),
+    };
+    Some((Wall((word >> RESULT_BITS).cast_signed()), result))
+}
+
 #[cfg(test)]
 mod tests {
-    use base::Duration;
-    use health::Reason;
-
     use super::*;
 
     fn outcome(result: CheckResult, micros: u32) -> Outcome {
@@ -426,7 +464,7 @@ mod tests {
             let last = statistics.last(Slot(0)).unwrap();
             assert_eq!((last.at, last.result), (at, result));
         }
-        assert!(size_of::<Entry>() + 16 <= 256);
+        assert!(size_of::<Entry>() + 16 <= 384);
     }
 
     #[test]

@@ -284,10 +284,7 @@ impl Pager {
         let failures = self.failures;
         for (key, entries) in std::mem::take(&mut self.dirty) {
             if self.write(offset(self.index[&key]), &block::encode(key, &entries)) {
-                // Names are kept in `CellStore::locations`, so their blocks are rarely read again.
-                if matches!(key, Key::Cells(..)) {
-                    self.cache(key, entries);
-                }
+                self.cache(key, entries);
             } else if !Defect::FailedWriteIsDropped.is_in(self.defect) {
                 self.dirty.insert(key, entries);
             }

@@ -58,7 +58,7 @@ impl Shape {
 pub(super) struct SeqAndInitial(u64);
 
 impl SeqAndInitial {
-    /// Sequence numbers from peers and from the disk end at 2^56, so they leave seven bits free.
+    /// Sequence numbers from peers and from the disk are at most 2^56, which takes 57 bits.
     const INITIAL_BITS: u32 = 7;
 
     pub(super) fn new(seq: u64, key: &[u8]) -> Self {
@@ -113,7 +113,7 @@ pub(super) fn pack(key: &[u8], value: Option<&[u8]>) -> (Arc<[u8]>, Layout) {
     };
     match offset_of_key(key, value) {
         Some(offset) => (value.into(), Layout::KeyInside { offset }),
-        None => ([key, value].concat().into(), Layout::KeyFirst),
+        None => (key.iter().chain(value).copied().collect(), Layout::KeyFirst),
     }
 }
 
