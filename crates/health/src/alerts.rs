@@ -43,6 +43,7 @@ mod open;
 mod outcome;
 mod queries;
 mod record;
+mod rest;
 mod retention;
 mod retry;
 mod sender;
@@ -73,6 +74,7 @@ pub(crate) use long_pauses::{LongPauses, add_long_pause};
 pub(crate) use model::alerting::*;
 pub use open::{AlertQuery, OpenAlert, OpenAlerts};
 pub(crate) use record::DeliveryRecord;
+use rest::Rest;
 pub use sender::Failure;
 use silences::Silences;
 pub use status::{AlertStatus, Standing};
@@ -186,6 +188,7 @@ pub(crate) struct Alerts {
     next_slice_at: Option<Time>,
     /// The queued writes of delivery records wait until this time.
     writes_paused_until: Time,
+    rest: Rest,
     /// How many alerts the passes of all sortings have visited.
     #[cfg(test)]
     pub(crate) sorted: usize,
@@ -225,14 +228,21 @@ impl Alerts {
 
     /// The next output; drain until `None`.
     pub(crate) fn poll(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        let output = self.outputs.pop_front();
+        if output.is_none() {
+            for delivery in self.deliveries.values_mut() {
+                delivery.writes.renew_slice();
+            }
+        }
+        output
     }
 
     /// When [`Self::turn`] must be called next.
     pub(crate) fn deadline(&self) -> Option<Time> {
         let next_evaluation = self.next_slice_at.or(self.next_evaluation());
         let deadlines = [next_evaluation, self.next_dispatch, self.next_writes()];
-        deadlines.into_iter().flatten().min()
+        let next_work = deadlines.into_iter().flatten().min();
+        self.rest.deadline().or(next_work)
     }
 
     /// When work that did not fit into one turn continues: an evaluation, the silences' backlog, or
@@ -240,7 +250,8 @@ impl Alerts {
     fn next_slice(&self) -> Option<Time> {
         let silences = self.next_dispatch.filter(|_| self.silences.has_backlog());
         let slices = [self.next_slice_at, silences, self.next_writes()];
-        slices.into_iter().flatten().min()
+        let next_slice = slices.into_iter().flatten().min();
+        self.rest.deadline().or(next_slice)
     }
 
     /// When the next evaluation begins; `None` if nothing calls for one.
@@ -266,6 +277,8 @@ impl Alerts {
     /// not marked as down yet. New alerts wait briefly for such a target, so that they can share a
     /// message.
     pub(crate) fn turn(&mut self, now: Time, wall: Wall, is_any_target_failing: &dyn Fn() -> bool) {
+        self.rest.advance(now);
+
         let is_due = self.deadline().is_some_and(|at| at <= now);
         if !is_due {
             return;

@@ -107,21 +107,6 @@ impl Alerts {
         }
     }
 
-    /// Queues the messages, without the alerts that a silence has suppressed during the sorting.
-    pub(super) fn enqueue(&mut self, mut batches: Batches, turn: &mut SortingTurn<'_>) {
-        if turn.due.have_silences_changed {
-            self.refresh_silences(turn.now, turn.wall);
-            for messages in batches.by_key.values_mut() {
-                messages.retain_mut(|alerts| {
-                    self.drop_silenced_alerts(alerts, turn.due);
-                    !alerts.is_empty()
-                });
-            }
-        }
-
-        fill_queue(turn.delivery, batches);
-    }
-
     /// The key of the message that a due alert belongs in. Alerts with equal keys are sent
     /// together. Returns `None` if the alert waits for others.
     fn batch_key(
@@ -166,7 +151,7 @@ impl Alerts {
 }
 
 /// Queues the messages, most urgent first.
-fn fill_queue(delivery: &mut Delivery, batches: Batches) {
+pub(super) fn fill_queue(delivery: &mut Delivery, batches: Batches) {
     for (key, messages) in batches.by_key {
         delivery
             .queue

@@ -33,7 +33,7 @@ use super::record::{DeliveryRecord, NO_GROUP, Ring};
 use super::retry::Retries;
 use super::sender::{Failure, Failures, SINK_FAILING_KEY, SINK_THROTTLED_KEY};
 use super::warnings::WarningCategory;
-use super::writes::AwaitedWrites;
+use super::writes::{AwaitedWrites, WriteQueue};
 use super::{Act, Kind, Message, Sink};
 
 /// The delivery state of one sink on this node.
@@ -53,8 +53,8 @@ pub(super) struct Delivery {
     pub(super) senders: Vec<Arc<str>>,
     /// What the sink has or may have received, by the id of the target or node.
     pub(super) records: BTreeMap<Arc<str>, Vec<DeliveryRecord>>,
-    /// The ids whose `records` have changed but wait to be stored, each with the number of its write.
-    pub(super) unwritten: BTreeMap<Arc<str>, u64>,
+    /// The changes that wait to be stored.
+    pub(super) writes: WriteQueue,
     /// A delivery record that arrives before its incident looks as if the incident had ended. For each target
     /// or node with such a record, this holds the time until which no recovery is sent.
     pub(super) awaited_incidents: BTreeMap<Arc<str>, Time>,
@@ -69,6 +69,8 @@ pub(super) struct Delivery {
     /// What the evaluation in progress has found; `None` between evaluations. `queue` is empty
     /// while an evaluation is in progress.
     pub(super) evaluation_in_progress: Option<Due>,
+    /// The last sorting was discarded, so the next one is not sliced.
+    pub(super) was_sorting_discarded: bool,
     /// The messages that are due, most urgent first.
     pub(super) queue: VecDeque<Batch>,
     /// Targets and nodes that have changed since the search for due alerts began. Their alerts may be wrong,
@@ -421,6 +423,15 @@ impl Delivery {
         if !self.queue.is_empty() || self.evaluation_in_progress.is_some() {
             self.outdated.insert(Arc::clone(id));
         }
+    }
+
+    /// Discards the sorting in progress, if any. Call this when the silences or the retries change,
+    /// because the alerts before and after the change would end up in different messages. The
+    /// caller must request another evaluation.
+    pub(super) fn discard_sorting(&mut self) {
+        let is_sorting = |due: &mut Due| due.sorting.is_some();
+        let discarded = self.evaluation_in_progress.take_if(is_sorting);
+        self.was_sorting_discarded |= discarded.is_some();
     }
 
     /// The alerts in flight about the target or node `id`.

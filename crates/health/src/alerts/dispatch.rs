@@ -93,6 +93,7 @@ impl Alerts {
             let is_ready = attempt.awaited_writes.are_durable() || attempt.deadline <= now;
             if is_ready && let Some(message) = attempt.unsent.take() {
                 attempt.deadline = now + sink.deadline + RESULT_GRACE;
+                self.rest.note_step(message.items.len(), now);
                 self.outputs.push_back(Output::Send(message));
             }
             self.dispatch_at(attempt.deadline);
@@ -192,6 +193,8 @@ impl Alerts {
         wall: Wall,
         mut batch: Batch,
     ) {
+        self.rest.note_step(batch.alerts.len(), now);
+
         delivery.retries.record_start(&batch);
         // The count of unsent recoveries must be current, so that the last one closes its group.
         delivery.subtract_started_recoveries(&batch);

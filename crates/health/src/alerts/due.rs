@@ -74,7 +74,7 @@ pub(super) struct Due {
     pub(super) next_due_at: Option<Wall>,
     /// Some incidents have not been matched against the silences yet, so their alerts are missing.
     pub(super) is_incomplete: bool,
-    /// A silence has changed since the search began or, once that is over, since the sorting began.
+    /// A silence has changed since the search began.
     pub(super) have_silences_changed: bool,
     /// A target's alert that the sink has not received is on hold until a check confirms the
     /// incident.

@@ -252,7 +252,7 @@ impl Alerts {
             };
             due.sorting = Some(unfinished);
 
-            // Continue at the next tick, because the alerts become outdated while they wait.
+            // The alerts become outdated while they wait, so only a large slice is followed by a rest.
             self.continue_at(now);
         } else {
             self.continue_at(now + SLICE_EVERY);
@@ -366,7 +366,7 @@ impl Alerts {
 
     /// Drops the `alerts` about open incidents that a silence suppresses. Also drops those that
     /// cannot be matched within this turn's work budget, and then marks `due` as incomplete.
-    pub(super) fn drop_silenced_alerts(&mut self, alerts: &mut Vec<Alert>, due: &mut Due) {
+    fn drop_silenced_alerts(&mut self, alerts: &mut Vec<Alert>, due: &mut Due) {
         let mut subjects = Cursor::new(&self.subjects);
         alerts.retain(|alert| {
             if alert.act != Act::Begins {

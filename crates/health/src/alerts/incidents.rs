@@ -121,6 +121,9 @@ pub(crate) struct Incidents {
     /// By key, for each pending write of delivery records: the versions of the peers' entries that
     /// `alerts` had seen before it. The write may replace those.
     seen_peer_entries: BTreeMap<Vec<u8>, Vec<Version>>,
+    /// By key, the peers' delivery records that this node's writes have taken over, and that
+    /// `alerts` has not seen yet. Every further write of the key must include them.
+    unapplied_deliveries: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The writes that are not on a second disk yet, as store version to the write's number in
     /// `alerts`.
     awaiting_second_disk: BTreeMap<Version, u64>,

@@ -139,6 +139,7 @@ impl Alerts {
             });
             if is_reachable_again {
                 delivery.retries = Retries::default();
+                delivery.discard_sorting();
             }
         }
     }
@@ -282,6 +283,11 @@ impl Alerts {
     /// Applies the current values of a store key. `entries` is empty if the key was deleted, and
     /// has several values if nodes wrote it concurrently.
     pub(super) fn apply_stored(&mut self, now: Time, wall: Wall, key: Key, entries: &[Vec<u8>]) {
+        // The stored value would undo a change that waits to be written, and that replaces it.
+        if self.has_queued_value(&key) {
+            return;
+        }
+
         let newest = entries.last().map(Vec::as_slice);
         match key {
             Key::Delivery(sink, id) => self.apply_records(now, wall, sink, id, entries),
@@ -388,6 +394,7 @@ impl Alerts {
         for delivery in self.deliveries.values_mut() {
             // The next search for due alerts refills the queue, without the silenced alerts.
             delivery.queue.clear();
+            delivery.discard_sorting();
 
             // Tell an unfinished search to check the alerts that it has already found.
             if let Some(unfinished_search) = &mut delivery.evaluation_in_progress {

@@ -154,6 +154,7 @@ impl Alerts {
         answer: &Answer,
     ) {
         let answer = ignore_rejected_acknowledgement(batch, answer);
+        self.rest.note_step(batch.alerts.len(), now);
 
         self.update_records(sink, delivery, wall, batch, answer);
         drop_outdated_retries(delivery, answer);
@@ -356,7 +357,7 @@ impl Alerts {
         delivery.left_open.insert(group, recovery.clone());
 
         let key = Key::OpenGroup(Arc::clone(&sink.name), group);
-        self.write(key, Some(recovery.encode_recovery()));
+        self.write_in_order(delivery, key, Some(recovery.encode_recovery()));
     }
 
     /// Updates the delivery record of one alert, given the sink's `answer`, and stores it if it has
@@ -442,7 +443,8 @@ impl Alerts {
         group: u64,
     ) {
         if delivery.left_open.remove(&group).is_some() {
-            self.write(Key::OpenGroup(Arc::clone(&sink.name), group), None);
+            let key = Key::OpenGroup(Arc::clone(&sink.name), group);
+            self.write_in_order(delivery, key, None);
         }
     }
 
@@ -494,10 +496,8 @@ impl Alerts {
         let value = failure.encode();
         let has_changed = delivery.failures.set(&failure_key, Some(failure), now);
         if has_changed {
-            self.write(
-                Key::Failure(Arc::clone(&sink.name), failure_key),
-                Some(value),
-            );
+            let key = Key::Failure(Arc::clone(&sink.name), failure_key);
+            self.write_in_order(delivery, key, Some(value));
         }
     }
 
@@ -532,7 +532,8 @@ impl Alerts {
 
         let has_changed = delivery.failures.set(&failure_key, None, now);
         if has_changed {
-            self.write(Key::Failure(Arc::clone(&sink.name), failure_key), None);
+            let key = Key::Failure(Arc::clone(&sink.name), failure_key);
+            self.write_in_order(delivery, key, None);
         }
     }
 }
@@ -549,13 +550,14 @@ fn ignore_rejected_acknowledgement<'a>(batch: &Batch, answer: &'a Answer) -> &'a
     }
 }
 
-/// Drops the queued retries if `answer` may change which alerts are retried together, so that they
-/// are batched again. A failure may split a message, and the next success may merge messages.
+/// Drops the queued retries and an unfinished sorting if `answer` may change which alerts are
+/// retried together. A failure may split a message, and the next success may merge messages.
 fn drop_outdated_retries(delivery: &mut Delivery, answer: &Answer) {
     let follows_failure = delivery.retries.failures_in_a_row > 0;
     let is_failure = *answer != Answer::Delivered;
     if follows_failure || is_failure {
         delivery.queue.retain(|batch| !batch.is_retry());
+        delivery.discard_sorting();
     }
 }
 

@@ -6,13 +6,14 @@
 //!
 //! No message starts meanwhile, because the queue is empty. An alert whose subject or record
 //! changes between two slices is listed in [`Delivery::outdated`], which keeps it from being sent.
+//! A change that affects all alerts calls [`Delivery::discard_sorting`].
 //! Start reading at [`Alerts::sort_slice`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Time, Wall};
 
-use super::batching::Batches;
+use super::batching::{Batches, fill_queue};
 use super::delivery::{Alert, Delivery};
 use super::due::Due;
 use super::waiting::Survey;
@@ -65,7 +66,7 @@ impl Sorting {
         due.groups.note_recoveries_in_flight(delivery);
 
         let selection = Selection {
-            must_match_silences: std::mem::take(&mut due.have_silences_changed),
+            must_match_silences: due.have_silences_changed,
             unsent_recoveries: BTreeMap::new(),
         };
         Self::of_pass(Pass::Select(selection), due)
@@ -86,8 +87,18 @@ impl Alerts {
         mut sorting: Sorting,
         turn: &mut SortingTurn<'_>,
     ) -> Option<Sorting> {
+        // Finish in one turn after a discarded sorting, or a stream of inputs could discard them all.
+        let must_finish = std::mem::take(&mut turn.delivery.was_sorting_discarded);
+        let slice_size = if must_finish {
+            usize::MAX
+        } else {
+            self.slice_size
+        };
+
         loop {
-            let slice = sorting.unvisited.by_ref().take(self.slice_size).collect();
+            let slice = Vec::from_iter(sorting.unvisited.by_ref().take(slice_size));
+            self.rest.note_step(slice.len(), turn.now);
+
             self.visit(&mut sorting.pass, slice, turn);
             if sorting.unvisited.len() > 0 {
                 return Some(sorting);
@@ -143,7 +154,7 @@ impl Alerts {
                 Some(Pass::Batch(Batches::new(waiting)))
             }
             Pass::Batch(batches) => {
-                self.enqueue(batches, turn);
+                fill_queue(turn.delivery, batches);
                 None
             }
         }

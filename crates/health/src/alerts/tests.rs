@@ -7,6 +7,7 @@ mod flapping;
 mod groups;
 mod hours;
 mod sharing;
+mod slices;
 mod suppression;
 mod uncertain_delivery;
 mod warnings;

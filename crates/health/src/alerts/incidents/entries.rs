@@ -127,26 +127,40 @@ impl Incidents {
     /// were overwritten, no node would know that the sink has received that alert, and its recovery
     /// would never be sent.
     fn with_unapplied_deliveries(
-        &self,
+        &mut self,
         key: &[u8],
         peer_entries: &[Held<'_>],
         value: Option<Vec<u8>>,
     ) -> Option<Vec<u8>> {
+        self.note_unapplied_deliveries(key, peer_entries);
+        let Some(unapplied) = self.unapplied_deliveries.get(key) else {
+            return value;
+        };
+
+        let values = std::iter::once(unapplied.as_slice()).chain(value.as_deref());
+        Some(DeliveryRecord::merge(values))
+    }
+
+    /// Remembers the records in the `peer_entries` that the state machine has not seen. The next
+    /// write replaces those entries, so a second write would no longer find them in the store.
+    fn note_unapplied_deliveries(&mut self, key: &[u8], peer_entries: &[Held<'_>]) {
         let seen = self
             .seen_peer_entries
             .get(key)
             .map_or(&[][..], Vec::as_slice);
-        let unapplied: Vec<&[u8]> = peer_entries
+        let mut unapplied: Vec<&[u8]> = peer_entries
             .iter()
             .filter(|entry| !seen.contains(&entry.version))
             .filter_map(|entry| entry.value)
             .collect();
         if unapplied.is_empty() {
-            return value;
+            return;
         }
-        Some(DeliveryRecord::merge(
-            unapplied.into_iter().chain(value.as_deref()),
-        ))
+
+        let noted_earlier = self.unapplied_deliveries.get(key);
+        unapplied.extend(noted_earlier.map(Vec::as_slice));
+        let merged = DeliveryRecord::merge(unapplied);
+        self.unapplied_deliveries.insert(key.to_vec(), merged);
     }
 
     /// Handles the confirmation that a write is on two disks, or on a standalone node's disk.
@@ -176,8 +190,9 @@ impl Incidents {
             return;
         }
 
-        // `seen_peer_entries` is needed only while a write of the key is pending.
+        // These are needed only while a write of the key is pending.
         self.seen_peer_entries.remove(&key_bytes);
+        self.unapplied_deliveries.remove(&key_bytes);
 
         let values = entries
             .iter()

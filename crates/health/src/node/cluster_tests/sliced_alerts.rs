@@ -172,6 +172,28 @@ fn a_sender_that_dies_while_it_deletes_records_leaves_none_behind() {
 }
 
 #[test]
+fn a_peer_takes_over_only_after_the_records_of_a_refused_message_are_deleted() {
+    let mut cluster = failing_cluster();
+    let sender = sender(&cluster);
+    cluster.hosts[sender].failure = Some(alerts::Answer::Refused("refused".into()));
+    cluster.run_until(1, 30_000, |cluster| {
+        !cluster.hosts[sender].alerts.is_empty()
+    });
+
+    let peer = (sender + 1) % 3;
+    let failure = alerts::Key::Failure("oncall".into(), format!("n{sender}").into()).to_bytes();
+    cluster.run_until(1, 30_000, |cluster| {
+        !cluster.store(peer).entries(&failure).is_empty()
+    });
+    // The next sender may have begun to write its own records.
+    assert!(stored_count(&cluster, peer) < TARGETS / 10);
+
+    cluster.run(60);
+    recover(&mut cluster);
+    assert_one_key_for_all_alerts_and_recoveries(&cluster);
+}
+
+#[test]
 fn a_shutdown_stores_the_queued_records_so_that_no_alert_is_repeated() {
     let mut cluster = failing_cluster();
     run_until_halfway(&mut cluster, delivered_count);
