@@ -76,6 +76,9 @@ pub(super) struct Due {
     pub(super) is_incomplete: bool,
     /// A silence has changed since the search began.
     pub(super) have_silences_changed: bool,
+    /// The groups with a recovery that is left to the next search, because its subject has changed
+    /// during this one.
+    pub(super) groups_with_late_recoveries: BTreeSet<u64>,
     /// A target's alert that the sink has not received is on hold until a check confirms the
     /// incident.
     pub(super) has_pending: bool,

@@ -348,7 +348,13 @@ impl Alerts {
         turn: &mut SortingTurn<'_>,
     ) {
         // Drop the alerts of the targets and nodes that have changed during the search.
-        alerts.retain(|alert| !turn.delivery.outdated.contains(&alert.id));
+        let is_outdated = |alert: &mut Alert| turn.delivery.outdated.contains(&alert.id);
+        for alert in alerts.extract_if(.., is_outdated) {
+            if turn.delivery.is_unsent_recovery(&alert) {
+                let group = alert.record.group;
+                turn.due.groups_with_late_recoveries.insert(group);
+            }
+        }
 
         if selection.must_match_silences {
             self.refresh_silences(turn.now, turn.wall);

@@ -30,7 +30,7 @@ pub(super) struct Survey {
     recently_down_count: usize,
     longest_fall: Duration,
     has_outage_recoveries: bool,
-    /// The longest `rises_in` of a recovered target whose group has members that are still down.
+    /// The longest `rises_in` of a recovered target whose group expects further recoveries.
     longest_rise: Duration,
     /// `None` unless both problems and recoveries are due, because nothing can be blocked then.
     blocking: Option<Blocking>,
@@ -86,10 +86,14 @@ impl Survey {
         }
     }
 
-    fn add_recovery(&mut self, delivery: &Delivery, alert: &Alert, subject: Option<&Subject>) {
+    fn add_recovery(&mut self, turn: &SortingTurn<'_>, alert: &Alert, subject: Option<&Subject>) {
         self.has_outage_recoveries = true;
+
+        let group = alert.record.group;
+        let has_late_recovery = turn.due.groups_with_late_recoveries.contains(&group);
+        let may_more_follow = has_late_recovery || turn.delivery.is_open(group);
         if let Some(subject) = subject
-            && delivery.is_open(alert.record.group)
+            && may_more_follow
         {
             self.longest_rise = self.longest_rise.max(subject.rises_in);
         }
@@ -192,7 +196,7 @@ impl Alerts {
             let subject = subjects.find(&alert.id).map(Arc::as_ref);
             match alert.act {
                 Act::Begins => survey.add_outage(turn.sink, alert, subject, turn.wall),
-                Act::Ends => survey.add_recovery(delivery, alert, subject),
+                Act::Ends => survey.add_recovery(turn, alert, subject),
                 Act::Repeats | Act::Acknowledges => {}
             }
         }
