@@ -17,6 +17,8 @@
 
 use std::collections::BTreeMap;
 
+use base::{Time, Wall};
+
 use super::delivery::{Alert, Batch, Delivery, Priority};
 use super::retry::Retry;
 use super::sorting::SortingTurn;
@@ -30,14 +32,20 @@ const ITEMS_MAX: usize = 10_000;
 /// The messages that are being filled with the due alerts.
 #[derive(Debug)]
 pub(super) struct Batches {
+    /// When the filling began, on both clocks. All slices use this time, or a retry that becomes
+    /// due between two slices would be split into two messages.
+    began: Time,
+    began_wall: Wall,
     waiting: Waiting,
     /// The alerts of each key, in messages of at most [`ITEMS_MAX`].
     by_key: BTreeMap<BatchKey, Vec<Vec<Alert>>>,
 }
 
 impl Batches {
-    pub(super) const fn new(waiting: Waiting) -> Self {
+    pub(super) const fn new(waiting: Waiting, now: Time, wall: Wall) -> Self {
         Self {
+            began: now,
+            began_wall: wall,
             waiting,
             by_key: BTreeMap::new(),
         }
@@ -87,14 +95,14 @@ impl Alerts {
             // failed, or may have missed some recipients.
             let retry = delivery.retries.get(&alert);
             if let Some(retry) = retry
-                && retry.not_before > turn.now
+                && retry.not_before > batches.began
             {
                 self.evaluate_at(retry.not_before);
                 continue;
             }
             if let Some(at) = alert
                 .uncertain_delivery()
-                .and_then(|uncertain_delivery| uncertain_delivery.wait_until(turn.wall))
+                .and_then(|uncertain_delivery| uncertain_delivery.wait_until(batches.began_wall))
             {
                 self.evaluate_at_wall(turn.now, turn.wall, at);
                 continue;

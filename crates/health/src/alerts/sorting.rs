@@ -151,7 +151,7 @@ impl Alerts {
             }
             Pass::Survey(_, survey) => {
                 let waiting = self.decide_waiting(survey, turn);
-                Some(Pass::Batch(Batches::new(waiting)))
+                Some(Pass::Batch(Batches::new(waiting, turn.now, turn.wall)))
             }
             Pass::Batch(batches) => {
                 fill_queue(turn.delivery, batches);

@@ -82,8 +82,9 @@ impl Request {
     /// When the next extra check of the dependency in `slot` is due; `None` if it needs none.
     fn next_check(&self, cx: &Context<'_>, slot: Slot) -> Option<Time> {
         let active = &cx.active[slot.index()];
-        let due = active.last_start + self.time_between_checks(active, cx.row(slot));
-        self.needs_extra_checks(active).then_some(due)
+        let row = cx.row(slot);
+        let is_needed = self.needs_extra_checks(active) && !self.is_found_up(active, row);
+        is_needed.then(|| active.last_start + self.time_between_checks(active, row))
     }
 
     /// Whether the dependency's own schedule is too slow for this request.

@@ -309,3 +309,26 @@ fn a_dependency_gets_at_most_one_extra_check_a_second() {
     harness.run_for(20 * SECOND);
     assert!((15..=20).contains(&harness.starts_of("gateway").len()));
 }
+
+#[test]
+fn a_dependency_that_passes_slowly_does_not_keep_the_node_busy() {
+    let mut harness = gateway_and_shop(60 * MINUTE, every_second("shop"));
+    harness.set("gateway", REFUSED);
+    harness.answer("shop", &[REFUSED]);
+    harness.set("shop", CheckResult::Passed);
+    harness.run_until_checked("gateway");
+
+    // The gateway's next check passes only when another would be due.
+    harness.hang = true;
+    harness.run_until_checked("gateway");
+    harness.run_for(SECOND + SECOND / 5);
+    harness.hang = false;
+    for check in std::mem::take(&mut harness.hung) {
+        harness.handle(probed(check, CheckResult::Passed));
+    }
+
+    for _ in 0..10 {
+        harness.handle(Input::Tick);
+    }
+    assert!(harness.node.deadline() > Some(harness.now));
+}
