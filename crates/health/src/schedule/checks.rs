@@ -269,7 +269,8 @@ impl Scheduler {
             let active = &mut checks[slot.index()];
             let is_from_due_queue = due.is_some();
             let is_wanted = dequeue(active, is_from_due_queue);
-            if is_wanted && !active.in_flight {
+            let is_replaced = self.extra_checks.replaces_queued_check(now, slot, active);
+            if is_wanted && !active.in_flight && !is_replaced {
                 // A check outside the schedule has no due time, and so is never late.
                 return Some(self.start(now, active, verdicts, slot, due.unwrap_or(now)));
             }

@@ -15,7 +15,7 @@
 
 use std::collections::BTreeMap;
 
-use base::{Slot, Time};
+use base::{Duration, Slot, Time};
 use model::State;
 
 use super::Scheduler;
@@ -46,6 +46,22 @@ fn needs_retry(active: &ActiveCheck) -> bool {
         State::Paused => false,
     };
     is_streak_incomplete && active.retry_interval.is_some() && active.role == Role::Owner
+}
+
+/// The time until the next retry of an inherited streak. It is counted from the first failure, which
+/// no restart can move: after two failures, the retry is due two retry intervals after the first.
+/// A streak of passes is continued at once.
+fn wait_for_inherited_retry(cx: &Context<'_>, slot: Slot) -> Duration {
+    let Some(onset) = cx.active.onsets.get(&slot) else {
+        return Duration::ZERO;
+    };
+    let active = &cx.active[slot.index()];
+    let due_after = active.streak_interval() * u32::from(active.counters.failures);
+    let failing_for_ms = u64::try_from(cx.wall().0 - onset.failed_at.0).unwrap_or(0);
+    let wait = due_after.saturating_sub(Duration::from_millis(failing_for_ms));
+
+    // The previous owner's clock may have been ahead.
+    wait.min(active.streak_interval())
 }
 
 /// Whether a planted defect retries a target that is already down.
@@ -96,8 +112,22 @@ impl ExtraChecks {
         if active.counters.is_at_rest() {
             return false;
         }
-        let awaits_retry = self.retry_at(slot, active).is_some_and(|at| at > now);
-        awaits_retry || self.dependencies.is_too_soon(now, slot, active)
+        self.awaits_retry(now, slot, active) || self.dependencies.is_too_soon(now, slot, active)
+    }
+
+    /// Whether a target's queued check, such as the early one after a restart, must be dropped for
+    /// the same reason. Only a check on behalf of a dependent may precede a retry.
+    pub(super) fn replaces_queued_check(
+        &self,
+        now: Time,
+        slot: Slot,
+        active: &ActiveCheck,
+    ) -> bool {
+        self.awaits_retry(now, slot, active) && !self.dependencies.has_failing_dependent(slot)
+    }
+
+    fn awaits_retry(&self, now: Time, slot: Slot, active: &ActiveCheck) -> bool {
+        self.retry_at(slot, active).is_some_and(|at| at > now)
     }
 }
 
@@ -113,17 +143,19 @@ impl Scheduler {
         self.plan_retry(cx, slot, at);
     }
 
-    /// Plans the retry of a target whose streak this node continues for another node. That node's
-    /// last result is from `reported_at`.
-    pub(super) fn retry_after_takeover(&mut self, cx: &Context<'_>, slot: Slot, reported_at: Time) {
+    /// Plans the retry of a target whose streak this node continues after a takeover or a restart.
+    pub(super) fn retry_after_takeover(&mut self, cx: &Context<'_>, slot: Slot) {
         if Defect::TakeoverEndsRetries.is_in(cx.defect) {
             return;
         }
 
-        // This node may have checked the target since, while it suspected the owner of being dead.
+        let by_streak = cx.now + wait_for_inherited_retry(cx, slot);
+        // This node may have checked the target itself, while it suspected the owner of being dead.
         let active = &cx.active[slot.index()];
-        let last_result = reported_at.max(active.last_start);
-        self.plan_retry(cx, slot, last_result + active.streak_interval());
+        let by_own_check = active
+            .last_started()
+            .map(|at| at + active.streak_interval());
+        self.plan_retry(cx, slot, by_streak.max(by_own_check.unwrap_or(by_streak)));
     }
 
     fn plan_retry(&mut self, cx: &Context<'_>, slot: Slot, at: Time) {

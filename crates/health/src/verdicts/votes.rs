@@ -48,11 +48,15 @@ const PING_EVERY: Duration = Duration::from_millis(200);
 /// An owner that is outvoted this many times in a row yields the target to the next node.
 const OUTVOTED_MAX: u8 = 3;
 
-/// Identifies the definition that a vote is about. It omits the title, so that a rename disturbs no vote, and
-/// so that releases without titles compute the same sum.
+/// Identifies the definition that a vote is about. It omits the title and the retry interval, which
+/// mean nothing to a voter, so that releases without them compute the same sum.
 fn definition_checksum(definition: &Definition) -> u64 {
-    let untitled = definition.clone().with_title(&definition.name);
-    hash64(&definition::encode(&untitled))
+    let relevant = Definition {
+        title: None,
+        retry_interval: None,
+        ..definition.clone()
+    };
+    hash64(&definition::encode(&relevant))
 }
 
 /// Estimates the time of a streak's first failure from the `fall` rule, because that time is not stored.

@@ -228,3 +228,27 @@ fn a_needless_an_early_and_an_overlapping_retry_are_violations() {
         assert!(found.contains(&Invariant::NoBurst), "{case}");
     }
 }
+
+#[test]
+fn a_restart_between_two_retries_does_not_shorten_the_tolerated_failure() {
+    for nodes in [1, 3] {
+        let cluster = format!(
+            "end 500s\nnode n count={nodes}\ntarget web interval=60s retry=20s\nsink pager keyed=true\n"
+        );
+        let lasting = holds(&format!("{cluster}{FAILS_AT}s.. refuse web"));
+        let first = failed_checks(&lasting)[0];
+        let began = seconds(first.at);
+
+        // The failure ends just before the third check would take the target down.
+        let run = holds(&format!(
+            "{cluster}{:.1}s..{:.1}s refuse web\n{:.1}s..{:.1}s stop n{}",
+            began - 1.0,
+            began + 38.0,
+            began + 2.0,
+            began + 4.0,
+            first.node + 1
+        ));
+        assert_eq!(failed_checks(&run).len(), 2, "{nodes} nodes");
+        assert_eq!(alerts(&run, "web"), [], "{nodes} nodes");
+    }
+}

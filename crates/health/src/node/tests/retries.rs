@@ -314,9 +314,9 @@ fn a_dependency_gets_at_most_one_extra_check_a_second() {
 fn a_dependency_that_passes_slowly_does_not_keep_the_node_busy() {
     let mut harness = gateway_and_shop(60 * MINUTE, every_second("shop"));
     harness.set("gateway", REFUSED);
-    harness.answer("shop", &[REFUSED]);
-    harness.set("shop", CheckResult::Passed);
+    harness.set("shop", REFUSED);
     harness.run_until_checked("gateway");
+    harness.set("shop", CheckResult::Passed);
 
     // The gateway's next check passes only when another would be due.
     harness.hang = true;

@@ -159,7 +159,7 @@ impl Scheduler {
                 cx.active.onsets.insert(slot, onset);
             }
             self.streak_changed(cx, slot);
-            self.retry_after_takeover(cx, slot, cx.now);
+            self.retry_after_takeover(cx, slot);
         } else {
             merge_onsets(cx, slot, received);
         }
@@ -226,7 +226,6 @@ impl Scheduler {
     /// verdict needs one more check, so this node runs that soon instead of in an hour.
     pub(in crate::schedule) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let row = cx.row(slot);
-        let report_age = self.streaks.age(cx.now, row.name());
         let reported_failures = self.take_kept_failures(row);
 
         let active = &cx.active[slot.index()];
@@ -244,8 +243,7 @@ impl Scheduler {
             self.recheck(cx, slot);
         }
 
-        let reported_at = report_age.map_or(Time::ZERO, |age| cx.now - age);
-        self.retry_after_takeover(cx, slot, reported_at);
+        self.retry_after_takeover(cx, slot);
 
         // The next flush sends and saves the streak as this node's own.
         self.streak_changed(cx, slot);
