@@ -675,4 +675,15 @@ mod tests {
         let released = hash64(&definition::encode(&target));
         assert_eq!(definition_checksum(&target.with_title("Store")), released);
     }
+
+    #[test]
+    fn a_release_without_retries_can_vote_on_a_retried_target() {
+        let target = Definition::new("shop", model::ProbeSpec::http_get("http://a"));
+        let released = hash64(&definition::encode(&target));
+        let retried = Definition {
+            retry_interval: Some(Duration::from_secs(5)),
+            ..target
+        };
+        assert_eq!(definition_checksum(&retried), released);
+    }
 }
