@@ -266,7 +266,6 @@ fn the_checks_of_a_hanging_target_never_overlap() {
     assert!(!has_overlap, "{requests:#?}");
 }
 
-/// Starts three nodes, and waits until they agree that all targets are up.
 /// Waits until the handovers of a new cluster have ended, which takes an interval and a second. Until
 /// then, a former owner that takes a target back counts only its own checks.
 fn wait_for_handovers(server: &Server, interval: Duration) {
@@ -278,6 +277,7 @@ fn wait_for_handovers(server: &Server, interval: Duration) {
     );
 }
 
+/// Starts three nodes, and waits until they agree that all targets are up.
 fn start_cluster(config: &str) -> Cluster {
     let cluster = Cluster::in_zones(&MEMBERS, config);
     cluster.wait_until("all nodes are alive", Cluster::alive);
