@@ -599,7 +599,7 @@ impl Node {
 
         let store_version = self.shared.cluster.store.version().unwrap_or_default();
         if let Some((batch, writes)) = self.shared.staging.seal(store_version) {
-            // Remember the batch, so that the store can be told when its writes are on disk.
+            // Remember the batch, to inform the store when its writes are on disk.
             self.commits.sealed(batch);
             self.outputs.push_back(Output::Persist { batch, writes });
         }

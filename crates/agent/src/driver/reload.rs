@@ -354,7 +354,7 @@ impl Driver {
         self.begin_load(file, Vec::new(), None);
     }
 
-    /// Has the node start to apply a config file. Once the file is in effect, `clients` are told
+    /// Has the node start to apply a config file. Once the file is in effect, `clients` are informed
     /// what has changed, and `load_to_log` is added to the change log.
     pub(super) fn begin_load(
         &mut self,

@@ -358,7 +358,7 @@ fn next_bulletin(record: &Record, snapshot: &Snapshot) -> Option<(u64, News)> {
 }
 
 /// The next announcement of maintenance, with its ID. `shown` lists the periods of maintenance on
-/// the status page, and `record` what subscribers have been told.
+/// the status page, and `record` what subscribers have received.
 fn next_announcement(record: &Record, shown: &[Planned], wall: Wall) -> Option<(u64, News)> {
     // Announce nothing that the record has no room to remember, or it would be sent repeatedly.
     let is_record_full = record.unended_periods(wall).count() >= record::PERIODS_MAX;

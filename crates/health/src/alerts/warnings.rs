@@ -38,7 +38,7 @@ impl Alerts {
             return BTreeSet::new();
         }
 
-        // Forget the start of each wait that is no longer needed, so that a later one starts anew.
+        // Forget the start of each wait that is no longer needed, so that a later one starts again.
         delivery
             .warnings_waiting_since
             .retain(|warning_category, _| waits.contains_key(warning_category));

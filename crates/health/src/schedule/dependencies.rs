@@ -162,7 +162,7 @@ impl Dependencies {
         let active = &cx.active[slot.index()];
         if request.is_found_up(active, cx.row(slot)) {
             // The nodes that send alerts get the dependency's streak only while the request exists.
-            // Keep it until they have been told that the failures have ended.
+            // Keep it until they have learned that the failures have ended.
             if !active.is_streak_dirty {
                 self.requests.remove(&slot);
             }

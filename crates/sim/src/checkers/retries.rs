@@ -138,7 +138,8 @@ impl Checks<'_> {
         let redefined = edits | &self.truth.spans(Action::Pause, self.target);
 
         let overlaps = |pair: &&[&Probe]| {
-            let (running, next) = (pair[0], pair[1]);
+            let running = pair[0];
+            let next = pair[1];
             let node = &self.truth.record.nodes[usize::from(running.node)];
             let is_one_process =
                 running.node == next.node && node.boot(running.at) == node.boot(next.at);
@@ -159,7 +160,8 @@ impl Checks<'_> {
 
         let mut last_scheduled = self.probes.first()?.at;
         for (nth, pair) in self.probes.windows(2).enumerate() {
-            let (previous, check) = (pair[0], pair[1]);
+            let previous = pair[0];
+            let check = pair[1];
             let is_retry = self.may_need_retry(nth);
             let due = if is_retry {
                 self.retry_time(previous)

@@ -33,7 +33,7 @@ impl Outage<'_> {
 }
 
 impl Evaluation<'_> {
-    /// Drops the outage alerts of targets whose dependency is down, if the sink is told about that
+    /// Drops the outage alerts of targets whose dependency is down, if the sink is notified of that
     /// cause instead. Lists those targets in [`Delivery::suppressed_dependents`].
     pub(super) fn suppress_dependents(&mut self, delivery: &mut Delivery) {
         delivery.suppressed_dependents.clear();
@@ -49,7 +49,7 @@ impl Evaluation<'_> {
         });
     }
 
-    /// The targets that depend on an outage that the sink knows of, or may soon be told about.
+    /// The targets that depend on an outage that the sink knows of, or may soon be notified of.
     fn dependents_to_suppress(&self, delivery: &Delivery) -> BTreeSet<Arc<str>> {
         let outages = current_outages(self.subjects);
         if Defect::UnnotifiedCauseSuppresses.is_in(self.defect) {

@@ -129,7 +129,7 @@ impl Incidents {
         self.journal_gaps.remove(slot);
     }
 
-    /// Updates what the journal is told about a target's gap, after the target has been examined.
+    /// Updates the journal's view of a target's gap, after the target has been examined.
     /// Only gaps that can be alerted on are kept, and at most [`GAPS_MAX`] of them.
     pub(super) fn update_journal_gap(&mut self, slot: Slot, subject: Option<&Subject>) {
         self.journal_gaps.by_slot.remove(&slot);

@@ -457,7 +457,7 @@ impl Incidents {
         stored: Option<Warning>,
     ) -> Option<Warning> {
         // An outage alert is about to report the expiry. Keep the stored warning until then, so
-        // that sinks are not told twice.
+        // that sinks are not notified twice.
         let has_expired = matches!(
             probed.result,
             CheckResult::Failed(Reason::CertExpired | Reason::DomainExpired)

@@ -62,7 +62,7 @@ impl Verdicts {
     /// Forgets this node's failures of a target and any vote on them, because the loss of its
     /// network may have caused them.
     ///
-    /// Peers that hold a copy of the streak are not told, unless it has been saved to disk. So they
+    /// Peers that hold a copy of the streak are not informed, unless it has been saved to disk. So they
     /// usually keep it, and the next owner's check shows whether the failures were real.
     fn discard_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let active = &mut cx.active[slot.index()];
