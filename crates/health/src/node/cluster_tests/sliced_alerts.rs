@@ -7,12 +7,16 @@ use crate::history::journal::Selection;
 
 /// Writing their records, one per turn, takes longer than a message waits for a write.
 const TARGETS: usize = 120;
-/// The target whose record is written last.
+/// The target whose delivery is stored last.
 const LAST: &str = "t99";
 
 /// Returns three nodes with slices of one target, whose targets have all just begun to fail.
 fn failing_cluster() -> TestCluster {
-    let mut cluster = TestCluster::with_agents(3, numbered(TARGETS, 0), |_, agent| {
+    // Each target has a host of its own, so that only a common message gives them one key.
+    let file = edited(numbered(TARGETS, 0), |target| {
+        target.probe = model::ProbeSpec::http_get(&format!("http://{}.test/", target.name));
+    });
+    let mut cluster = TestCluster::with_agents(3, file, |_, agent| {
         agent.slice = Some(1);
     });
     (0..3).for_each(|at| cluster.add_sink(at));
