@@ -266,17 +266,6 @@ fn the_checks_of_a_hanging_target_never_overlap() {
     assert!(!has_overlap, "{requests:#?}");
 }
 
-/// Waits until the handovers of a new cluster have ended, which takes an interval and a second. Until
-/// then, a former owner that takes a target back counts only its own checks.
-fn wait_for_handovers(server: &Server, interval: Duration) {
-    let ended = SystemTime::now() + interval + Duration::from_secs(1);
-    Wait::secs(90).until(
-        "a check follows the handovers",
-        || server.requests().iter().any(|request| request.at > ended),
-        || format!("{:#?}", server.requests()),
-    );
-}
-
 /// Starts three nodes, and waits until they agree that all targets are up.
 fn start_cluster(config: &str) -> Cluster {
     let cluster = Cluster::in_zones(&MEMBERS, config);
@@ -344,7 +333,6 @@ fn the_retries_continue_when_the_owner_is_killed_between_two_of_them() {
     let (webhook, hook) = Webhook::start();
     // With many targets, one is due soon.
     let mut cluster = start_cluster(&server.config(20, &settings, hook));
-    wait_for_handovers(&server, interval);
 
     fail_next_target(&server, owners(&cluster));
     cluster.wait_until("a check fails", |_| !server.failures().is_empty());

@@ -99,6 +99,42 @@ fn the_verdict_does_not_wait_for_the_schedule_if_the_owner_exits_during_the_vote
 }
 
 #[test]
+fn a_former_owner_that_takes_a_target_back_counts_the_retries_of_the_other_node() {
+    // `n2` returns and takes over about half of the targets, shortly before they fail.
+    let scenario = format!(
+        "end 400s\nnode n count=2\n{WEB} count=20\nsink hook\n\
+         100s..190s stop n2\n200s.. refuse web*\n"
+    );
+    let undisturbed = holds(&scenario);
+    let (target, first_failure) = (0..20)
+        .filter_map(|target| Some((target, first_retried_by(&undisturbed, target, 1)?)))
+        .min_by_key(|(_, at)| *at)
+        .unwrap();
+
+    // `n2` exits after its first retry, while `n1` is still handing the target over.
+    let exits_at = seconds(first_failure) + 7.5;
+    assert!(exits_at < 245.0, "{exits_at}");
+    let run = holds(&format!("{scenario}{exits_at}s.. kill n2"));
+
+    let probes = run.record.probes[target].iter();
+    let later_checks = probes.filter(|probe| {
+        let is_before_next_interval = probe.at < first_failure + Duration::from_secs(59);
+        !probe.is_vote && seconds(probe.at) > exits_at && is_before_next_interval
+    });
+    assert_eq!(later_checks.count(), 1);
+}
+
+/// When `node` first saw `target` fail, if it has retried that check.
+fn first_retried_by(run: &Run, target: usize, node: u16) -> Option<Time> {
+    let mut failed = run.record.probes[target]
+        .iter()
+        .filter(|probe| probe.node == node && !probe.is_vote && probe.response != Response::Good);
+    let first = failed.next()?.at;
+    let second = failed.next()?.at;
+    (second.since(first) < Duration::from_secs(10)).then_some(first)
+}
+
+#[test]
 fn a_standalone_node_continues_its_retries_after_a_restart() {
     let scenario = outage(1, "refuse");
     let first_failure = seconds(failed_checks(&holds(&scenario))[0].at);

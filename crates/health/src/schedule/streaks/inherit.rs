@@ -219,6 +219,28 @@ impl Scheduler {
         }
     }
 
+    /// Merges the streak that another node has sent into the counters of a target that this node
+    /// has checked without owning it, and now takes over.
+    ///
+    /// For example, this node is still handing a shop over when the new owner dies between two
+    /// retries. Only the streak from that owner includes the retries.
+    pub(in crate::schedule) fn merge_kept_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        // Without retries, both nodes have run the same checks. A complete streak needs no more
+        // failures, and the merge would cap it.
+        let active = &cx.active[slot.index()];
+        if active.retry_interval.is_none() || active.counters.failures >= active.rule.fall {
+            return;
+        }
+
+        let row = cx.row(slot);
+        let was_unattended = false;
+        let kept = self.streaks.kept.get(row.name());
+        if let Some(kept) = kept.filter(|kept| kept.is_usable(cx, row, was_unattended)) {
+            let received = kept.streak.clone();
+            self.merge_streak(cx, slot, &received);
+        }
+    }
+
     /// Continues the count of results in a row for a target that this node has just taken over. The
     /// target's counters must be set already.
     ///
