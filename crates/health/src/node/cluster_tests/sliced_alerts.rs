@@ -12,13 +12,11 @@ const LAST: &str = "t99";
 
 /// Returns three nodes with slices of one target, whose targets have all just begun to fail.
 fn failing_cluster() -> TestCluster {
-    // Each target has a host of its own, so that only a common message gives them one key.
-    let file = edited(numbered(TARGETS, 0), |target| {
-        target.probe = model::ProbeSpec::http_get(&format!("http://{}.test/", target.name));
-    });
-    let mut cluster = TestCluster::with_agents(3, file, |_, agent| {
+    let mut cluster = TestCluster::with_agents(3, numbered(TARGETS, 0), |_, agent| {
         agent.slice = Some(1);
     });
+    // The outages are unrelated, so only a common message gives them one key.
+    cluster.has_subnet_per_target = true;
     (0..3).for_each(|at| cluster.add_sink(at));
     cluster.run(15);
 

@@ -111,6 +111,8 @@ pub(super) struct TestCluster {
     pub(super) probes: Vec<(Time, usize, Arc<str>)>,
     /// How long a probe takes.
     pub(super) probe_ms: u64,
+    /// Otherwise, all targets are in one subnet, which relates their outages.
+    pub(super) has_subnet_per_target: bool,
     pub(super) file: Vec<Arc<Definition>>,
     /// The sender, receiver and wire version of each packet.
     pub(super) packets: Vec<(usize, usize, u8)>,
@@ -154,6 +156,7 @@ impl TestCluster {
             world: world::World::scripted(1, Link::distant(1)),
             hosts: Vec::new(),
             seen: BTreeMap::new(),
+            has_subnet_per_target: false,
             probes: Vec::new(),
             probe_ms: 2,
             packets: Vec::new(),
@@ -421,12 +424,17 @@ impl TestCluster {
             Reply::Probed(slot, ticket, name) => {
                 let is_local = self.hosts[at].local.as_ref() == Some(&name);
                 let result = self.seen.get(&(at, name)).copied();
+                let subnet = if self.has_subnet_per_target {
+                    u8::try_from(slot.0).expect("at most 256 targets")
+                } else {
+                    1
+                };
                 let probed = Probed {
                     excerpt: self.hosts[at].excerpt.clone(),
                     container: None,
                     timeout: Duration::from_millis(500),
                     local: is_local || !self.hosts[at].is_remote,
-                    address: Some(crate::targets::testing::host(slot, [10, 1])),
+                    address: Some(crate::targets::testing::host(slot, [10, subnet])),
                     ..outcome(slot, ticket, result.unwrap_or(CheckResult::Passed))
                 };
                 self.handle(at, Input::Probed(probed));
