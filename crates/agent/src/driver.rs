@@ -262,8 +262,8 @@ impl Driver {
 
     /// How long the driver may sleep if no message arrives.
     fn sleep_time(&self) -> Duration {
-        if self.has_writes_to_confirm() {
-            return Duration::ZERO;
+        if let Some(pause) = self.pause_before_next_confirmation() {
+            return pause;
         }
         // The history thread does not wake the driver, so a shutdown must poll it.
         if self.awaits_history() {
