@@ -247,12 +247,7 @@ impl Scheduler {
         slot: Slot,
         unchecked_period: Option<UncheckedPeriod>,
     ) {
-        let has_own_counters = cx.is_checked_here(slot);
         self.set_role(cx, slot, Role::Owner, unchecked_period);
-        if has_own_counters {
-            self.merge_kept_streak(cx, slot);
-        }
-
         self.continue_streak(cx, slot);
         self.join_round(cx, slot);
         self.effects.push_back(Effect::Acquired(slot));

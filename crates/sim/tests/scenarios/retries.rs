@@ -98,30 +98,53 @@ fn the_verdict_does_not_wait_for_the_schedule_if_the_owner_exits_during_the_vote
     assert_retries_survive_the_owner(&outage(3, "hang"), 2, 3.5);
 }
 
-#[test]
-fn a_former_owner_that_takes_a_target_back_counts_the_retries_of_the_other_node() {
-    // `n2` returns and takes over about half of the targets, shortly before they fail.
-    let scenario = format!(
+/// A scenario in which `n2` returns and takes over about half of the targets, shortly before they
+/// fail. `n1` is still handing them over then.
+fn failure_during_handover(fails_until: &str) -> String {
+    format!(
         "end 400s\nnode n count=2\n{WEB} count=20\nsink hook\n\
-         100s..190s stop n2\n200s.. refuse web*\n"
-    );
-    let undisturbed = holds(&scenario);
+         100s..190s stop n2\n200s..{fails_until} refuse web*\n"
+    )
+}
+
+/// The first target that `n2` retries in that scenario, and the second of its first failed check.
+fn first_retry_during_handover() -> (usize, f64) {
+    let run = holds(&failure_during_handover(""));
     let (target, first_failure) = (0..20)
-        .filter_map(|target| Some((target, first_retried_by(&undisturbed, target, 1)?)))
+        .filter_map(|target| Some((target, first_retried_by(&run, target, 1)?)))
         .min_by_key(|(_, at)| *at)
         .unwrap();
 
-    // `n2` exits after its first retry, while `n1` is still handing the target over.
-    let exits_at = seconds(first_failure) + 7.5;
-    assert!(exits_at < 245.0, "{exits_at}");
-    let run = holds(&format!("{scenario}{exits_at}s.. kill n2"));
+    assert!(seconds(first_failure) < 235.0, "{first_failure:?}");
+    (target, seconds(first_failure))
+}
 
+/// How many checks of `target` have started between two seconds.
+fn checks_between(run: &Run, target: usize, from: f64, until: f64) -> usize {
     let probes = run.record.probes[target].iter();
-    let later_checks = probes.filter(|probe| {
-        let is_before_next_interval = probe.at < first_failure + Duration::from_secs(59);
-        !probe.is_vote && seconds(probe.at) > exits_at && is_before_next_interval
-    });
-    assert_eq!(later_checks.count(), 1);
+    probes
+        .filter(|probe| !probe.is_vote && (from..until).contains(&seconds(probe.at)))
+        .count()
+}
+
+#[test]
+fn a_former_owner_that_takes_a_target_back_counts_a_failed_retry_of_the_other_node() {
+    let (target, failed_at) = first_retry_during_handover();
+    let exits_at = failed_at + 7.5;
+    let scenario = failure_during_handover("");
+
+    let run = holds(&format!("{scenario}{exits_at}s.. kill n2"));
+    assert_eq!(checks_between(&run, target, exits_at, failed_at + 59.0), 1);
+}
+
+#[test]
+fn a_former_owner_that_takes_a_target_back_does_not_continue_after_a_passed_retry() {
+    let (target, failed_at) = first_retry_during_handover();
+    let exits_at = failed_at + 7.5;
+    let scenario = failure_during_handover(&format!("{}s", failed_at + 2.0));
+
+    let run = holds(&format!("{scenario}{exits_at}s.. kill n2"));
+    assert_eq!(checks_between(&run, target, exits_at, failed_at + 59.0), 0);
 }
 
 /// When `node` first saw `target` fail, if it has retried that check.

@@ -69,6 +69,31 @@ fn merge_onsets(cx: &mut Context<'_>, slot: Slot, received: &Streak) {
     }
 }
 
+/// Replaces this node's count with the owner's streak, if this node checks a target with retries
+/// without owning it. Only the owner retries, so its streak has results that this node lacks.
+///
+/// For example, this node is still handing a shop over, and both nodes see it fail. If the owner's
+/// retry passes and the owner then dies, this node must not continue from that failure.
+fn adopt_retries_of_owner(cx: &mut Context<'_>, slot: Slot, received: &Streak) {
+    if !cx.is_live(slot) || !cx.is_checked_here(slot) {
+        return;
+    }
+
+    let row = cx.row(slot);
+    let active = &mut cx.active[slot.index()];
+    let is_about_current_status = received.transition == row.transition();
+    // Both nodes run the scheduled check, so a running one may be in the owner's streak already.
+    if active.retry_interval.is_none() || !is_about_current_status || active.in_flight {
+        return;
+    }
+
+    active.counters = counters_of(received, row.state(), active.rule);
+    match received.onset {
+        Some(onset) => cx.active.onsets.insert(slot, onset),
+        None => cx.active.onsets.remove(&slot),
+    };
+}
+
 /// How long ago a streak was saved, which tells whether other nodes may have newer results. A
 /// standalone node has no peers, so its streaks do not age.
 fn age_of_saved_streak(cx: &Context<'_>, saved_at: Option<Wall>) -> Duration {
@@ -135,6 +160,10 @@ impl Scheduler {
             && cx.owns(slot)
         {
             return self.merge_streak(cx, slot, &streak);
+        }
+
+        if let Some(slot) = slot {
+            adopt_retries_of_owner(cx, slot, &streak);
         }
 
         let age = age_of_received_streak(cx, slot, &streak);
@@ -216,28 +245,6 @@ impl Scheduler {
                 (counters, kept.streak.onset)
             }
             _ => (Counters::new(row.state()), None),
-        }
-    }
-
-    /// Merges the streak that another node has sent into the counters of a target that this node
-    /// has checked without owning it, and now takes over.
-    ///
-    /// For example, this node is still handing a shop over when the new owner dies between two
-    /// retries. Only the streak from that owner includes the retries.
-    pub(in crate::schedule) fn merge_kept_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        // Without retries, both nodes have run the same checks. A complete streak needs no more
-        // failures, and the merge would cap it.
-        let active = &cx.active[slot.index()];
-        if active.retry_interval.is_none() || active.counters.failures >= active.rule.fall {
-            return;
-        }
-
-        let row = cx.row(slot);
-        let was_unattended = false;
-        let kept = self.streaks.kept.get(row.name());
-        if let Some(kept) = kept.filter(|kept| kept.is_usable(cx, row, was_unattended)) {
-            let received = kept.streak.clone();
-            self.merge_streak(cx, slot, &received);
         }
     }
 
