@@ -262,8 +262,10 @@ impl Driver {
 
     /// How long the driver may sleep if no message arrives.
     fn sleep_time(&self) -> Duration {
-        if let Some(pause) = self.pause_before_next_confirmation() {
-            return pause;
+        // A mass outage commits thousands of writes at once. A pause between their slices leaves
+        // the CPU to the probes.
+        if self.has_writes_to_confirm() {
+            return TICK;
         }
         // The history thread does not wake the driver, so a shutdown must poll it.
         if self.awaits_history() {

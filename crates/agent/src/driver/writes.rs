@@ -3,7 +3,7 @@
 use base::Duration;
 use health::{Batch, Input};
 
-use super::{Driver, TICK};
+use super::Driver;
 
 /// The node applies writes when they are on disk, so a turn confirms only about this many.
 const CONFIRMED_MAX: usize = 1_000;
@@ -28,27 +28,10 @@ impl Driver {
     }
 
     /// Whether the disk has a batch that the node has not been informed of.
-    fn has_writes_to_confirm(&self) -> bool {
+    pub(super) fn has_writes_to_confirm(&self) -> bool {
         self.unconfirmed
             .front()
             .is_some_and(|oldest| oldest.batch <= self.synced_batch)
-    }
-
-    /// How long the driver sleeps before it confirms more writes; `None` if there are none.
-    ///
-    /// A mass outage commits thousands of writes at once. The pause between their slices leaves the
-    /// CPU to the probes. The initial load needs none, because no check runs yet.
-    pub(super) fn pause_before_next_confirmation(&self) -> Option<Duration> {
-        if !self.has_writes_to_confirm() {
-            return None;
-        }
-
-        let is_initial_load = self.unconfirmed.front()?.batch <= self.initial_load_batch;
-        if is_initial_load {
-            Some(Duration::ZERO)
-        } else {
-            Some(TICK)
-        }
     }
 
     /// Tells the node which batches of writes have reached the disk. Stops after about
