@@ -231,7 +231,8 @@ impl Alerts {
         }
 
         // The writes may take several turns, so store the first alert last. If this node dies in
-        // between, the next sender derives the same key from that alert for all that have no record.
+        // between, the next sender can derive the same key from that alert for the alerts that
+        // have no record yet.
         for alert in batch.alerts.iter().rev().filter(|alert| alert.is_first) {
             delivery.put_record(&alert.id, alert.record.clone());
             writes.add(self.write_records(sink, delivery, &alert.id));

@@ -7,7 +7,7 @@ use crate::history::journal::Selection;
 
 /// Writing their records, one per turn, takes longer than a message waits for a write.
 const TARGETS: usize = 120;
-/// The target whose delivery is stored last.
+/// The target that is last to be recorded as delivered.
 const LAST: &str = "t99";
 
 /// Returns three nodes with slices of one target, whose targets have all just begun to fail.

@@ -111,7 +111,7 @@ pub(super) struct TestCluster {
     pub(super) probes: Vec<(Time, usize, Arc<str>)>,
     /// How long a probe takes.
     pub(super) probe_ms: u64,
-    /// Otherwise, all targets are in one subnet, which relates their outages.
+    /// If false, all targets are in one subnet, which relates their outages.
     pub(super) has_subnet_per_target: bool,
     pub(super) file: Vec<Arc<Definition>>,
     /// The sender, receiver and wire version of each packet.
