@@ -146,6 +146,22 @@ pub struct Job {
     pub last_log: Option<JobMessage>,
     /// The message of the last failed run; null for a caller without credentials.
     pub last_failure: Option<JobMessage>,
+    /// The last finished runs (at most 10), oldest first.
+    pub runs: Vec<JobRun>,
+}
+
+/// A finished run of a job.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct JobRun {
+    /// When its heartbeat arrived.
+    pub at: Time,
+    pub success: bool,
+    /// Null unless the job reported its start or its duration.
+    pub duration_ms: Option<u64>,
+    /// The shortened first line of its message, with the exit status of a failure. Null if there is none,
+    /// and for a caller without credentials.
+    pub message: Option<String>,
 }
 
 /// A message of a job.

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Time;
+use crate::{Phases, Time};
 
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
 #[serde(default)]
@@ -49,6 +49,22 @@ pub struct UptimePeriod {
     /// The time from each change to down until the recovery, consistent with the events.
     pub down_ms: u64,
     pub latency_ms: Latencies,
+    /// Present for windows of up to 7 days and for periods of an hour, if that check is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slowest: Option<SlowestCheck>,
+}
+
+/// The slowest check that passed while the target was up. Each hour keeps its own for a week.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct SlowestCheck {
+    /// When its result arrived, to the second.
+    pub at: Time,
+    /// How long it took. This is more precise than latency_ms.max, and may differ from it by 3 %.
+    pub latency_ms: f64,
+    /// Absent if the probe does not measure phases.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub phases_ms: Option<Phases>,
 }
 
 /// Response times while the target was up, accurate to 3 % (slightly less over many periods). Null

@@ -16,7 +16,7 @@ use model::{CheckResult, InconclusiveReason, Phases, Reason, State, TlsFallback}
 
 use crate::targets::{get_state, state_number};
 use crate::uplink::Finding;
-pub use job::{JobMessage, JobReport};
+pub use job::{JobMessage, JobReport, JobRun};
 pub(crate) use requests::{StatsQuery, StatsRequests};
 
 /// The maximum number of results in a response; the newest are kept.

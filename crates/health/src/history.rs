@@ -29,6 +29,7 @@ mod record;
 mod replicas;
 mod replication;
 mod ring;
+mod slowest;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -52,6 +53,7 @@ pub use record::Note;
 pub use replicas::Replicas;
 pub use replication::STALLED;
 pub use ring::Ring;
+pub use slowest::SlowestCheck;
 pub use step::Step;
 
 use accumulator::Accumulator;

@@ -32,8 +32,8 @@ pub mod owners {
 }
 
 pub use explain::{
-    CheckRecord, Consulted, Explanation, JobMessage, JobReport, Missing, OwnerStats, PathReport,
-    RecentResults,
+    CheckRecord, Consulted, Explanation, JobMessage, JobReport, JobRun, Missing, OwnerStats,
+    PathReport, RecentResults,
 };
 /// The types of alerts, sinks and silences.
 pub mod alerting {

@@ -17,6 +17,21 @@ pub struct JobReport {
     pub log: Option<JobMessage>,
     /// The message of the last failed run.
     pub failure: Option<JobMessage>,
+    /// The last finished runs, oldest first. An owner with an older release reports none.
+    pub runs: Vec<JobRun>,
+}
+
+/// A finished run of a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JobRun {
+    /// When its heartbeat arrived.
+    pub at: Wall,
+    /// Whether it succeeded.
+    pub is_success: bool,
+    /// How long it took, if the job reported its start or its duration.
+    pub took: Option<Duration>,
+    /// The shortened first line of its message, which ends with the exit status of a failure. It may be empty.
+    pub summary: Private,
 }
 
 /// A message that later heartbeats do not replace.

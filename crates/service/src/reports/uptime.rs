@@ -10,7 +10,7 @@ use agent::handle::NodeHandle;
 use agent::storage::history::slice;
 use base::{Duration, Wall};
 use health::history::ledger::{Caveat, Course, Figures, Span};
-use health::history::{Ring, Sum, TargetHistory};
+use health::history::{Ring, SlowestCheck, Sum, TargetHistory};
 use health::{Row, State, View};
 
 use super::coverage::Coverage;
@@ -159,6 +159,7 @@ impl History {
             ring,
             periods: (first, last),
             coverage: Coverage::of(&tally),
+            slowest: None,
             figures: tally.without,
             times: Sum::of(cells.map(|(_, cell)| *cell)),
         }
@@ -179,6 +180,7 @@ impl History {
                 figures: tally.without,
                 has_planned_outage: tally.with.down > tally.without.down,
                 times: Sum::of(self.cells.get(&(ring, number)).copied()),
+                slowest: None,
             }
         })
     }
@@ -204,6 +206,8 @@ pub struct Period {
     pub has_planned_outage: bool,
     /// Its response times.
     pub times: Sum,
+    /// Its slowest check, if the period is an hour and that check is known.
+    pub slowest: Option<SlowestCheck>,
 }
 
 /// A target's uptime over a window that ends now.
@@ -219,6 +223,8 @@ pub struct Uptime {
     pub periods: (u32, u32),
     /// How much of the window is known.
     pub coverage: Coverage,
+    /// Its slowest check, if the window is at most a week long and that check is known.
+    pub slowest: Option<SlowestCheck>,
     figures: Figures,
     times: Sum,
 }

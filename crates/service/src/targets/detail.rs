@@ -157,6 +157,17 @@ pub fn outcome(record: &CheckRecord) -> api::Outcome {
     }
 }
 
+/// The phases of a check, as the API returns them.
+pub fn phases_ms(phases: &health::Phases) -> Phases {
+    Phases {
+        resolve: millis(phases.get(Phase::Resolve)),
+        connect: millis(phases.get(Phase::Connect)),
+        tls: millis(phases.get(Phase::Tls)),
+        processing: millis(phases.get(Phase::Processing)),
+        transfer: millis(phases.get(Phase::Transfer)),
+    }
+}
+
 /// A snapshot of everything known about one target.
 #[derive(Debug)]
 pub struct TargetDetails {
@@ -303,18 +314,10 @@ impl TargetDetails {
 
     fn last(&self) -> Option<Last> {
         let reading = &self.reading;
-        let [resolve, connect, tls, processing, transfer] =
-            Phase::ALL.map(|phase| millis(reading.phases.get(phase)));
         Some(Last {
             outcome: outcome(&reading.last?),
             detail: last_detail(reading, self.audience).map(String::from),
-            phases_ms: Phases {
-                resolve,
-                connect,
-                tls,
-                processing,
-                transfer,
-            },
+            phases_ms: phases_ms(&reading.phases),
             address: reading.address.map(|address| address.to_string()),
             http_status: reading.http_status,
             cert_expires: reading.cert_expiry.map(time),

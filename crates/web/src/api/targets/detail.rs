@@ -88,6 +88,17 @@ fn job(report: &health::JobReport, audience: Audience) -> api::Job {
         duration_ms: report.took.map(whole_millis),
         last_log: report.log.as_ref().and_then(message),
         last_failure: report.failure.as_ref().and_then(message),
+        runs: Vec::from_iter(report.runs.iter().map(|run| job_run(run, audience))),
+    }
+}
+
+fn job_run(run: &health::JobRun, audience: Audience) -> api::JobRun {
+    let summary = run.summary.show(audience);
+    api::JobRun {
+        at: time(run.at),
+        success: run.is_success,
+        duration_ms: run.took.map(whole_millis),
+        message: summary.filter(|text| !text.is_empty()).map(String::from),
     }
 }
 

@@ -5,11 +5,13 @@ use api::{Latencies, UptimeList, UptimeOfOne, UptimePeriod};
 use axum::Json;
 use axum::extract::State;
 use base::{Duration, Wall};
+use health::history::SlowestCheck;
 use health::text::{millis, whole_millis};
 use health::{Row, split_zone};
 use service::Parameters;
 use service::format::{strings, time};
 use service::reports::uptime::{Histories, History, ResponseTimes, Uptime, read};
+use service::targets::detail::phases_ms;
 use service::targets::filter::Filter;
 use service::targets::zones::selected;
 use std::sync::Arc;
@@ -120,6 +122,7 @@ fn describe(
             up_ms: whole_millis(uptime.up()),
             down_ms: whole_millis(uptime.down()),
             latency_ms: latencies(|rank| uptime.latency(rank)),
+            slowest: uptime.slowest.map(slowest_check),
         },
         unseen_ms: whole_millis(uptime.unseen()),
         apdex: uptime.apdex(),
@@ -135,6 +138,14 @@ fn latencies(of: impl Fn(u64) -> Option<Duration>) -> Latencies {
     Latencies { p50, p95, p99, max }
 }
 
+fn slowest_check(check: SlowestCheck) -> api::SlowestCheck {
+    api::SlowestCheck {
+        at: time(check.at),
+        latency_ms: millis(check.took),
+        phases_ms: check.phases.as_ref().map(phases_ms),
+    }
+}
+
 /// The periods, oldest first, without those that have no data.
 fn periods(history: &History, over: Duration, now: Wall) -> Vec<UptimePeriod> {
     let window = history.uptime(over, now);
@@ -148,6 +159,7 @@ fn periods(history: &History, over: Duration, now: Wall) -> Vec<UptimePeriod> {
         up_ms: it.figures.up_ms(),
         down_ms: it.figures.down_ms(),
         latency_ms: latencies(|rank| it.times.latency(rank).map(Duration::from_micros)),
+        slowest: it.slowest.map(slowest_check),
     });
     described.collect()
 }
