@@ -432,6 +432,12 @@ pub(crate) mod tests {
             heartbeat_age: Some(Duration::from_hours(30)),
             job: Some(JobReport {
                 took: Some(Duration::from_hours(3)),
+                runs: vec![JobRun {
+                    at: Wall(7),
+                    is_success: false,
+                    took: Some(Duration::from_hours(3)),
+                    summary: "exit status 3".into(),
+                }],
                 ..JobReport::default()
             }),
             path: None,

@@ -13,6 +13,7 @@ mod job;
 mod record;
 mod replication;
 mod report;
+mod runs;
 mod starts;
 mod waits;
 

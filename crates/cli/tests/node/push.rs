@@ -62,6 +62,26 @@ fn a_job_is_up_while_its_heartbeats_come_whichever_node_takes_them() {
 }
 
 #[test]
+fn a_jobs_recent_runs_are_listed_and_survive_a_restart() {
+    let mut node = Node::start("targets: [{ name: job, push: 1d }]");
+    node.wait_state("job", "up");
+    for query in ["msg=12%20files&ping=70", "exit=3&msg=disk%20full", ""] {
+        assert_eq!(node.post(&format!("/v1/push/job?{query}")), Some(200));
+    }
+
+    node.restart();
+    node.wait_shows("/v1/targets/job/explain", "12 files");
+    let explanation = node.get("/v1/targets/job/explain");
+    let runs = explanation["job"]["runs"].as_array().expect("runs");
+
+    let results = Vec::from_iter(runs.iter().map(|run| run["success"] == true));
+    assert_eq!(results, [true, false, true]);
+    assert_eq!(runs[0]["duration_ms"], 70);
+    assert_eq!(runs[1]["message"], "disk full (exit status 3)");
+    assert!(runs[2]["message"].is_null());
+}
+
+#[test]
 fn a_job_without_a_first_heartbeat_is_marked_everywhere() {
     let node = Node::start(
         "targets: [{ name: job, push: 1d, interval: 1h, labels: { status_page: Job } }]",

@@ -71,6 +71,35 @@ impl JobMessage {
     }
 }
 
+impl JobRun {
+    /// The number of runs that are kept for a job.
+    pub(crate) const KEPT: usize = 10;
+
+    pub(crate) fn put(&self, w: &mut Writer) {
+        w.signed(self.at.0);
+        w.number(self.is_success.into());
+        w.bytes(self.summary.for_node().as_bytes());
+        if let Some(took) = self.took {
+            w.field_number(1, micros(took));
+        }
+    }
+
+    pub(crate) fn get(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let mut run = Self {
+            at: Wall(r.signed()?),
+            is_success: r.number()? != 0,
+            summary: r.text()?.into(),
+            took: None,
+        };
+        while let Some((tag, mut field)) = r.field()? {
+            if tag == 1 {
+                run.took = Some(Duration::from_micros(field.number()?));
+            }
+        }
+        Ok(run)
+    }
+}
+
 impl JobReport {
     pub(crate) fn put(&self, w: &mut Writer) {
         for (tag, span) in [(1, self.running), (2, self.took)] {
@@ -83,6 +112,9 @@ impl JobReport {
                 w.field(tag, |w| message.put(w));
             }
         }
+        for run in &self.runs {
+            w.field(5, |w| run.put(w));
+        }
     }
 
     pub(crate) fn get(mut r: Reader<'_>) -> Result<Self, DecodeError> {
@@ -93,6 +125,7 @@ impl JobReport {
                 2 => report.took = Some(Duration::from_micros(field.number()?)),
                 3 => report.log = Some(JobMessage::get(field)?),
                 4 => report.failure = Some(JobMessage::get(field)?),
+                5 if report.runs.len() < JobRun::KEPT => report.runs.push(JobRun::get(field)?),
                 _ => {}
             }
         }

@@ -8,6 +8,7 @@ use base::{Duration, Wall};
 
 use super::starts::Start;
 use super::{Heartbeat, JobMessage};
+use crate::explain::JobRun;
 use crate::timing::micros;
 
 /// The most timestamps kept for a heartbeat: one each from the receiving node, the owner and two standbys.
@@ -49,6 +50,8 @@ pub(crate) struct Record {
     /// The last log message, and that of the last failed run. They are only shown.
     pub(super) last_log: Option<JobMessage>,
     pub(super) last_failure: Option<JobMessage>,
+    /// The runs before `last`, oldest first.
+    pub(super) earlier_runs: Vec<JobRun>,
 }
 
 /// A failed run. When two records merge, the greater `Failure` by the derived `Ord` wins.
@@ -100,6 +103,7 @@ impl Record {
             last: Some(heartbeat),
             last_log: previous.and_then(|it| it.last_log.clone()),
             last_failure: previous.and_then(|it| it.last_failure.clone()),
+            earlier_runs: previous.map(Self::runs_before_next).unwrap_or_default(),
             failure,
             ..Self::expecting(now)
         }
@@ -164,8 +168,9 @@ impl Record {
             other.stamps.iter().for_each(|at| self.add_stamp(*at));
         }
         self.merge_starts(&other);
-        // A new job does not inherit the messages of a deleted one.
+        // A new job does not inherit the runs and messages of a deleted one.
         if self.replaces.is_none() || self.replaces == other.replaces {
+            self.merge_runs(&other);
             self.last_log = JobMessage::later(self.last_log, other.last_log);
             self.last_failure = JobMessage::later(self.last_failure, other.last_failure);
         }
@@ -234,6 +239,9 @@ impl Record {
                 w.field(tag, |w| message.put(w));
             }
         }
+        for run in &self.earlier_runs {
+            w.field(17, |w| run.put(w));
+        }
 
         w.finish()
     }
@@ -270,6 +278,7 @@ impl Record {
                 14 => record.add_start(Start::get(field)?),
                 15 => record.last_log = Some(JobMessage::get(field)?),
                 16 => record.last_failure = Some(JobMessage::get(field)?),
+                17 => record.add_earlier_run(JobRun::get(field)?),
                 _ => {}
             }
         }

@@ -40,12 +40,7 @@ impl Heartbeats {
                 true
             }
             Signal::Finish(heartbeat, run) => self.finish(cx, &target, &push, heartbeat, run),
-            Signal::Amend(mut heartbeat, run) => {
-                heartbeat.took = heartbeat
-                    .took
-                    .or_else(|| self.jobs.get(&target)?.record.took());
-                self.finish(cx, &target, &push, heartbeat, run)
-            }
+            Signal::Amend(heartbeat, run) => self.amend(cx, &target, &push, heartbeat, run),
         };
 
         if has_changed {
@@ -59,6 +54,32 @@ impl Heartbeats {
         let now = self.clocks(cx);
         let job = self.jobs.entry(Arc::clone(target));
         job.or_insert_with(|| Job::new(Record::expecting(now.wall), now, true))
+    }
+
+    /// Replaces the result of the last run with its complete form. Returns whether the record changed.
+    fn amend(
+        &mut self,
+        cx: &Context<'_>,
+        target: &Arc<str>,
+        push: &Push,
+        mut heartbeat: Heartbeat,
+        run: RunId,
+    ) -> bool {
+        let previous = self.jobs.get(target).map(|job| &job.record);
+        heartbeat.took = heartbeat.took.or_else(|| previous?.took());
+
+        // A heartbeat that another node has received in the meantime belongs to another run.
+        let me = hash64(cx.members().name.as_bytes());
+        let amended = previous.filter(|record| record.receiver == Some(me));
+        let earlier_runs = amended.map(|record| record.earlier_runs.clone());
+
+        let has_changed = self.finish(cx, target, push, heartbeat, run);
+        if let Some(earlier_runs) = earlier_runs
+            && let Some(job) = self.jobs.get_mut(target)
+        {
+            job.record.earlier_runs = earlier_runs;
+        }
+        has_changed
     }
 
     /// Applies the result of a run. Returns whether the record changed.

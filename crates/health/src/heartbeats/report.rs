@@ -18,7 +18,7 @@ impl Heartbeats {
             took: job.record.took(),
             log: job.record.last_log.clone(),
             failure: job.record.last_failure.clone(),
-            runs: Vec::new(),
+            runs: job.runs(self.clocks(cx)),
         })
     }
 

@@ -6,7 +6,11 @@ use crate::cluster::{StatsRequest, StatsResponse};
 
 impl TestCluster {
     /// Requests a target's statistics on one node. Returns the latency and the response.
-    fn owner_stats(&mut self, at: usize, name: &str) -> (Duration, Result<OwnerStats, Missing>) {
+    pub(super) fn owner_stats(
+        &mut self,
+        at: usize,
+        name: &str,
+    ) -> (Duration, Result<OwnerStats, Missing>) {
         let request = Request(1_000 + self.hosts[at].stats.len() as u64);
         let from = self.now();
         self.handle(at, Input::StatsRequest(request, name.into()));

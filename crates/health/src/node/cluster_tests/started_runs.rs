@@ -75,6 +75,36 @@ fn only_a_result_ends_a_run_however_often_the_job_starts_or_logs() {
 }
 
 #[test]
+fn each_run_is_listed_once_whichever_node_receives_it_and_even_if_it_is_amended() {
+    let failure = |words: &str| Heartbeat {
+        is_well: false,
+        took: None,
+        words: words.into(),
+    };
+    let mut cluster = cluster(3);
+    for (node, signal) in [
+        (1, START),
+        (1, Signal::Finish(failure("disk"), None)),
+        (1, Signal::Amend(failure("disk full\nlog"), None)),
+        (2, success(None)),
+    ] {
+        send(&mut cluster, node, signal);
+        cluster.run(2);
+    }
+
+    let (_, stats) = cluster.owner_stats(0, "job");
+    let runs = stats.unwrap().job.unwrap().runs;
+    let results = runs
+        .iter()
+        .map(|run| (run.is_success, run.summary.for_node()));
+    assert_eq!(
+        Vec::from_iter(results),
+        [(true, ""), (false, "disk full"), (true, "")]
+    );
+    assert!(runs[1].took.is_some() && runs.is_sorted_by_key(|run| run.at));
+}
+
+#[test]
 fn a_start_does_not_postpone_the_next_heartbeat() {
     let mut cluster = cluster(1).after(215);
     send(&mut cluster, 0, START);
