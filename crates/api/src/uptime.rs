@@ -60,9 +60,10 @@ pub struct UptimePeriod {
 pub struct SlowestCheck {
     /// When its result arrived, to the second.
     pub at: Time,
-    /// How long it took. This is more precise than latency_ms.max, and may differ from it by 3 %.
+    /// How long it took, accurate to 0.5 %. The period's latency_ms.max is the same time, accurate to 3 %.
     pub latency_ms: f64,
-    /// Absent if the probe does not measure phases.
+    /// Each phase is accurate to 3 % of the total, so a very short one may be 0. Absent if the probe does
+    /// not measure phases.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub phases_ms: Option<Phases>,
 }

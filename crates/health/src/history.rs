@@ -6,7 +6,8 @@
 //! A [`Cell`] holds one target's observations in one period. The owner records the cells (`record.rs`) in a file
 //! (`cell_store.rs`), and its standbys keep copies (`replication.rs`). These nodes are the target's *replicas*, and a
 //! query merges their copies (`query.rs`). Cells also have uptime and the marks of gaps (`gaps.rs`), because older
-//! releases read these after a rollback. The caller provides the files and the network. See `docs/internals/history.md`.
+//! releases read these after a rollback. Each hour also keeps its slowest check (`slowest.rs`). The caller provides
+//! the files and the network. See `docs/internals/history.md`.
 
 mod accumulator;
 mod block;
@@ -53,7 +54,7 @@ pub use record::Note;
 pub use replicas::Replicas;
 pub use replication::STALLED;
 pub use ring::Ring;
-pub use slowest::SlowestCheck;
+pub use slowest::{Slowest, SlowestCheck};
 pub use step::Step;
 
 use accumulator::Accumulator;
@@ -191,6 +192,8 @@ pub struct History {
     wall: Wall,
     /// The period in progress of each target that this node checks, by slot.
     accumulators: Vec<Option<Box<Accumulator>>>,
+    /// For each entry of `accumulators`, the slowest check of this hour that has not been stored yet.
+    unsaved_slowest: Vec<Slowest>,
     by_name: BTreeMap<u64, Slot>,
     /// The five-minute period in progress.
     period: u32,
@@ -236,6 +239,7 @@ impl History {
             jumped_at: None,
             wall,
             accumulators: Vec::new(),
+            unsaved_slowest: Vec::new(),
             by_name: BTreeMap::new(),
             period: Ring::Minutes.period_at(wall),
             checkpoint_at: Time::ZERO,
@@ -309,6 +313,7 @@ impl History {
             Input::Tick => {}
             Input::Checkpoint => {
                 self.checkpoint(self.wall);
+                self.save_all_slowest();
                 self.store_gaps(true);
                 self.end_log(self.wall);
                 let ledger = self.ledger.iter_mut();

@@ -87,6 +87,7 @@ impl Recorder {
             at: self.wall,
             state: if is_up { State::Up } else { State::Down },
             passed: is_up.then_some(Duration::from_millis(20)),
+            phases: health::Phases::default(),
             counts: true,
             is_excused: false,
         }

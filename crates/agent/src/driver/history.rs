@@ -4,7 +4,7 @@
 
 use base::{Duration, Slot, Time, Wall};
 use health::MemberState;
-use health::{CheckResult, Input, MemberView, Recorder, Row};
+use health::{CheckResult, Input, MemberView, Phases, Recorder, Row};
 
 use super::{DRAIN, Driver};
 
@@ -110,7 +110,7 @@ impl Driver {
         slot: Slot,
         at: Wall,
         result: CheckResult,
-        took: Duration,
+        phases: Phases,
     ) {
         let history = &mut self.history;
         let handle = &self.handle;
@@ -118,7 +118,7 @@ impl Driver {
         let has_window_begun = history.next_window.is_some_and(|from| from <= at);
         let is_maintained = |row: &Row| has_window_begun && handle.is_maintained(row, at);
         let recorder = &mut history.recorder;
-        recorder.check(&self.node, slot, (at, result, took), is_maintained);
+        recorder.check(&self.node, slot, (at, result, phases), is_maintained);
     }
 
     /// Records which targets this node has gained or lost, passes what was collected to the history

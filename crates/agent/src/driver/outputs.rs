@@ -66,7 +66,12 @@ impl Driver {
             // This is the combined result of a target that is checked from each zone. It has no
             // duration.
             Output::Overall(slot, result) => {
-                self.record_check(slot, self.handle.clock().wall(), result, Duration::ZERO);
+                self.record_check(
+                    slot,
+                    self.handle.clock().wall(),
+                    result,
+                    health::Phases::default(),
+                );
             }
             Output::RestoredEvents(version, events) => {
                 self.handle
@@ -202,7 +207,6 @@ impl Driver {
             .statistics()
             .record(slot, checked_at, reported_at_wall, judged, outcome);
 
-        let took = outcome.phases.total();
-        self.record_check(slot, reported_at_wall, judged, took);
+        self.record_check(slot, reported_at_wall, judged, outcome.phases);
     }
 }

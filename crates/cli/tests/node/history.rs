@@ -1,8 +1,10 @@
 //! Uptime over real sockets, disks and signals.
 
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
+use testkit::http::{Server, response};
 
 use crate::cluster::{Cluster, config};
 use crate::support::node::Node;
@@ -58,6 +60,48 @@ fn downtime_matches_the_transitions_and_survives_a_restart() {
         table.starts_with("TARGET") && table.contains("t0"),
         "{table}"
     );
+}
+
+#[test]
+fn the_slowest_check_has_its_time_and_phases_and_survives_a_restart() {
+    let delayed_at = Arc::new(OnceLock::new());
+    let server_delayed_at = Arc::clone(&delayed_at);
+    let server = Server::start(move |request| {
+        if request.number == 3 {
+            std::thread::sleep(Duration::from_secs(1));
+            server_delayed_at.get_or_init(SystemTime::now);
+        }
+        response(200, "text/plain", "ok")
+    });
+    let mut node = Node::start(&format!(
+        "targets: [{{ name: shop, http: '{}', interval: 2s, timeout: 2s }}]",
+        server.url
+    ));
+
+    let slowest = |node: &Node| uptime(node, "shop")["slowest"].clone();
+    node.wait("the delayed check is the slowest", || {
+        slowest(&node)["phases_ms"]["processing"].as_f64() > Some(950.0)
+    });
+    let check = slowest(&node);
+    let at = humantime::parse_rfc3339(check["at"].as_str().expect("a time")).expect("a time");
+    let delayed_at = *delayed_at.get().expect("the response was delayed");
+    let margin = Duration::from_secs(5);
+    assert!(
+        (delayed_at - margin..delayed_at + margin).contains(&at),
+        "{check}"
+    );
+    assert!(check["latency_ms"].as_f64() >= check["phases_ms"]["processing"].as_f64());
+
+    node.restart();
+    let read = |query: &str| node.get(&format!("/v1/targets/shop/uptime?{query}"));
+    node.wait("its hour has the check", || {
+        let week = read("over=7d&periods=true");
+        let periods = week["periods"].as_array().expect("periods");
+        periods.iter().any(|period| period["slowest"] == check)
+    });
+    assert_eq!(read("over=1h")["slowest"], check);
+    assert_eq!(read("over=7d")["slowest"], check);
+    assert_eq!(read("over=30d").get("slowest"), None);
 }
 
 #[test]

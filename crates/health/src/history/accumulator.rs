@@ -7,7 +7,7 @@
 mod compact;
 
 use base::{Duration, Wall};
-use model::State;
+use model::{Phases, State};
 
 use super::cell::{Cell, RANKS, Sum};
 use super::ledger::Phase;
@@ -36,6 +36,8 @@ pub struct Seen {
     pub state: State,
     /// How long the check took; `None` unless it passed.
     pub passed: Option<Duration>,
+    /// How long each phase of the check took.
+    pub phases: Phases,
     /// Whether the result counts towards uptime, which requires a conclusive check outside maintenance.
     pub counts: bool,
     /// No result is expected: the target is in maintenance, or waits for its first heartbeat.
@@ -213,18 +215,29 @@ impl Accumulator {
         let content = self.terms().content;
         let points = match seen.passed {
             Some(took) if took <= content => 2,
-            Some(took) if took <= content * 4 => 1,
+            Some(took) if took <= self.tolerated() => 1,
             Some(_) | None => 0,
         };
         self.content = (self.content.0 + points, self.content.1 + 1);
 
-        if let Some(took) = seen.passed.filter(|_| seen.state == State::Up) {
+        if let Some(took) = self.response_time(seen) {
             let step = Step::of(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
             match self.times.binary_search_by_key(&step, |(step, _)| *step) {
                 Ok(at) => self.times[at].1 = self.times[at].1.saturating_add(1),
                 Err(at) => self.times.insert(at, (step, 1)),
             }
         }
+    }
+
+    /// How long the check took, if it counts towards the target's response times.
+    pub(super) fn response_time(&self, seen: &Seen) -> Option<Duration> {
+        let counts = seen.counts && seen.state == State::Up && self.content_ns > 0;
+        seen.passed.filter(|_| counts)
+    }
+
+    /// The longest response time that has an Apdex score above zero.
+    pub(super) fn tolerated(&self) -> Duration {
+        self.terms().content * 4
     }
 
     /// Expects another result before the result from time `checked` expires. If none arrives, a gap begins.
@@ -474,6 +487,7 @@ mod tests {
             at: Wall(at * 1_000),
             state,
             passed: millis.map(Duration::from_millis),
+            phases: Phases::default(),
             counts: true,
             is_excused: false,
         }

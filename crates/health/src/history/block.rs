@@ -29,6 +29,16 @@ pub(super) enum Key {
     Names(u32, u32),
     /// The cells of a group's targets for one period: (group number, resolution, period number).
     Cells(u32, Ring, u32),
+    /// The slowest checks of a group's targets in two hours: (group number, number of the first hour / 2).
+    /// Older releases read such a block as `Free`, and may overwrite it.
+    Slowest(u32, u32),
+}
+
+impl Key {
+    /// The block with a group's slowest checks of `hour`.
+    pub(super) const fn slowest(group: u32, hour: u32) -> Self {
+        Self::Slowest(group, hour / 2)
+    }
 }
 
 pub(super) const fn offset(position: u32) -> u64 {
@@ -38,6 +48,8 @@ pub(super) const fn offset(position: u32) -> u64 {
 pub(super) fn encode(key: Key, entries: &Entries) -> [u8; BLOCK] {
     let numbers = match key {
         Key::Free => [5, 0, 0],
+        // Older releases ignore the other two numbers of a free block. An unknown kind would count as damage.
+        Key::Slowest(group, pair) => [5, group.saturating_add(1), pair],
         Key::Names(group, copy) => [4, group, copy],
         Key::Cells(group, ring, period) => [ring as u32, group, period],
     };
@@ -55,7 +67,8 @@ pub(super) fn key(block: &[u8; BLOCK]) -> Option<Key> {
     let numbers = unseal(&block[..20])?.as_chunks().0;
     let [kind, group, period] = [0, 1, 2].map(|at| u32::from_le_bytes(numbers[at]));
     Some(match kind {
-        5 => Key::Free,
+        5 if group == 0 => Key::Free,
+        5 => Key::Slowest(group - 1, period),
         4 => Key::Names(group, period),
         ring => Key::Cells(group, *Ring::ALL.get(ring as usize)?, period),
     })

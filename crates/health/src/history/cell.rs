@@ -4,6 +4,7 @@
 //! can be repeated in any order. They count nothing twice and never drop an outage.
 
 use super::ring::Ring;
+use super::slowest::Slowest;
 use super::step::Step;
 
 /// The response time percentiles that a cell stores.
@@ -27,6 +28,8 @@ pub struct Cell {
     /// The reader may lack data that was recorded, or an outage, so the observed time does not show how much is
     /// missing. This implies `is_partial`. Only a read sets it, and it is neither stored nor sent.
     pub is_uncertain: bool,
+    /// The slowest check of the hour that contains the period. It is stored and sent apart from the cell's bytes.
+    pub slowest: Slowest,
 }
 
 /// The size of a stored cell.
@@ -46,7 +49,13 @@ impl Cell {
         self.up_ms == 0 && self.down_ms == 0
     }
 
-    /// Merges two copies of the same period, taking the larger observed time and the larger downtime.
+    /// The longest response time.
+    pub(super) const fn longest(&self) -> Step {
+        self.steps[RANKS.len() - 1]
+    }
+
+    /// Merges two copies of the same period, taking the larger observed time, the larger downtime and the
+    /// slower check.
     #[must_use]
     pub(crate) fn or(self, other: Self) -> Self {
         let longer =
@@ -57,6 +66,7 @@ impl Cell {
             up_ms,
             down_ms,
             is_uncertain: self.is_uncertain || other.is_uncertain,
+            slowest: self.slowest.max(other.slowest),
             ..longer
         }
         .with_flags(self.flags() | other.flags())
@@ -76,7 +86,10 @@ impl Cell {
 
     /// The cell with its durations rounded as they are when stored at the resolution `ring`.
     pub(super) fn rounded(&self, ring: Ring) -> Self {
-        Self::unpack(ring, &self.pack(ring))
+        Self {
+            slowest: self.slowest,
+            ..Self::unpack(ring, &self.pack(ring))
+        }
     }
 
     /// Encodes the cell for messages and for file format 1. Unlike `pack`, this omits the flags, and uses the
@@ -221,6 +234,7 @@ impl Sum {
             is_partial: self.is_partial,
             has_exclusion: self.has_exclusion,
             is_uncertain: false,
+            slowest: Slowest::NONE,
         }
     }
 }

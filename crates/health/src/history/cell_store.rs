@@ -5,16 +5,19 @@
 //! new one. A clock jump of any size therefore uses up one spare period per ring and deletes
 //! nothing.
 
+mod slowest;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::Wall;
 
 use super::Defect;
-use super::block::{GROUP, Key, entry_of, name_in};
+use super::block::{Entries, GROUP, Key, entry_of, name_in};
 use super::cell::{BYTES, Cell, Sum};
 use super::message::Slice;
 use super::pager::{Pager, Pages};
 use super::ring::Ring;
+use super::slowest::Slowest;
 
 /// How many periods each [`Ring`] keeps beyond [`Ring::count`], so that a clock jump deletes no history.
 const SPARE: usize = 6;
@@ -41,10 +44,17 @@ fn locations_of(group: u32) -> impl Iterator<Item = Location> {
     (0..GROUP as u8).map(move |at| Location(group, at))
 }
 
+/// The entries of a block that are not empty, as a bit mask.
+fn filled(entries: &Entries) -> u128 {
+    let indexes = (0..GROUP).filter(|at| entries[*at] != [0; BYTES]);
+    indexes.fold(0, |all, at| all | 1 << at)
+}
+
 impl CellStore {
     pub(super) fn open(pages: Box<dyn Pages>, now: Wall, defect: Option<Defect>) -> Self {
         let mut names = BTreeMap::new();
         let mut used = BTreeMap::<u32, u128>::new();
+        let mut with_slowest = BTreeMap::<u32, u128>::new();
         let pager = Pager::open(pages, now, defect, |key, entries| match key {
             Key::Names(group, _) => {
                 used.entry(group).or_default();
@@ -53,10 +63,8 @@ impl CellStore {
                     named.filter_map(|(location, entry)| Some((location, name_in(entry)?))),
                 );
             }
-            Key::Cells(group, ..) => {
-                let filled = (0..GROUP).filter(|at| entries[*at] != [0; BYTES]);
-                *used.entry(group).or_default() |= filled.fold(0, |all, at| all | 1 << at);
-            }
+            Key::Cells(group, ..) => *used.entry(group).or_default() |= filled(entries),
+            Key::Slowest(group, _) => *with_slowest.entry(group).or_default() |= filled(entries),
             Key::Free => {}
         });
 
@@ -84,6 +92,15 @@ impl CellStore {
                     }
                 }
                 cell_store.free.insert(location);
+            }
+        }
+
+        // An older release deletes a target without its slowest checks.
+        for (group, filled) in with_slowest {
+            for location in locations_of(group) {
+                if filled >> location.1 & 1 == 1 && !names.contains_key(&location) {
+                    cell_store.clear_slowest(location);
+                }
             }
         }
 
@@ -161,6 +178,7 @@ impl CellStore {
                 self.set(Key::Cells(location.0, ring, period), location, [0; BYTES]);
             }
         }
+        self.clear_slowest(location);
     }
 
     /// Deletes the history of each target in `names` that has no data in the last eight days. Only days on
@@ -214,8 +232,15 @@ impl CellStore {
 
     /// Merges `cell` into the stored cell, and returns whether the stored cell changed.
     pub(super) fn put(&mut self, location: Location, ring: Ring, period: u32, cell: Cell) -> bool {
+        if let Some(hour) = ring.hour_of(period) {
+            self.put_slowest(location, hour, cell.slowest);
+        }
+
         let stored = self.get(location, ring, period);
-        let joined = stored.or(cell);
+        let joined = stored.or(Cell {
+            slowest: Slowest::NONE,
+            ..cell
+        });
         let is_changed = joined != stored
             && self.evict_if_full(location.0, ring, period)
             && self.set(
@@ -251,14 +276,7 @@ impl CellStore {
             }
         }
 
-        // A period in the future shows that the clock is or was wrong, so such a period must not evict a past
-        // one. The ring therefore holds `capacity` past periods, plus extra room for future ones.
-        let is_past = |period: &u32| period.saturating_sub(1) <= now;
-        let victim = if is_past(&period) && stored.partition_point(is_past) >= capacity {
-            stored[0].min(period)
-        } else if stored.len() >= 2 * capacity {
-            stored[stored.len() - 1].max(period)
-        } else {
+        let Some(victim) = period_to_evict(&stored, period, now, capacity) else {
             return true;
         };
         if victim == period {
@@ -374,6 +392,20 @@ impl CellStore {
             }
         }
         self.stale.remove(&block);
+    }
+}
+
+/// The period to drop when `new` is added to the sorted periods `stored`, if there is no room. It may be `new`.
+fn period_to_evict(stored: &[u32], new: u32, now: u32, capacity: usize) -> Option<u32> {
+    // A period in the future shows that the clock is or was wrong, so such a period must not evict a past
+    // one. There is therefore room for `capacity` past periods, plus extra room for future ones.
+    let is_past = |period: &u32| period.saturating_sub(1) <= now;
+    if is_past(&new) && stored.partition_point(is_past) >= capacity {
+        Some(stored[0].min(new))
+    } else if stored.len() >= 2 * capacity {
+        Some(stored[stored.len() - 1].max(new))
+    } else {
+        None
     }
 }
 

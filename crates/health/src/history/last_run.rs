@@ -66,7 +66,7 @@ pub(super) fn buckets(last_run: Option<LastRun>, cell_store: &mut CellStore, now
     let marker = marker(cell_store, now);
     let periods = cell_store.pager.index.keys().filter_map(|key| match *key {
         Key::Cells(_, ring, period) if ring.start(period) <= now => Some((ring, period)),
-        Key::Cells(..) | Key::Names(..) | Key::Free => None,
+        Key::Cells(..) | Key::Names(..) | Key::Slowest(..) | Key::Free => None,
     });
     let end = |(ring, period): (Ring, u32)| ring.start(period.saturating_add(1)).min(now);
     let is_future = |key: &Key| matches!(*key, Key::Cells(_, Ring::Minutes, period) if Ring::Minutes.start(period) > now);
@@ -99,7 +99,7 @@ pub(super) fn write_peers(cell_store: &mut CellStore, peers: impl Iterator<Item 
 pub(super) fn stopped_at(last_run: Option<LastRun>, cell_store: &CellStore, now: Wall) -> Wall {
     let end = |key: &Key| match *key {
         Key::Cells(_, Ring::Minutes, period) => Some(Ring::Minutes.start(period.saturating_add(1))),
-        Key::Cells(..) | Key::Names(..) | Key::Free => None,
+        Key::Cells(..) | Key::Names(..) | Key::Slowest(..) | Key::Free => None,
     };
     let recorded = || cell_store.pager.index.keys().filter_map(end).max();
     let stopped = last_run.map(|it| it.until).or_else(recorded);

@@ -155,7 +155,7 @@ impl History {
             let to = self.cell_store.location(name).ok_or(Broken)?;
             for ring in Ring::ALL {
                 // This includes the sums that the source has yet to store, whose parts may no longer fit.
-                for (period, cell) in source.cells(from, (ring, 0, u32::MAX), None) {
+                for (period, cell) in source.cells_with_slowest(from, (ring, 0, u32::MAX), None) {
                     if !cell.is_empty() {
                         let start = ring.start(period);
                         let end = ring.start(period.saturating_add(1)).min(last);

@@ -9,6 +9,7 @@ use base::wire::{DecodeError, Reader, Writer};
 use super::cell::{BYTES, Cell};
 use super::clock::TOLERANCE;
 use super::ring::Ring;
+use super::slowest::{self, Slowest};
 
 /// The history of one target in one period, as it is sent to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,6 +127,12 @@ impl Extension {
                 .iter()
                 .for_each(|record| w.raw(&[record.cell.flags()]))
         });
+        if records
+            .iter()
+            .any(|record| record.cell.slowest != Slowest::NONE)
+        {
+            w.field(8, |w| put_slowest(w, records));
+        }
     }
 
     fn get(mut r: Reader<'_>, records: &mut [Record]) -> Result<Self, DecodeError> {
@@ -154,6 +161,7 @@ impl Extension {
                 }
                 6 => this.gap = Some((Wall(r.signed()?), Wall(r.signed()?))),
                 7 => this.has_ledger = true,
+                8 => get_slowest(r, records)?,
                 _ => {}
             }
         }
@@ -164,7 +172,7 @@ impl Extension {
 const EXTENSION: u64 = 5;
 /// The limit on a peer's clock reading, past the year 10,000. Larger values could overflow calculations.
 const WALL_MAX: i64 = 1 << 48;
-/// The most records in one message. They take at most 28 bytes each, and a message may have 1 MiB.
+/// The most records in one message. They take at most 38 bytes each, and a message may have 1 MiB.
 pub(super) const RECORDS_MAX: usize = 20_000;
 /// The most targets in one message.
 pub(super) const NAMES_MAX: usize = 1_000;
@@ -312,6 +320,29 @@ fn get_records(r: &mut Reader<'_>) -> Result<Vec<Record>, DecodeError> {
     Ok(records)
 }
 
+/// Encodes the slowest checks of the records that have one, each after the index of its record.
+fn put_slowest(w: &mut Writer, records: &[Record]) {
+    for (index, record) in records.iter().enumerate() {
+        if record.cell.slowest != Slowest::NONE {
+            w.number(index as u64);
+            w.raw(&record.cell.slowest.0);
+        }
+    }
+}
+
+fn get_slowest(r: &mut Reader<'_>, records: &mut [Record]) -> Result<(), DecodeError> {
+    while !r.is_empty() {
+        let index = r.small::<usize>("record")?;
+        let record = records.get_mut(index).ok_or(DecodeError::TooLong)?;
+        record
+            .cell
+            .slowest
+            .0
+            .copy_from_slice(r.raw(slowest::BYTES)?);
+    }
+    Ok(())
+}
+
 fn get_ring(r: &mut Reader<'_>) -> Result<Ring, DecodeError> {
     let ring = r.small::<usize>("ring")?;
     Ring::ALL.get(ring).copied().ok_or(DecodeError::TooLong)
@@ -351,6 +382,7 @@ mod tests {
                 up_ms: 1_000,
                 down_ms: 2_000,
                 is_partial: name == 2,
+                slowest: Slowest([u8::from(period == 6); slowest::BYTES]),
                 ..Cell::default()
             },
         };

@@ -9,7 +9,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use base::Wall;
 
 use super::block::{self, BLOCK, EMPTY, Entries, GROUP, HEADER, Header, Key, offset};
-use super::{Defect, TargetHistory};
+use super::{Defect, Ring, Slowest, TargetHistory};
 
 /// Persistent storage with random access. Bytes that were never written read as zeros.
 pub trait Pages: std::fmt::Debug + Send {
@@ -172,7 +172,7 @@ impl Pager {
                     },
                 );
             }
-            Some(Key::Free | Key::Names(..)) => {}
+            Some(Key::Free | Key::Names(..) | Key::Slowest(..)) => {}
             None => self.widen_gap(Wall(0), self.now),
         }
     }
@@ -228,6 +228,10 @@ impl Pager {
             if self.dirty.len() >= DIRTY_MAX && matches!(key, Key::Cells(..)) {
                 self.refused += 1;
                 self.lose(Some(key));
+                return None;
+            }
+            if self.dirty.len() >= CACHED_MAX && matches!(key, Key::Slowest(..)) {
+                // Writes are failing. Leave the remaining memory to the cells.
                 return None;
             }
             let entries = self.cached.remove(&key).or_else(|| self.load(key));
@@ -355,7 +359,7 @@ impl Pager {
         let at = offset(export.blocks);
         let mut bytes = Vec::new();
         for key in keys {
-            if let Key::Names(group, _) | Key::Cells(group, ..) = key {
+            if let Key::Names(group, _) | Key::Cells(group, ..) | Key::Slowest(group, _) = key {
                 export.groups = export.groups.max(group.saturating_add(1));
             }
             // The file stores target names twice. Export only the first copy. Opening the export recreates
@@ -400,10 +404,21 @@ impl Export {
         for (index, (name, periods)) in targets.enumerate() {
             let group = first.saturating_add((index / GROUP) as u32);
             self.groups = group.saturating_add(1);
-            let mut set = |key, entry| blocks.entry(key).or_insert(EMPTY)[index % GROUP] = entry;
-            set(Key::Names(group, 0), block::entry_of(name));
+            let place = index % GROUP;
+
+            let names = blocks.entry(Key::Names(group, 0)).or_insert(EMPTY);
+            names[place] = block::entry_of(name);
+
             for ((ring, period), cell) in periods {
-                set(Key::Cells(group, ring, period), cell.pack(ring));
+                let cells = blocks
+                    .entry(Key::Cells(group, ring, period))
+                    .or_insert(EMPTY);
+                cells[place] = cell.pack(ring);
+
+                if ring == Ring::Hours && cell.slowest != Slowest::NONE {
+                    let checks = blocks.entry(Key::slowest(group, period)).or_insert(EMPTY);
+                    cell.slowest.write(&mut checks[place], period);
+                }
             }
         }
         let at = offset(self.blocks);

@@ -87,10 +87,16 @@ impl History {
             Record::all(
                 name,
                 slice.0,
-                self.cell_store.cells(location, *slice, accumulator),
+                self.cell_store
+                    .cells_with_slowest(location, *slice, accumulator),
             )
         };
-        slices.iter().flat_map(of).collect()
+        let mut records = Vec::from_iter(slices.iter().flat_map(of));
+
+        if let Some(slot) = slot {
+            self.add_unsaved_slowest(slot, &mut records);
+        }
+        records
     }
 
     /// Like [`Self::read_local`], but marks the result as partial if the target has a gap not yet stored.

@@ -3,12 +3,14 @@
 //! The period in progress is saved and replicated every minute, at each change of state and when
 //! the target moves, so a crash cannot lose an outage.
 
+mod slowest;
+
 use base::{Duration, Slot, Wall};
 use model::State;
 
 use super::NOTES_LAG;
 use super::accumulator::{Accumulator, Seen, Terms, is_set_back};
-use super::{Defect, History, Ring};
+use super::{Defect, History, Ring, Slowest};
 
 /// Something that happened to a target on this node, and that the history must record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,9 +54,9 @@ impl History {
                 if let Some(accumulator) = self.at(slot).filter(|_| !seen.is_excused) {
                     accumulator.expect_results();
                 }
-                self.update(slot, at, |accumulator| {
-                    accumulator.seen(&Seen { at, ..seen })
-                });
+                let seen = Seen { at, ..seen };
+                self.update(slot, at, |accumulator| accumulator.seen(&seen));
+                self.note_slowest(slot, &seen);
 
                 if let Some(name) = self.at(slot).filter(|_| seen.counts).map(|it| it.name) {
                     self.gaps.checked(name, self.period);
@@ -117,6 +119,7 @@ impl History {
                 if !Defect::NoCheckpoint.is_in(self.defect) {
                     self.save(slot);
                 }
+                self.save_slowest(slot);
             }
             Note::Gone(slot) => {
                 self.note(Note::Left(slot));
@@ -155,7 +158,7 @@ impl History {
         self.close_ended_periods(from);
         self.close(from);
         self.end_log(from);
-        self.period = Ring::Minutes.period_at(self.wall);
+        self.enter_period(Ring::Minutes.period_at(self.wall));
         self.accumulators
             .iter_mut()
             .flatten()
@@ -193,6 +196,7 @@ impl History {
         }
         if self.accumulators.len() <= slot.index() {
             self.accumulators.resize_with(slot.index() + 1, || None);
+            self.unsaved_slowest.resize(slot.index() + 1, Slowest::NONE);
         }
         let fresh = || Box::new(Accumulator::new(terms, wall));
         self.find_gap(slot, wall);
@@ -229,12 +233,12 @@ impl History {
         if is_set_back(Ring::Minutes.start(self.period), wall) {
             self.end_log(Ring::Minutes.start(self.period));
             self.close(wall);
-            self.period = period;
+            self.enter_period(period);
             self.restart_log(wall);
         }
         while self.period < period {
             let is_over = !self.close(Ring::Minutes.start(self.period + 1));
-            self.period = if is_over { period } else { self.period + 1 };
+            self.enter_period(if is_over { period } else { self.period + 1 });
             self.follow_month();
         }
     }
@@ -295,5 +299,6 @@ impl History {
         if self.cell_store.put(location, Ring::Minutes, period, cell) {
             self.replicate(location, name, period);
         }
+        self.save_slowest_if_very_slow(slot);
     }
 }

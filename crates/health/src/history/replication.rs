@@ -371,17 +371,20 @@ impl History {
         let cells = self
             .cell_store
             .find(name)
-            .map(|location| self.cell_store.cells(location, slice, None));
+            .map(|location| self.cell_store.cells_with_slowest(location, slice, None));
         Record::all(name, slice.0, cells.unwrap_or_default())
     }
 
     /// A checksum of the flags and durations in a target's cells. It omits response times, which replicas may
-    /// aggregate differently.
+    /// aggregate differently, and the slowest checks, which older releases lack.
     fn digest(&mut self, name: u64, slice: Slice) -> u64 {
+        let location = self.cell_store.find(name);
+        let cells = location.map(|location| self.cell_store.cells(location, slice, None));
+
         let mut bytes = Vec::new();
-        for record in self.stored(name, slice) {
-            bytes.extend(record.period.to_le_bytes());
-            bytes.extend(&record.cell.pack(record.ring)[..6]);
+        for (period, cell) in cells.unwrap_or_default() {
+            bytes.extend(period.to_le_bytes());
+            bytes.extend(&cell.pack(slice.0)[..6]);
         }
         hash64(&bytes)
     }

@@ -79,6 +79,11 @@ impl Ring {
         u32::try_from(at.0 / self.period_ms()).unwrap_or(0)
     }
 
+    /// The hour that contains a period; `None` if the period is longer than an hour.
+    pub(crate) fn hour_of(self, period: u32) -> Option<u32> {
+        (self <= Self::Hours).then(|| Self::Hours.period_at(self.start(period)))
+    }
+
     /// When a period begins.
     #[must_use]
     pub fn start(self, period: u32) -> Wall {

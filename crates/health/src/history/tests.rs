@@ -2,12 +2,13 @@
 //! `sim_protocols::history`.
 
 mod merge;
+mod slowest;
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use super::*;
-use model::State;
+use model::{Phases, State};
 
 /// The start time of the tests, in Unix milliseconds. It is a full hour.
 const BEGIN: i64 = 1_760_000_400_000;
@@ -136,6 +137,7 @@ impl Keeper {
             at: self.wall,
             state,
             passed: Some(Duration::from_millis(12)),
+            phases: Phases([0; 5]),
             counts: true,
             is_excused: false,
         };
@@ -226,6 +228,7 @@ const PASSED: Seen = Seen {
     at: Wall(0),
     state: State::Up,
     passed: None,
+    phases: Phases([0; 5]),
     counts: true,
     is_excused: false,
 };

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Wall};
-use model::{CheckResult, Definition, Event, Reason, State};
+use model::{CheckResult, Definition, Event, Phases, Reason, State};
 
 use crate::history::{Note, Seen, Terms, name_of as hash_name};
 use crate::{MemberView, Node, Row};
@@ -184,7 +184,7 @@ impl Recorder {
         &mut self,
         node: &Node,
         slot: Slot,
-        (at, result, took): (Wall, CheckResult, Duration),
+        (at, result, phases): (Wall, CheckResult, Phases),
         is_maintained: impl Fn(&Row) -> bool,
     ) {
         if !node.owns(slot) {
@@ -214,7 +214,8 @@ impl Recorder {
         let seen = Seen {
             at,
             state,
-            passed: (result == CheckResult::Passed).then_some(took),
+            passed: (result == CheckResult::Passed).then(|| phases.total()),
+            phases,
             counts: is_conclusive && !is_excused,
             is_excused,
         };

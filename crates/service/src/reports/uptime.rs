@@ -10,8 +10,8 @@ use agent::handle::NodeHandle;
 use agent::storage::history::slice;
 use base::{Duration, Wall};
 use health::history::ledger::{Caveat, Course, Figures, Span};
-use health::history::{Ring, SlowestCheck, Sum, TargetHistory};
-use health::{Row, State, View};
+use health::history::{Ring, Slice, SlowestCheck, Sum, TargetHistory};
+use health::{Push, Row, State, View};
 
 use super::coverage::Coverage;
 use super::past::Past;
@@ -35,6 +35,8 @@ pub struct History {
     course: Course,
     cells: TargetHistory,
     may_lack_records: bool,
+    /// Whether the target is a job, whose checks only repeat the duration of its last run.
+    is_job: bool,
     /// The start of an outage that the status lists, but that precedes all records, as after the loss of a disk.
     lost_outage: Option<Wall>,
 }
@@ -114,6 +116,7 @@ impl Histories<'_> {
             if let Some(slowest) = cells.max_by_key(|cell| cell.steps[2].micros()) {
                 cell.steps = slowest.steps;
                 cell.score = slowest.score;
+                cell.slowest = slowest.slowest;
             }
         }
     }
@@ -136,6 +139,7 @@ impl History {
                 .filter(|at| (past.status.kept_from.0..first_record.0 - LAG).contains(&at.0))
                 .max(),
             may_lack_records: !past.silent.is_empty(),
+            is_job: row.probe_tag() == Push::TAG,
             course,
             cells,
         }
@@ -159,7 +163,7 @@ impl History {
             ring,
             periods: (first, last),
             coverage: Coverage::of(&tally),
-            slowest: None,
+            slowest: self.slowest((ring, first, last)),
             figures: tally.without,
             times: Sum::of(cells.map(|(_, cell)| *cell)),
         }
@@ -180,9 +184,15 @@ impl History {
                 figures: tally.without,
                 has_planned_outage: tally.with.down > tally.without.down,
                 times: Sum::of(self.cells.get(&(ring, number)).copied()),
-                slowest: None,
+                slowest: self
+                    .slowest((ring, number, number))
+                    .filter(|_| ring == Ring::Hours),
             }
         })
+    }
+
+    fn slowest(&self, periods: Slice) -> Option<SlowestCheck> {
+        SlowestCheck::within(&self.cells, periods).filter(|_| !self.is_job)
     }
 
     /// The first time since `from` that has a record.

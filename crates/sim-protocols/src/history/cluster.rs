@@ -205,6 +205,7 @@ impl Cluster {
                     at,
                     state,
                     passed,
+                    phases: health::Phases::default(),
                     counts: true,
                     is_excused: false,
                 },

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use base::{Duration, Slot, Time, Wall};
 use health::history::ledger::{Archive, Folder, Ledger, Month, Span, Timelines};
 use health::history::{Broken, History, Input, LastRun, Output, Pages, Replicas};
-use health::{CheckResult, Recorder};
+use health::{CheckResult, Phase, Phases, Recorder};
 
 use super::Cluster;
 use crate::record::Uptime;
@@ -150,8 +150,9 @@ impl Cluster {
         let process = self.process(node);
         let recorder = &mut process.uptimes.as_mut().expect("checked above").recorder;
         let mut check = |slot: Slot, result: CheckResult| {
-            let took = Duration::from_millis(20);
-            recorder.check(&process.node, slot, (wall, result, took), |_| false);
+            let mut phases = Phases::default();
+            phases.add(Phase::Processing, Duration::from_millis(20));
+            recorder.check(&process.node, slot, (wall, result, phases), |_| false);
         };
 
         match output {

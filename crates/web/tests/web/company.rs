@@ -212,6 +212,7 @@ fn checks(slot: Slot, name: &str, usual: u64, (outages, now): (&[Span], i64)) ->
             at: Wall(at),
             state: if is_up { State::Up } else { State::Down },
             passed: is_up.then(|| Duration::from_millis(millis)),
+            phases: health::Phases::default(),
             counts: true,
             is_excused: false,
         };

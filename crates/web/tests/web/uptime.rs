@@ -49,6 +49,7 @@ pub(crate) fn record_history(handle: &Arc<NodeHandle>, minutes: i64) {
                 at,
                 state: if is_down { State::Down } else { State::Up },
                 passed: (!is_down).then(|| Duration::from_millis(millis)),
+                phases: health::Phases::default(),
                 counts: true,
                 is_excused: false,
             };

@@ -319,6 +319,7 @@ impl Fleet {
             at: self.wall,
             state: target.state,
             passed: (target.state == State::Up).then_some(Duration::from_millis(20)),
+            phases: model::Phases::default(),
             counts: !target.is_maintained,
             is_excused: target.is_maintained,
         };
