@@ -16,7 +16,7 @@ use model::{CheckResult, InconclusiveReason, Phases, Reason, State, TlsFallback}
 
 use crate::targets::{get_state, state_number};
 use crate::uplink::Finding;
-pub use job::{JobMessage, JobReport};
+pub use job::{JobMessage, JobReport, JobRun};
 pub(crate) use requests::{StatsQuery, StatsRequests};
 
 /// The maximum number of results in a response; the newest are kept.
@@ -432,6 +432,12 @@ pub(crate) mod tests {
             heartbeat_age: Some(Duration::from_hours(30)),
             job: Some(JobReport {
                 took: Some(Duration::from_hours(3)),
+                runs: vec![JobRun {
+                    at: Wall(7),
+                    is_success: false,
+                    took: Some(Duration::from_hours(3)),
+                    summary: "exit status 3".into(),
+                }],
                 ..JobReport::default()
             }),
             path: None,
