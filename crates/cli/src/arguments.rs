@@ -47,6 +47,7 @@ pub(crate) enum Command {
     /// Run a node in the foreground
     ///
     /// SIGHUP reloads the config file. SIGTERM stops the node.
+    #[command(alias = "start")]
     Run(commands::run::Run),
     /// Print a link that signs a browser in to the web UI (requires a token)
     ///
@@ -104,18 +105,20 @@ pub(crate) enum Command {
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
-    /// Check a URL or configured targets once and print the duration of each phase
+    /// Check an address or configured targets once and print the duration of each phase
     ///
     /// No running node is needed. The exit status is 0 if all checks passed, 1 if any check did not
     /// pass, and 2 if the input is invalid.
     ///
-    /// Example URLs: `https://example.com/health`, `tcp://HOST:PORT`, `tls://HOST`,
+    /// Example addresses: `example.org`, `HOST:PORT`, `https://example.com/health`, `tcp://HOST:PORT`, `tls://HOST`,
     /// `dns://SERVER/NAME`, `icmp://HOST`, `domain://NAME`, `grpc://HOST:PORT/SERVICE`
     Check(commands::check::Check),
     /// List targets and their states, failing targets first
     ///
-    /// The exit status is 1 if the node is unreachable. With --fail-on, it is 2 if no target
-    /// matches --group and --label, and 3 if a listed target is in one of the specified states.
+    /// The exit status is 1 if the node is unreachable or a named target does not exist. With
+    /// --fail-on, it is 2 if no target matches --group and --label, and 3 if a listed target is in
+    /// one of the specified states.
+    #[command(alias = "list")]
     Status(commands::status::Status),
     /// Show uptime and latency statistics
     ///
@@ -261,10 +264,15 @@ pub(crate) enum Command {
     /// Print a random value to use as a cluster key or an API token
     Keygen,
     /// Print a shell completion script
+    ///
+    /// The script for Bash also completes the names of targets, which it requests from the node.
     Completions {
         /// Shell to generate the script for
         #[arg(value_enum)]
         shell: clap_complete::Shell,
+        /// Print the names of targets that complete WORD at the end of LINE. The script calls this
+        #[arg(long, hide = true, num_args = 2, allow_hyphen_values = true, value_names = ["LINE", "WORD"])]
+        names: Vec<String>,
     },
     /// Print the man page (view it with `roundsman man | man -l -`)
     Man,

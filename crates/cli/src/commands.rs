@@ -4,6 +4,7 @@ pub(crate) mod ack;
 pub(crate) mod backup;
 pub(crate) mod changes;
 pub(crate) mod check;
+pub(crate) mod completion;
 pub(crate) mod diff;
 pub(crate) mod events;
 pub(crate) mod explain;

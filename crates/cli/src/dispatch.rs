@@ -7,9 +7,9 @@ use clap::CommandFactory;
 use crate::arguments::{Arguments, Command};
 use crate::client::{self, Client};
 use crate::commands::{
-    self, ack, backup, changes, check, diff, events, explain, export, import, incidents, leave,
-    liveness, manual, members, notice, owners, pause, reload, report, run, sign_in, silence,
-    simulate, status, targets, uptime,
+    self, ack, backup, changes, check, completion, diff, events, explain, export, import,
+    incidents, leave, liveness, manual, members, notice, owners, pause, reload, report, run,
+    sign_in, silence, simulate, status, targets, uptime,
 };
 use crate::failure::Failure;
 use crate::node;
@@ -68,7 +68,13 @@ pub(crate) fn execute(
         Command::Restore(options) => backup::restore(options),
         Command::Schema => commands::schema(),
         Command::Keygen => commands::keygen(),
-        Command::Completions { shell } => manual::completions(Arguments::command(), *shell),
+        Command::Completions { shell, names } => match &names[..] {
+            [line, word] => {
+                completion::print_names(Arguments::command(), line, word);
+                Ok(())
+            }
+            _ => manual::completions(Arguments::command(), *shell),
+        },
         Command::Man => manual::man(Arguments::command()),
     };
     done.map(|()| ExitCode::SUCCESS)

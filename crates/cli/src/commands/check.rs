@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use base::Wall;
 use clap::Args;
+use config::address;
 use health::{CheckResult, Definition, Locations, Outcome, Phase};
 use net::guard::Trust;
 use probes::Probe;
@@ -22,14 +23,14 @@ use crate::table::{millis, pad, plain, span};
 
 #[derive(Debug, Args)]
 pub(crate) struct Check {
-    #[arg(value_name = "URL | CONFIG NAME", required = true, num_args = 1.., help = check_input_help())]
+    #[arg(value_name = "ADDRESS | CONFIG NAME", required = true, num_args = 1.., help = check_input_help())]
     what: Vec<String>,
 
-    /// Timeout for a URL check. Targets from a config file use their configured timeout
+    /// Timeout for the check of an address. Targets from a config file use their configured timeout
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = humantime::parse_duration)]
     timeout: Duration,
 
-    /// Print JSON: one result for a URL, or {"items": […]} for targets from a config file
+    /// Print JSON: one result for an address, or {"items": […]} for targets from a config file
     #[arg(long)]
     json: bool,
 
@@ -40,7 +41,8 @@ pub(crate) struct Check {
 /// Built at run time so that it lists the schemes of every registered probe kind.
 fn check_input_help() -> String {
     format!(
-        "A URL, or a config file followed by the names of the targets to check. The URL must start with {}",
+        "An address, or a config file followed by the names of the targets to check. An address is a host name \
+         for HTTPS, HOST:PORT for TCP, an IP address for a ping, or a URL that starts with {}",
         Probe::schemes()
     )
 }
@@ -48,15 +50,15 @@ fn check_input_help() -> String {
 /// Runs each check once. The exit status is 0 if all passed.
 pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
     let (first, names) = check.what.split_first().expect("clap requires one value");
-    let is_url = first.contains("://");
+    let url = url_of(first, names);
     let mut daemons = Daemons::default();
-    let targets = if is_url {
+    let targets = if let Some(url) = &url {
         if let Some(second) = names.first() {
             let text =
                 format!("unexpected argument '{second}': only one URL can be checked at a time");
             return Err(Failure::Input(text));
         }
-        vec![Arc::new(from_url(first, check.timeout)?)]
+        vec![Arc::new(from_url(url, check.timeout)?)]
     } else {
         from_config(Path::new(first), names, &mut daemons)?
     };
@@ -66,7 +68,7 @@ pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
 
     if check.json {
         let mut items: Vec<Value> = results.iter().map(Checked::document).collect();
-        if is_url {
+        if url.is_some() {
             out::json(&items.pop());
         } else {
             out::json(&json!({ "items": items }));
@@ -79,6 +81,33 @@ pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
 
     let passed = |result: &Checked| result.outcome.result == CheckResult::Passed;
     Ok(ExitCode::from(u8::from(!results.iter().all(passed))))
+}
+
+/// The URL to check, unless `first` means a config file. An address is completed as `add` completes it.
+fn url_of(first: &str, names: &[String]) -> Option<String> {
+    if first.contains("://") {
+        return Some(first.to_owned());
+    }
+    if !names.is_empty() || Path::new(first).exists() || !is_address(first) {
+        return None;
+    }
+
+    match address::kind(first)? {
+        "http" => Some(address::complete("http", first)),
+        scheme => Some(format!("{scheme}://{first}")),
+    }
+}
+
+/// Whether `given` looks like an address, and not like a mistyped file or the name of a target.
+fn is_address(given: &str) -> bool {
+    let extensions = [".yaml", ".yml", ".json"];
+    let has_extension = extensions
+        .iter()
+        .any(|extension| given.ends_with(extension));
+    let is_file = has_extension || given.starts_with(['.', '~']);
+
+    let host = given.split('/').next().unwrap_or(given);
+    !is_file && (host.contains(['.', ':']) || host == "localhost")
 }
 
 fn from_url(url: &str, timeout: Duration) -> Result<Definition, Failure> {
@@ -137,18 +166,12 @@ fn from_config(
     names.iter().map(find).collect()
 }
 
-/// The error for an argument that is neither a URL nor an existing file.
+/// The error for an argument that is neither an address nor an existing file.
 fn neither(given: &str) -> String {
     let given = plain(given);
     // The user may have meant a host name or a target name.
-    let url = match given.rsplit_once(':') {
-        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {
-            format!("tcp://{given}")
-        }
-        _ => format!("https://{given}/"),
-    };
     format!(
-        "'{given}' is neither a URL nor a config file; use `roundsman check {url}` to check a server, \
+        "'{given}' is neither an address nor a config file; use `roundsman check https://{given}` to check a server, \
          `roundsman check CONFIG {given}` to check a configured target, \
          or `roundsman explain {given}` to query a running node"
     )

@@ -13,6 +13,9 @@ pub(crate) fn completions(
 ) -> Result<(), Failure> {
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut command, "roundsman", &mut text);
+    if shell == clap_complete::Shell::Bash {
+        text.extend(include_bytes!("completion/names.bash"));
+    }
     out::bytes(&text);
     Ok(())
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::client::{Client, query};
+use crate::client::{Client, query, segment};
 use crate::failure::Failure;
 use crate::options::label;
 use crate::out;
@@ -21,6 +21,10 @@ const PAGE: &str = "1000";
 
 #[derive(Debug, Args)]
 pub(crate) struct Status {
+    /// Names of targets [default: all targets]
+    #[arg(value_name = "NAME", conflicts_with_all = ["state", "label", "group"])]
+    names: Vec<String>,
+
     /// List only targets in these states (comma-separated)
     #[arg(long, value_delimiter = ',', value_parser = states())]
     state: Vec<State>,
@@ -164,6 +168,10 @@ fn selects_nothing(node: &Client, status: &Status) -> Result<bool, Failure> {
 }
 
 fn fetch<T: DeserializeOwned>(node: &Client, status: &Status) -> Result<Listing<T>, Failure> {
+    if !status.names.is_empty() {
+        return fetch_named(node, &status.names);
+    }
+
     let states: Vec<&str> = status.state.iter().map(|state| state.name()).collect();
     let states = states.join(",");
     let mut pairs = vec![("limit", PAGE)];
@@ -184,6 +192,20 @@ fn fetch<T: DeserializeOwned>(node: &Client, status: &Status) -> Result<Listing<
         }
         listing.items.extend(page.items);
         (listing.coverage, listing.next) = (page.coverage, page.next);
+    }
+    Ok(listing)
+}
+
+/// The named targets, with the version and the coverage that every listing has.
+fn fetch_named<T: DeserializeOwned>(
+    node: &Client,
+    names: &[String],
+) -> Result<Listing<T>, Failure> {
+    let mut listing: Listing<T> = node.get("/v1/targets?limit=1")?;
+    listing.items.clear();
+    for name in names {
+        let target = node.get(&format!("/v1/targets/{}", segment(name)))?;
+        listing.items.push(target);
     }
     Ok(listing)
 }

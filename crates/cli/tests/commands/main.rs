@@ -2,6 +2,7 @@
 
 mod import;
 mod import_mistakes;
+mod names;
 mod simulate;
 #[path = "../support/mod.rs"]
 mod support;
