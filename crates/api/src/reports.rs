@@ -105,6 +105,9 @@ pub struct ReportRow {
     /// not_over, beyond_retention, before_first_check, unchecked, silent_replica, missing_incidents,
     /// missing_window, estimated or no_data.
     pub incomplete_reasons: Vec<String>,
+    /// The time of the first check. Null unless the row has the reason before_first_check, and that time is known
+    /// and in the range.
+    pub first_check_at: Option<Time>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
@@ -245,6 +248,54 @@ impl Report {
             "This report is incomplete."
         } else {
             "Some rows are incomplete."
+        })
+    }
+
+    /// The sentence that explains the reason `code` of these rows to a reader.
+    #[must_use]
+    pub fn explanation<'a>(
+        &self,
+        code: &str,
+        rows: impl IntoIterator<Item = &'a ReportRow>,
+    ) -> String {
+        if code != "before_first_check" {
+            return self.reasons.get(code).cloned().unwrap_or_default();
+        }
+
+        let undated = "No check is recorded at the start of the range.";
+        let began = self.monitoring_began(rows);
+        began.unwrap_or_else(|| undated.to_owned())
+    }
+
+    fn monitoring_began<'a>(
+        &self,
+        rows: impl IntoIterator<Item = &'a ReportRow>,
+    ) -> Option<String> {
+        let times = rows
+            .into_iter()
+            .filter_map(|row| row.first_check_at.as_ref());
+        let dates = Vec::from_iter(times.filter_map(|time| time.get(..10)));
+        let first = self.day(dates.iter().min()?)?;
+        let last = self.day(dates.iter().max()?)?;
+
+        Some(if first == last {
+            format!("Monitoring began on {first}.")
+        } else {
+            format!("Monitoring began between {first} and {last}.")
+        })
+    }
+
+    /// "4 January" for "2027-01-04". The year is added if the report covers more than one.
+    fn day(&self, date: &str) -> Option<String> {
+        let year = date.get(..4)?;
+        let month: usize = date.get(5..7)?.parse().ok()?;
+        let month = MONTHS.split(' ').nth(month.checked_sub(1)?)?;
+        let day = date.get(8..)?.trim_start_matches('0');
+
+        Some(if self.from.get(..4) == self.to.get(..4) {
+            format!("{day} {month}")
+        } else {
+            format!("{day} {month} {year}")
         })
     }
 

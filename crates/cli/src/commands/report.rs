@@ -188,7 +188,8 @@ fn print_summary(report: &api::Report) {
 }
 
 fn print_details(report: &api::Report) {
-    for (code, text) in &report.reasons {
+    for code in report.reasons.keys() {
+        let text = report.explanation(code, &report.rows);
         out::print_line(plain(&format!("{code}: {text}")));
     }
 

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, config};
 use crate::history::millis;
+use crate::support::assert_has;
 use crate::support::client::list;
 use crate::support::node::Node;
 use crate::support::process::run;
@@ -117,6 +118,9 @@ fn a_report_divides_outages_at_local_midnight_months_later() {
     let first = report(&node, &format!("{india} 2025-10"));
     assert_down(&first["rows"][0], october, 1);
     assert!(has_reason(&first["total"], "before_first_check"));
+    let began = ["Monitoring began on 31 October."];
+    assert_has(&print(&node, &format!("{india} 2025-10")), &began);
+    assert_has(&node.text("/reports?month=2025-10"), &began);
     let in_utc = report(&node, "t0 --month 2025-10");
     assert_down(&in_utc["total"], october + november, 2);
     let second = report(&node, &format!("{india} 2025-11"));

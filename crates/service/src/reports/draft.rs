@@ -21,6 +21,7 @@ const LISTED_MAX: usize = 1_000;
 const CAUSE_MAX: usize = 200;
 /// The ledger records a change at most this many milliseconds after the status.
 const RECORDING_LAG: u64 = 1_000;
+const DAY_MS: i64 = 86_400_000;
 const NO_CAUSE: &str = "the cause is no longer stored";
 
 /// The figures of a row.
@@ -31,12 +32,26 @@ struct Sum {
     measured: Figures,
     /// The title, if the row is one target.
     title: Option<Arc<str>>,
+    /// The earliest time in the range for which any of its targets has a record.
+    first_record: Option<Wall>,
 }
 
 impl Sum {
     const fn add(&mut self, tally: &Tally, measured: Figures) {
         self.tally.add(tally);
         self.measured.add(measured);
+    }
+
+    fn add_record(&mut self, at: Option<Wall>) {
+        self.first_record = self.first_record.into_iter().chain(at).min();
+    }
+
+    /// When monitoring began, if that was in the range.
+    fn first_check(&self, status: &Status) -> Option<Wall> {
+        let is_young = self.tally.caveats.contains(Caveat::BeforeFirstCheck);
+        // A record at the start of the months that are kept may continue older ones, which were deleted.
+        let is_first = |at: &Wall| at.0 > status.kept_from.0 + DAY_MS;
+        self.first_record.filter(|at| is_young && is_first(at))
     }
 }
 
@@ -103,10 +118,13 @@ impl<'a> Draft<'a> {
 
         let other = (!excluded.is_empty()).then(|| measured.account(request.range, row_of));
         let measured = other.as_ref().unwrap_or(&account);
+        let first_record = counted.first_record(request.range);
         // An exclusion changes no profile, so both accounts have the same rows.
         for ((name, tally, profile), (_, measured, _)) in account.rows.iter().zip(&measured.rows) {
-            self.add_to_row(name.clone(), tally, measured.without, profile);
+            let sum = self.add_to_row(name.clone(), tally, measured.without, profile);
+            sum.add_record(first_record);
         }
+        self.total.add_record(first_record);
         self.total.add(&account.total, measured.total.without);
         if measured.total.with != account.total.with {
             self.list_exclusions(excluded, latest);
@@ -205,13 +223,14 @@ impl<'a> Draft<'a> {
         tally: &Tally,
         measured: Figures,
         profile: &Profile,
-    ) {
+    ) -> &mut Sum {
         let sum = self.rows.entry(name).or_default();
         sum.add(tally, measured);
         sum.title = profile
             .title
             .clone()
             .filter(|_| self.request.by == "target");
+        sum
     }
 
     fn list_exclusions(&mut self, excluded: &[Exclusion], profile: &Profile) {
@@ -284,12 +303,15 @@ impl<'a> Draft<'a> {
 
         let request = self.request;
         let mut reasons = BTreeMap::new();
-        let mut row = |name: Option<Arc<str>>,
-                       Sum {
-                           tally: mut sum,
-                           measured,
-                           title,
-                       }| {
+        let mut row = |name: Option<Arc<str>>, whole: Sum| {
+            let first_check = whole.first_check(status);
+            let Sum {
+                tally: mut sum,
+                measured,
+                title,
+                ..
+            } = whole;
+
             common.iter().for_each(|it| sum.caveats.mark(it, true));
             // A paused target is a row without data, but does not make its group incomplete.
             let is_blank = sum.with.observed == 0 && sum.caveats == Caveats::default();
@@ -306,6 +328,7 @@ impl<'a> Draft<'a> {
                 observed_percent: share(sum.with.observed, sum.with.observed + sum.unobserved),
                 incomplete: !texts.is_empty(),
                 incomplete_reasons: texts.iter().map(|it| it.0.to_owned()).collect(),
+                first_check_at: first_check.map(|at| request.time(at)),
             }
         };
 

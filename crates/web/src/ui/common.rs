@@ -5,6 +5,7 @@ mod banners;
 mod config_advice;
 pub(super) mod coverage;
 pub(super) mod document;
+pub(super) mod failure;
 pub(super) mod form;
 pub(super) mod format;
 pub(super) mod history;

@@ -8,7 +8,8 @@ pub(super) mod editor;
 use agent::handle::{ConfigSource, NodeHandle, SELF_CHECK, found_by};
 use health::{CheckResult, OpenRow, Source};
 use maud::{Markup, html};
-use service::targets::failure::failure;
+
+use super::common::failure;
 
 fn is_editable(row: &OpenRow) -> bool {
     row.source == Source::Api && found_by(&row.definition).is_none()
@@ -33,7 +34,7 @@ fn verdict(result: CheckResult, detail: Option<&str>) -> Markup {
             html! { b.up { "passed" } @if let Some(note) = detail { " " (note) } }
         }
         CheckResult::Failed(reason) => html! {
-            b.down { "failed" } " " (failure(reason, detail).unwrap_or_default())
+            b.down { "failed" } " " (failure::describe(reason, detail).unwrap_or_default())
         },
         CheckResult::Inconclusive(inconclusive) => html! {
             b.unknown { "inconclusive" } " " (inconclusive.description())

@@ -329,7 +329,7 @@ async fn a_report_of_a_fully_checked_day_is_complete_in_a_half_hour_zone() {
     let row = json!({
         "name": "pay", "title": null, "targets": 2, "observed_percent": 100.0,
         "without_maintenance": figures, "with_maintenance": figures,
-        "incomplete": false, "incomplete_reasons": [], "measured": null,
+        "incomplete": false, "incomplete_reasons": [], "first_check_at": null, "measured": null,
     });
     assert_eq!(report["rows"][1], row, "{report}");
     assert_eq!(report["total"]["targets"], 3);

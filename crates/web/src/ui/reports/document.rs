@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use notify::length;
 
 use crate::markdown;
-use crate::ui::common::format;
+use crate::ui::common::{failure, format};
 use crate::ui::status_page::notices::impact_label;
 
 /// The number of rows that the summary names.
@@ -146,7 +146,7 @@ fn summary(report: &Report) -> Markup {
             @if let Some(warning) = report.warning() {
                 div #caveats {
                     b { (warning) }
-                    ol { @for text in report.reasons.values() { li { (text) } } }
+                    ol { @for code in report.reasons.keys() { li { (report.explanation(code, &report.rows)) } } }
                 }
             }
         }
@@ -165,9 +165,9 @@ fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
             tr {
                 th scope="row" {
                     (name)
-                    @for (index, (code, text)) in report.reasons.iter().enumerate() {
+                    @for (index, code) in report.reasons.keys().enumerate() {
                         @if row.incomplete_reasons.contains(code) && !shared.contains(&code) {
-                            sup { a href="#caveats" title=(text) { (index + 1) } }
+                            sup { a href="#caveats" title=(report.explanation(code, [row])) { (index + 1) } }
                         }
                     }
                 }
@@ -214,6 +214,17 @@ fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
     }
 }
 
+/// A report is read without the target's page, so it states what a bare number such as 503 is.
+fn cause(incident: &ReportIncident) -> String {
+    let words = failure::reword(&incident.error);
+    let begins_with_number = words.starts_with(|first: char| first.is_ascii_digit());
+    if incident.reason.starts_with("status_") && begins_with_number {
+        format!("HTTP status {words}")
+    } else {
+        words
+    }
+}
+
 fn incidents(report: &Report, listed: &[(usize, &ReportIncident)]) -> Markup {
     html! {
         table {
@@ -235,7 +246,7 @@ fn incidents(report: &Report, listed: &[(usize, &ReportIncident)]) -> Markup {
                                 " " small.quiet { (length::text(it.down_ms)) " counted" }
                             }
                         }
-                        td.cause { @if it.in_maintenance { span.badge { "in maintenance" } " " } (it.error) }
+                        td.cause { @if it.in_maintenance { span.badge { "in maintenance" } " " } (cause(it)) }
                     }
                 }
             }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::fields::{self, Filter};
 use crate::ui::common::document::{Control, Document, Setting, labels, line, take, text};
+use crate::ui::common::failure::REGEX_SYNTAX;
 use crate::ui::common::form::{Field, Form};
 
 type Keys = &'static [&'static str];
@@ -48,7 +49,6 @@ pub(super) enum Item {
 
 const COMPARISON: &str = "json_comparison";
 const COMPARED: &str = "json_value";
-const REGEX_SYNTAX: &str = r"\.+*?()|[]{}^$";
 const ESCAPES: [(&str, &str); 3] = [("\r", r"\r"), ("\n", r"\n"), ("\t", r"\t")];
 
 impl Input {

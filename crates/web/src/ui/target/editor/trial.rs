@@ -5,7 +5,7 @@ use std::sync::Arc;
 use agent::handle::Settings;
 use axum::http::StatusCode;
 use base::Duration;
-use health::{Definition, Outcome};
+use health::{CheckResult, Definition, Outcome, Reason};
 use maud::{Markup, html};
 use net::guard::{Guard, Trust};
 use probes::{Shared, prepare, probe_once};
@@ -94,11 +94,13 @@ fn cannot_run(why: impl std::fmt::Display) -> Problem {
 
 fn show(node: &str, outcome: &Outcome, labels: &Labels, is_shortened: bool) -> Markup {
     let detail = outcome.detail.as_deref().map(|it| labels.advise(it));
+    let is_status_named = matches!(outcome.result, CheckResult::Failed(Reason::Status(_)));
+    let status = outcome.http_status.filter(|_| !is_status_named);
     html! {
         section.trial role="status" aria-label="Test result" {
             p.result {
                 "Test " (verdict(outcome.result, detail.as_deref()))
-                @if let Some(status) = outcome.http_status { " · HTTP " (status) }
+                @if let Some(status) = status { " · HTTP " (status) }
                 @if let Some(address) = outcome.address { " · " (address) }
             }
             (chart::phases(&outcome.phases))
