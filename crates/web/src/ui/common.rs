@@ -17,5 +17,6 @@ pub(super) mod picker;
 pub(super) mod review;
 pub(super) mod timeline;
 pub(super) mod undo;
+pub(super) mod units;
 pub(super) mod untouched;
 pub(super) mod viewer;

@@ -2,7 +2,9 @@
 
 pub(super) mod editor;
 mod export;
+mod filter;
 mod message;
+mod required;
 mod services;
 mod warnings;
 

@@ -1,5 +1,6 @@
 //! What all forms share: they take effect once, survive a conflict, and leave no POST in the history.
 
+mod choices;
 mod conflicts;
 mod defaults;
 mod ticks;

@@ -36,6 +36,7 @@ pub(crate) fn unescape(html: &str) -> String {
 pub(crate) async fn submit(user: &User, path: &str, changes: &[(&str, &str)]) -> Reply {
     let page = user.get(path).await.text;
     let mut fields = Vec::new();
+    let mut select = None;
     for part in between(&page, "<main", "</main>").split('<') {
         let (tag, text) = part.split_once('>').unwrap_or_default();
         let attribute = |name: &str| {
@@ -48,6 +49,14 @@ pub(crate) async fn submit(user: &User, path: &str, changes: &[(&str, &str)]) ->
             Some("textarea") => unescape(&text[1..]),
             Some("input") if !is_choice || tag.contains(" checked") => {
                 attribute("value").unwrap_or("on".to_owned())
+            }
+            Some("select") => {
+                select = attribute("name");
+                continue;
+            }
+            Some("option") if tag.ends_with(" selected") => {
+                fields.extend(select.clone().zip(attribute("value")));
+                continue;
             }
             _ => continue,
         };

@@ -123,7 +123,7 @@ async fn a_service_needs_only_its_url_and_a_test_keeps_the_input() {
         (409, json!({ "slack": url }))
     );
     let reply = submit(&admin, form, &[]).await;
-    assert!(between(&reply.text, "id=\"url-notes\"", "</div>").contains("required"));
+    assert!(between(&reply.text, "id=\"url-notes\"", "</div>").contains("is missing"));
 }
 
 #[tokio::test]

@@ -18,22 +18,10 @@ use crate::ui::common::parts;
 use crate::ui::common::picker::{self, LISTED_MAX, Options, Picker};
 
 pub(crate) const SCOPE: Field = Field::new("scope", "Applies to", "", "");
-pub(crate) const WINDOW_SCOPES: [(&str, &str); 4] = [
-    ("all", "All targets"),
-    ("targets", "Some targets"),
-    ("groups", "Groups"),
-    ("labels", "Labels"),
-];
-pub(crate) const SINK_SCOPES: [(&str, &str); 5] = {
-    let [all, targets, groups, labels] = WINDOW_SCOPES;
-    [
-        all,
-        (MATCH_NONE, "Only where ticked"),
-        targets,
-        groups,
-        labels,
-    ]
-};
+const ALL: &str = "all";
+/// The scope that combines the three lists. Earlier releases had one scope for each list, and [`MATCH_NONE`].
+const ONLY: &str = "only";
+const SCOPES: [(&str, &str); 2] = [(ALL, "All"), (ONLY, "Only…")];
 const TARGETS: Picker = Picker {
     field: Field::new("targets", "Targets", "shop", ""),
     prefix: "target:",
@@ -51,15 +39,30 @@ const LABELS: Picker = Picker {
     ),
     prefix: "label:",
 };
+/// Each list, with the key of `match` that holds its values. A label has its own key.
+const LISTS: [(Picker, Option<&str>); 3] = [
+    (TARGETS, Some("target")),
+    (GROUPS, Some("group")),
+    (LABELS, None),
+];
 /// Without a search, the suggested labels are those of this many targets.
 const SAMPLED: usize = 2_000;
 const NAMES_SHOWN: usize = 5;
 
+/// What "Only…" means if nothing is ticked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IfEmpty {
+    /// The form has an error.
+    Refuse,
+    /// The filter selects nothing, which leaves a sink the targets that tick it.
+    MatchNone,
+}
+
 /// Chooses these targets, or all targets if there are none.
 pub(crate) fn prefill<'a>(form: &mut Form, targets: impl Iterator<Item = &'a str>) {
-    form.set(SCOPE.name, "all");
+    form.set(SCOPE.name, ALL);
     for target in targets {
-        form.set(SCOPE.name, TARGETS.field.name);
+        form.set(SCOPE.name, ONLY);
         TARGETS.tick(form, target);
     }
 }
@@ -68,7 +71,7 @@ pub(crate) fn prefill<'a>(form: &mut Form, targets: impl Iterator<Item = &'a str
 pub(crate) fn fill(form: &mut Form, rest: &mut Value) {
     take(rest, &["match"], |value| {
         if value == MATCH_NONE {
-            form.set(SCOPE.name, MATCH_NONE);
+            form.set(SCOPE.name, ONLY);
             return Some(String::new());
         }
         let keys = value.as_object()?;
@@ -86,20 +89,30 @@ pub(crate) fn fill(form: &mut Form, rest: &mut Value) {
         }
 
         for (key, value) in pairs {
-            let (picker, option) = match (keys.len(), key.as_str()) {
-                (1, "target") => (TARGETS, value),
-                (1, "group") => (GROUPS, value),
+            let (picker, option) = match key.as_str() {
+                "target" => (TARGETS, value),
+                "group" => (GROUPS, value),
                 _ => (LABELS, format!("{key}={value}")),
             };
-            form.set(SCOPE.name, picker.field.name);
+            form.set(SCOPE.name, ONLY);
             picker.tick(form, &option);
         }
         Some(String::new())
     });
 }
 
-/// The style sheet shows only the list of the chosen scope.
-pub(crate) fn show(form: &Form, scopes: &[(&str, &str)], overview: &Overview) -> Markup {
+/// Whether the form has chosen anything but all targets.
+pub(crate) fn is_limited(form: &Form) -> bool {
+    !matches!(form.get(SCOPE.name), "" | ALL)
+}
+
+/// Whether the form combines the lists, which the forms of earlier releases did not.
+pub(crate) fn is_combined(form: &Form) -> bool {
+    form.get(SCOPE.name) == ONLY
+}
+
+/// The style sheet hides the lists and `hint` while all targets are chosen.
+pub(crate) fn show(form: &Form, overview: &Overview, hint: &str) -> Markup {
     let view = &overview.view;
     let targets = Options::of_targets(view, &TARGETS.search(form), |_| true);
     let groups = overview.groups.iter();
@@ -108,10 +121,23 @@ pub(crate) fn show(form: &Form, scopes: &[(&str, &str)], overview: &Overview) ->
     let others = (groups.clone()).filter(|it| search.finds(&[it]) && !search.is(it));
     let groups = Options::of(groups.filter(|it| search.is(it)).chain(others));
     let labels = labels(view, form);
+
+    let mut lists = vec![(TARGETS, targets)];
+    for (picker, options) in [(GROUPS, groups), (LABELS, labels)] {
+        if picker.has_content(form, &options) {
+            lists.push((picker, options));
+        }
+    }
+
+    let scope = if is_limited(form) { ONLY } else { ALL };
     html! {
-        (form.segments(SCOPE, scopes))
-        @for (picker, options) in [(TARGETS, targets), (GROUPS, groups), (LABELS, labels)] {
-            div data-scope=(picker.field.name) { (picker.show(form, &options, |_| html! {})) }
+        (form.segments_with(SCOPE, &SCOPES, scope))
+        div.coverage data-scope=(ONLY) {
+            p.hint {
+                @if lists.len() > 1 { "If you tick entries in several lists, a target must match each of those lists. " }
+                (hint)
+            }
+            @for (picker, options) in &lists { (picker.show(form, options, |_| html! {})) }
         }
     }
 }
@@ -141,40 +167,61 @@ fn labels(view: &View, form: &Form) -> Options {
 }
 
 /// Adds `match`, unless all targets are chosen.
-pub(crate) fn read(form: &mut Form, document: &mut Document) {
-    let (picker, key) = match form.get(SCOPE.name) {
-        "all" => return,
-        MATCH_NONE => return document.set(form, SCOPE, &["match"], &MATCH_NONE.into()),
-        "targets" => (TARGETS, Some("target")),
-        "groups" => (GROUPS, Some("group")),
-        "labels" => (LABELS, None),
-        _ => return form.fail(SCOPE.name, "choose the targets that this applies to"),
-    };
-    let chosen = picker.chosen(form);
-    let name = picker.field.name;
-    if chosen.is_empty() {
-        form.fail(
-            name,
-            format!("no {name} are chosen; choose some, or choose all targets"),
-        );
+pub(crate) fn read(form: &mut Form, document: &mut Document, if_empty: IfEmpty) {
+    let scope = form.get(SCOPE.name).to_owned();
+    if scope == ALL {
+        return;
     }
 
-    let mut values: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
-    for option in &chosen {
-        let (key, value) = match key {
-            Some(key) => (key, option.as_str()),
-            None => option.split_once('=').unwrap_or((option, BARE_LABEL)),
-        };
-        values.entry(key).or_default().push(picker::value(value));
+    let mut values = Values::new();
+    let mut lists = Vec::from(LISTS);
+    lists.retain(|(picker, _)| scope == ONLY || scope == picker.field.name);
+    for (picker, key) in &lists {
+        add_chosen(&mut values, form, picker, *key);
     }
 
-    for (key, mut all) in values {
+    if values.is_empty() {
+        match (&*scope, &lists[..]) {
+            // The YAML field has a filter that the lists cannot hold.
+            (ONLY, _) if document.has("match") => {}
+            (ONLY, _) if if_empty == IfEmpty::Refuse => {
+                form.fail(
+                    SCOPE.name,
+                    "nothing is ticked below; tick some targets, or choose All",
+                );
+            }
+            (ONLY | MATCH_NONE, _) => document.set(form, SCOPE, &["match"], &MATCH_NONE.into()),
+            (name, [(picker, _)]) => {
+                let message = format!("no {name} are chosen; choose some, or choose All");
+                form.fail(picker.field.name, message);
+            }
+            _ => form.fail(SCOPE.name, "choose the targets that this applies to"),
+        }
+    }
+
+    for (key, (field, mut all)) in values {
         let value = if all.len() == 1 {
             all.remove(0)
         } else {
             all.into()
         };
-        document.set(form, picker.field, &["match", key], &value);
+        document.set(form, field, &["match", &key], &value);
+    }
+}
+
+/// The values of each key of `match`, with the field that shows their errors.
+type Values = BTreeMap<String, (Field, Vec<Value>)>;
+
+fn add_chosen(values: &mut Values, form: &Form, picker: &Picker, key: Option<&str>) {
+    for option in picker.chosen(form) {
+        let (key, value) = match key {
+            Some(key) => (key, option.as_str()),
+            None => option.split_once('=').unwrap_or((&option, BARE_LABEL)),
+        };
+
+        let entry = values.entry(key.to_owned());
+        let (_, all) = entry.or_insert((picker.field, Vec::new()));
+        all.push(picker::value(value));
     }
 }
 
@@ -199,15 +246,20 @@ pub(crate) fn unmatched(overview: &Overview, matchers: &[Matcher]) -> Option<Str
         }
     }
 
+    let why = "no target has this combination of name, group and labels";
+    selects_nothing(view, matchers).then(|| why.to_owned())
+}
+
+/// Whether there are `matchers`, and they select the outages of no target. This may visit every target.
+pub(crate) fn selects_nothing(view: &View, matchers: &[Matcher]) -> bool {
     let is_covered = |row: &health::Row| {
         let target = row.definition();
         let patterns = Patterns(notify::pattern_matches);
         matchers
             .iter()
-            .all(|it| it.selects(&target, Kind::Outage, patterns))
+            .all(|matcher| matcher.selects(&target, Kind::Outage, patterns))
     };
-    let is_unmatched = !matchers.is_empty() && !view.rows(None).any(is_covered);
-    is_unmatched.then(|| "no target has this combination of labels".to_owned())
+    !matchers.is_empty() && !view.rows(None).any(is_covered)
 }
 
 /// "shop, blog" or "group=db and team=pay, shop".

@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use super::form::{Field, Form};
 use super::labels::Labels;
+use super::units;
 
 /// The first artificial line number. No form has this many lines.
 const FIELD_LINES: u32 = 1 << 24;
@@ -35,6 +36,8 @@ pub(crate) enum Control {
     Text,
     /// A duration, in seconds unless it has a unit.
     Duration,
+    /// A duration with a choice of units. The handler must call [`units::join`] on a submitted form.
+    Units,
     /// Several lines, which are kept as they are.
     Template,
     /// A list, separated by commas.
@@ -52,6 +55,7 @@ impl Setting {
         let rows = form.raw(self.field.name).lines().count().clamp(1, 16) + 1;
         match self.control {
             Control::Text | Control::Duration | Control::List => form.input(self.field),
+            Control::Units => units::show(form, self.field),
             Control::Template | Control::Pairs => form.textarea(self.field, rows),
             Control::Choice(options) => form.select(self.field, options),
             Control::Flag(_) => form.checkbox(self.field),
@@ -67,7 +71,7 @@ impl Setting {
         };
 
         let fits = |value: &Value| match (self.control, value) {
-            (Control::Text | Control::Duration, value) => line(value),
+            (Control::Text | Control::Duration | Control::Units, value) => line(value),
             (Control::Template, Value::String(text)) if !text.contains('\r') => Some(text.clone()),
             (Control::List, Value::Array(all)) => {
                 Some(all.iter().map(item).collect::<Option<Vec<_>>>()?.join(", "))
@@ -84,6 +88,9 @@ impl Setting {
         let fits = |value: &Value| fits(value).filter(|text| !text.trim().is_empty());
         if let Some(text) = take(rest, self.keys, fits) {
             form.set(self.field.name, text);
+        }
+        if matches!(self.control, Control::Units) {
+            units::simplify(form, self.field);
         }
     }
 }
@@ -172,7 +179,20 @@ impl Document {
 
     /// Whether the document has this key at its top level.
     pub(crate) fn has(&self, key: &str) -> bool {
-        matches!(&self.root.kind, Kind::Map(pairs) if pairs.iter().any(|pair| pair.0.text == key))
+        self.get(&[key]).is_some()
+    }
+
+    /// The value at `keys`.
+    pub(crate) fn get(&self, keys: &[&str]) -> Option<&Node<'static>> {
+        let mut node = &self.root;
+        for key in keys {
+            let Kind::Map(pairs) = &node.kind else {
+                return None;
+            };
+            let (_, value) = pairs.iter().find(|(name, _)| name.text == *key)?;
+            node = value;
+        }
+        Some(node)
     }
 
     /// Adds the value of a setting's field, unless the field is empty.
@@ -188,7 +208,7 @@ impl Document {
         let value = match control {
             _ if given.is_empty() => return,
             Control::Text | Control::Choice(_) => text(&given),
-            Control::Duration => text(&with_unit(&given)),
+            Control::Duration | Control::Units => text(&with_unit(&given)),
             Control::Template => form.raw(field.name).into(),
             Control::Flag(value) => value.into(),
             Control::List => given
@@ -303,9 +323,13 @@ pub(crate) fn text(text: &str) -> Value {
 
 /// A typed duration as a config file needs it: a number means seconds.
 pub(crate) fn with_unit(typed: &str) -> String {
-    let is_number = typed.ends_with(|c: char| c.is_ascii_digit()) && typed.parse::<f64>().is_ok();
-    let unit = if is_number { "s" } else { "" };
+    let unit = if is_number(typed) { "s" } else { "" };
     format!("{typed}{unit}")
+}
+
+/// Whether a typed duration is a number without a unit.
+pub(crate) fn is_number(typed: &str) -> bool {
+    typed.ends_with(|c: char| c.is_ascii_digit()) && typed.parse::<f64>().is_ok()
 }
 
 /// The name and value of a typed label, such as `team=pay` or `critical`.

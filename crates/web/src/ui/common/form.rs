@@ -170,6 +170,16 @@ impl Form {
 
     /// Radio buttons in one row. `options` are values with their labels.
     pub(crate) fn segments(&self, field: Field, options: &[(&str, &str)]) -> Markup {
+        self.segments_with(field, options, self.get(field.name))
+    }
+
+    /// Like [`Self::segments`], with the option `chosen` in place of the field's value.
+    pub(crate) fn segments_with(
+        &self,
+        field: Field,
+        options: &[(&str, &str)],
+        chosen: &str,
+    ) -> Markup {
         let name = field.name;
         html! {
             fieldset.field id=(name) aria-describedby={ (name) "-notes" } {
@@ -177,7 +187,7 @@ impl Form {
                 div.segments {
                     @for (value, label) in options {
                         label {
-                            input type="radio" id={ (name) "-" (value) } name=(name) value=(value) checked[self.get(name) == *value];
+                            input type="radio" id={ (name) "-" (value) } name=(name) value=(value) checked[chosen == *value];
                             (label)
                         }
                     }
@@ -193,19 +203,23 @@ impl Form {
     }
 
     fn line(&self, field: Field, kind: &str, value: &str) -> Markup {
+        self.labelled(field, &self.control(field, kind, value))
+    }
+
+    /// An input without its label and notes.
+    pub(super) fn control(&self, field: Field, kind: &str, value: &str) -> Markup {
         let name = field.name;
         let completion = if kind == "password" {
             "current-password"
         } else {
             "off"
         };
-        let control = html! {
+        html! {
             input id=(name) name=(name) type=(kind) value=(value) placeholder=(field.example)
                 autocomplete=(completion) autocapitalize="none" spellcheck="false"
                 aria-describedby={ (name) "-notes" } aria-invalid=[self.invalid(name)]
                 autofocus[self.has_first_error(name)];
-        };
-        self.labelled(field, &control)
+        }
     }
 
     pub(crate) fn textarea(&self, field: Field, rows: usize) -> Markup {
@@ -286,7 +300,7 @@ impl Form {
         names.filter_map(move |name| name.strip_prefix(prefix))
     }
 
-    fn labelled(&self, field: Field, control: &Markup) -> Markup {
+    pub(super) fn labelled(&self, field: Field, control: &Markup) -> Markup {
         html! {
             div.field {
                 label for=(field.name) { (field.label) }

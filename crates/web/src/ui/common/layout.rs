@@ -73,12 +73,13 @@ impl Frame<'_> {
     fn bar(&self, down: usize) -> Markup {
         let viewer = self.viewer;
         let current = (viewer.path == "/access/account").then_some("page");
+        let is_in_cluster = viewer.app.handle.view().cluster_view().is_some();
         html! {
             header.bar {
                 a.brand href="/" { img src=(assets::ICON.path()) alt="" width="22" height="22"; span { "roundsman" } }
                 @if viewer.may(Role::Read) {
                     (navigation::tabs(viewer))
-                    span.node { "node " b { (viewer.app.handle.identity().name) } }
+                    @if is_in_cluster { span.node { "node " b { (viewer.app.handle.identity().name) } } }
                 }
                 @if self.is_live { (stamp(viewer, down)) }
                 div.account {

@@ -141,6 +141,15 @@ impl Picker {
         lines.filter(|it| !it.is_empty())
     }
 
+    /// Whether there is anything to show: an option, the user's input or an error.
+    pub(crate) fn has_content(&self, form: &Form, options: &Options) -> bool {
+        !options.listed.is_empty()
+            || options.has_more
+            || !self.search(form).is_empty()
+            || !self.chosen(form).is_empty()
+            || form.invalid(self.field.name).is_some()
+    }
+
     /// Lists the fixed and the ticked options first. `beside` renders the rest of an option's row.
     pub(crate) fn show(
         &self,

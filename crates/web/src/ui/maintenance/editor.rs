@@ -8,6 +8,7 @@ use agent::handle::NodeHandle;
 use agent::handle::items::StoredItem;
 use axum::http::StatusCode;
 use axum::response::Response;
+use base::Wall;
 use config::replicated::Resolved;
 use config_reader::yaml;
 use config_reader::{Remedy, message};
@@ -23,6 +24,7 @@ use service::state::overview::Freshness;
 use super::{PATH, schedule};
 use crate::extract::Query;
 use crate::problem::Problem;
+use crate::ui::common::coverage::IfEmpty;
 use crate::ui::common::document::{self, Document};
 use crate::ui::common::form::Field;
 use crate::ui::common::{assets, coverage, parts, picker, untouched};
@@ -58,7 +60,7 @@ const ANYWAY: Field = Field::new(
 );
 const UNMATCHED: &str = "unmatched";
 
-/// `GET /maintenance/new`.
+/// `GET /maintenance/new`. Each `target` is ticked, and `start=now` chooses a window that starts at once.
 pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
     let handle = &*viewer.app.handle;
     let mut form = Form::default();
@@ -68,6 +70,9 @@ pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
     let name = names.find(|name| taken.iter().all(|it| it.name != *name));
     form.set(NAME.name, name.unwrap_or_default());
     schedule::prefill(&mut form, handle.clock().wall());
+    if query.get("start") == Some("now") {
+        schedule::start_now(&mut form);
+    }
     coverage::prefill(&mut form, query.all("target"));
     page(&viewer, &form, true)
 }
@@ -155,7 +160,7 @@ fn page(viewer: &Viewer, form: &Form, is_fresh: bool) -> Response {
         (form.revision_fields())
         (form.input(NAME))
         (schedule::show(form))
-        (coverage::show(form, &coverage::WINDOW_SCOPES, &viewer.app.overview(Freshness::ThisView)))
+        (coverage::show(form, &viewer.app.overview(Freshness::ThisView), ""))
         @if !form.get(UNMATCHED).is_empty() { (form.checkbox(ANYWAY)) }
         (form.checkbox(ANNOUNCE))
         (form.textarea(TEXT, 2))
@@ -178,7 +183,8 @@ fn as_yaml(item: &api::Item) -> Markup {
 }
 
 /// `POST /maintenance/new` and `POST /maintenance/edit`.
-pub(in crate::ui) async fn save(viewer: Viewer, form: Form) -> Response {
+pub(in crate::ui) async fn save(viewer: Viewer, mut form: Form) -> Response {
+    schedule::join_units(&mut form);
     if picker::is_search(&form) {
         return page(&viewer, &form, false);
     }
@@ -201,18 +207,19 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
     } else {
         form.get(NAME.name).to_owned()
     };
-    let Some((mut settings, window)) = read(form, &name) else {
+    let now = handle.clock().wall();
+    let Some((mut settings, window)) = read(form, &name, now) else {
         return Ok(None);
     };
-    if let Err(problem) = windows::admit(&window, handle.clock().wall()) {
-        form.reject(schedule::last_field(&window), &problem);
+    if let Err(problem) = windows::admit(&window, now) {
+        form.reject(schedule::last_field(form, &window), &problem);
     }
 
     let previous = editable(handle, &original).ok();
     let previous = previous.as_ref().map(|it| &it.settings);
     if let Some(stored) = previous
         && let Ok(mut opened) = filled(viewer, &original)
-        && let Some((opened, _)) = read(&mut opened, &name)
+        && let Some((opened, _)) = read(&mut opened, &name, now)
     {
         untouched::restore(&mut settings, &opened, stored, &schedule::KEYS);
     }
@@ -253,15 +260,15 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
 }
 
 /// Returns the settings and what they mean, or records the errors in `form`.
-fn read(form: &mut Form, name: &str) -> Option<(Value, Box<MaintenanceWindow>)> {
+fn read(form: &mut Form, name: &str, now: Wall) -> Option<(Value, Box<MaintenanceWindow>)> {
     let mut document = Document::of(form, YAML)?;
     if name.is_empty() {
         form.fail(NAME.name, "this field is required");
     }
 
     document.labels.name(TEXT, &["text"]);
-    schedule::read(form, &mut document);
-    coverage::read(form, &mut document);
+    schedule::read(form, &mut document, now);
+    coverage::read(form, &mut document, IfEmpty::Refuse);
     if form.get(ANNOUNCE.name).is_empty() {
         document.set(form, ANNOUNCE, &["announce"], &false.into());
     }

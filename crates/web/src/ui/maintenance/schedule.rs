@@ -2,6 +2,7 @@
 
 use base::Wall;
 use maud::{Markup, html};
+use net::text::rfc3339;
 use notify::MaintenanceWindow;
 use serde_json::{Map, Value};
 
@@ -10,9 +11,13 @@ use crate::ui::common::document::{Control, Document, Setting};
 use crate::ui::common::form::Field;
 use crate::ui::common::format;
 use crate::ui::common::parts;
+use crate::ui::common::units;
 
-const REPEAT: Field = Field::new("repeat", "Repeat", "", "");
-const REPEATS: [(&str, &str); 4] = [
+const REPEAT: Field = Field::new("repeat", "When", "", "");
+/// A window that occurs once, and starts when it is saved.
+const NOW: &str = "now";
+const REPEATS: [(&str, &str); 5] = [
+    (NOW, "Now"),
     ("once", "Once"),
     ("daily", "Daily"),
     ("weekly", "Weekly"),
@@ -30,9 +35,9 @@ const CRON: Setting = text(
     &["cron"],
 );
 const FOR: Setting = Setting {
-    field: Field::new("for", "Duration", "1h", "Such as 30m or 2h."),
+    field: Field::new("for", "Duration", "", ""),
     keys: &["for"],
-    control: Control::Duration,
+    control: Control::Units,
 };
 const ZONE: Setting = text(Field::new("zone", "Time zone", "UTC", ""), &["zone"]);
 const TIME: Field = Field::new("time", "Start time", "", "");
@@ -127,6 +132,16 @@ pub(super) fn prefill(form: &mut Form, now: Wall) {
     form.set(ZONE.field.name, "UTC");
 }
 
+/// Chooses a window that starts when it is saved.
+pub(super) fn start_now(form: &mut Form) {
+    form.set(REPEAT.name, NOW);
+}
+
+/// Appends the chosen unit to the duration of a submitted form.
+pub(super) fn join_units(form: &mut Form) {
+    units::join(form, FOR.field);
+}
+
 fn propose(form: &mut Form, now: Wall, local: impl Fn(Wall) -> String) {
     for (setting, ahead) in [(START, 1), (END, 2)] {
         let at = Wall((now.0 / HOUR_MS + ahead) * HOUR_MS);
@@ -186,6 +201,8 @@ pub(super) fn fill(form: &mut Form, rest: &mut Value, window: &MaintenanceWindow
 
 /// The style sheet shows only the fields of the chosen kind of schedule.
 pub(super) fn show(form: &Form) -> Markup {
+    let is_zone_valid = form.invalid(ZONE.field.name).is_none();
+    let zoned = is_zone_valid.then_some("once daily weekly cron");
     html! {
         (form.segments(REPEAT, &REPEATS))
         div data-repeat="weekly" { (form.checkboxes(DAYS, DAY, &WEEK)) }
@@ -194,18 +211,24 @@ pub(super) fn show(form: &Form) -> Markup {
             div data-repeat="once" { (form.typed(END.field, "datetime-local", None)) }
             div data-repeat="daily weekly" { (form.typed(TIME, "time", None)) }
             div data-repeat="cron" { (CRON.show(form)) }
-            div data-repeat="daily weekly cron" { (FOR.show(form)) }
-            (form.typed(ZONE.field, "text", Some("zones")))
+            div data-repeat="now daily weekly cron" { (FOR.show(form)) }
+            div data-repeat=[zoned] { (form.typed(ZONE.field, "text", Some("zones"))) }
         }
         (parts::time_zones(None))
     }
 }
 
 /// Adds the keys of the chosen kind of schedule.
-pub(super) fn read(form: &mut Form, document: &mut Document) {
+pub(super) fn read(form: &mut Form, document: &mut Document, now: Wall) {
     document.add(form, &ZONE);
     let required = match form.get(REPEAT.name) {
         "once" => &[START, END][..],
+        NOW => {
+            // Rounded down, because the form for a later edit shows only whole seconds.
+            let start = Wall(now.0 - now.0 % 1_000);
+            document.set(form, REPEAT, START.keys, &rfc3339(start).into());
+            &[FOR]
+        }
         "cron" => &[CRON, FOR],
         "daily" | "weekly" => {
             if let Some(cron) = simple_cron(form) {
@@ -244,6 +267,9 @@ fn simple_cron(form: &mut Form) -> Option<String> {
 }
 
 /// The field at which to report that a window is over.
-pub(super) fn last_field(window: &MaintenanceWindow) -> &'static str {
+pub(super) fn last_field(form: &Form, window: &MaintenanceWindow) -> &'static str {
+    if form.get(REPEAT.name) == NOW {
+        return FOR.field.name;
+    }
     window.once().map_or(CRON.field.name, |_| END.field.name)
 }

@@ -18,14 +18,15 @@ use service::items::SINKS;
 use service::state::overview::Freshness;
 
 use super::services::{self, SWITCH, Service};
-use super::{PATH, export, failure, message, path, warnings};
+use super::{PATH, export, failure, filter, message, path, required, warnings};
 use crate::extract::{Name, Query};
 use crate::problem::Problem;
 use crate::state::submissions::Effect;
+use crate::ui::common::coverage::IfEmpty;
 use crate::ui::common::document::{Control, Document, Setting, line, take, text};
 use crate::ui::common::form::Field;
 use crate::ui::common::labels::Labels;
-use crate::ui::common::{assets, coverage, parts, picker, review, untouched};
+use crate::ui::common::{assets, coverage, parts, picker, review, units, untouched};
 use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
@@ -81,16 +82,16 @@ const TIMING: [Setting; 2] = [
         field: Field::new(
             "after",
             "Notify after",
-            "0s",
+            "0",
             "Shorter problems are not sent.",
         ),
         keys: &["after"],
-        control: Control::Duration,
+        control: Control::Units,
     },
     Setting {
-        field: Field::new("remind", "Remind every", "never", "For example, 1h."),
+        field: Field::new("remind", "Remind every", "never", ""),
         keys: &["remind"],
-        control: Control::Duration,
+        control: Control::Units,
     },
 ];
 const HOURS: Field = Field::new(
@@ -220,13 +221,7 @@ fn fill(form: &mut Form, service: &Service, mut rest: Value) {
 /// The inverse of [`fill`]. Errors are recorded in the form.
 fn read(form: &mut Form, service: &Service) -> Option<Document> {
     let mut document = Document::of(form, REST)?;
-    if !document.has(service.kind) {
-        for Setting { field, .. } in service.required {
-            if form.get(field.name).is_empty() {
-                form.fail(field.name, "this field is required");
-            }
-        }
-    }
+    required::check(form, service, &document);
 
     for setting in settings(service) {
         document.add(form, setting);
@@ -236,7 +231,7 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
     document.labels.name(coverage::SCOPE, &["match"]);
     document.labels.name(STATES, &["states"]);
     if !form.get(coverage::SCOPE.name).is_empty() {
-        coverage::read(form, &mut document);
+        coverage::read(form, &mut document, IfEmpty::MatchNone);
     }
 
     let labels = form.get(MATCH.name).to_owned();
@@ -281,6 +276,10 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
     let Some(mut service) = services::find(kind) else {
         return viewer.error(Problem::bad_request("no service was chosen"));
     };
+    for setting in &TIMING {
+        units::join(&mut form, setting.field);
+    }
+
     if picker::is_search(&form) {
         return page(viewer, (service, edited), &form, &html! {});
     }
@@ -412,6 +411,12 @@ async fn apply(
         }
 
         let settings = document.root.into_value();
+        if coverage::is_combined(form)
+            && let Err(question) = review::confirm(form, filter::review(handle, &sink).await)
+        {
+            return Ok(Applied::Unconfirmed(question));
+        }
+
         match form.get(PAGE) {
             "" => save(viewer, &editor, &name, settings).await?,
             page => editor.add_channel(page, &name, settings).await?,
@@ -498,7 +503,7 @@ fn page(
     .iter()
     .any(is_set)
         || form.checked(STATE).next().is_some()
-        || !matches!(form.get(coverage::SCOPE.name), "" | "all");
+        || coverage::is_limited(form);
     let has_hidden = service
         .settings()
         .any(|it| form.get(it.field.name).contains(HIDDEN));
@@ -532,8 +537,7 @@ fn page(
             } @else {
                 summary { "Filters and timing" @if !is_open { span.quiet { " · all targets, without delay" } } }
                 div {
-                    (coverage::show(form, &coverage::SINK_SCOPES, &viewer.app.overview(Freshness::ThisView)))
-                    @if edited.is_some() { p.hint { "Switching to Only where ticked ticks its present targets." } }
+                    (coverage::show(form, &viewer.app.overview(Freshness::ThisView), &filter::hint(edited)))
                     div data-scope="filtered" { (IS_DEFAULT.show(form)) }
                     @if is_set(&MATCH) { (form.textarea(MATCH, 3)) }
                     @if form.get(REST.name).lines().any(|it| it.starts_with("match:")) {
@@ -542,7 +546,7 @@ fn page(
                     script defer src=(assets::MAINTENANCE.path()) {}
                     (form.checkboxes(STATES, STATE, &ALL_STATES))
                     (UNCHECKED.show(form))
-                    div.fields { @for setting in &TIMING { (setting.show(form)) } }
+                    div.fields.wide { @for setting in &TIMING { (setting.show(form)) } }
                     (form.textarea(HOURS, 2))
                     (form.textarea(REST, form.raw(REST.name).lines().count().clamp(2, 16) + 1))
                 }

@@ -158,7 +158,7 @@ async fn errors_name_fields_and_offer_no_files() {
     for (form, expected) in [
         (
             pager.with(&[("settings", "pagerduty: { url: 'http://127.0.0.1:9/' }")]),
-            "key' is required",
+            "The integration key is missing",
         ),
         (
             mail.with(&[("user", "ann")]),

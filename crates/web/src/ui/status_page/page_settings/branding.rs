@@ -110,13 +110,19 @@ pub(super) const SETTINGS: [Setting; 12] = [
     STRINGS,
 ];
 
+pub(super) fn logo(form: &Form) -> Markup {
+    html! {
+        (image(form, LOGO))
+        (HIDE_TITLE.show(form))
+    }
+}
+
+/// The folded fields.
 pub(super) fn show(form: &Form) -> Markup {
     let has_any = |all: &[Setting]| all.iter().any(|it| !form.get(it.field.name).is_empty());
     let look = [DESCRIPTION, SUPPORT, FOOTER, ACCENT, STYLESHEET];
     let language = [LANGUAGE, TIMEZONE, STRINGS];
     html! {
-        (image(form, LOGO))
-        (HIDE_TITLE.show(form))
         details.optional #page-look open[has_any(&look) || has_any(&[ICON])] {
             summary { "Description, colour and icon" }
             @for setting in &look { (setting.show(form)) }

@@ -83,9 +83,9 @@ const PASSWORD: Setting = Setting {
 const HOST: Setting = Setting {
     field: Field::new(
         "host",
-        "Host name",
+        "Custom domain",
         "status.example.org",
-        "At this host name, the node serves the page and nothing else.",
+        "At this domain, the node serves the page and nothing else.",
     ),
     keys: &["host"],
     control: Control::Text,
@@ -264,15 +264,17 @@ pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Marku
         }
         (TITLE.show(form))
         (targets_field(handle, subject, form))
-        (MATCH.show(form))
-        (form.masked(PASSWORD.field))
         (DAYS.show(form))
         (sinks::show(handle, subject, form))
         (branding::SUBSCRIBE.show(form))
+        (branding::logo(form))
+        (MATCH.show(form))
+        (form.masked(PASSWORD.field))
         (branding::show(form))
         details.optional open[has_more] {
-            summary { "Address, embedding and other settings" }
+            summary { "Custom domain, embedding and other settings" }
             (HOST.show(form))
+            (domain_steps())
             @if is_named { (PATH.show(form)) }
             (URL.show(form))
             (EMBED.show(form))
@@ -281,6 +283,21 @@ pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Marku
         p.buttons {
             button.primary #save { "Save" }
             button #preview name="preview" value="true" formtarget="_blank" title="Open the page in a new tab without saving" { "Preview" }
+        }
+    }
+}
+
+/// What a custom domain needs outside roundsman.
+fn domain_steps() -> Markup {
+    html! {
+        ol.hint #domain-steps aria-label="Steps for a custom domain" {
+            li {
+                b { "DNS:" } " add an A, AAAA or CNAME record that points the domain to this node, or to its reverse proxy."
+            }
+            li {
+                b { "HTTPS:" } " give the proxy a certificate for the domain, and have it forward the " code { "Host" }
+                " header. Without a proxy, add the domain to the certificate in " code { "api.tls" } "."
+            }
         }
     }
 }

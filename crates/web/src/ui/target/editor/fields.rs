@@ -132,7 +132,7 @@ pub(super) static SECTIONS: [Section; 8] = [
         input!("docker_grace", "Time to become healthy", "2m", "For a new container.", DURATION, docker.grace),
         input!("every", "Expected every", "", "Such as 5m or 1d.", DURATION, push.every),
         input!("cron", "Or on a cron schedule", "", "For 03:00 every night: 0 3 * * *", TEXT, push.cron),
-        input!("zone", "Time zone of the schedule", "UTC", "", TEXT, push.zone),
+        input!("zone", "Time zone of the job's machine", "UTC", "Such as Europe/Berlin. If this is empty, the cron schedule is in UTC.", TEXT, push.zone),
         input!("grace", "Grace time", "Automatic", "How late a heartbeat may be.", DURATION, push.grace),
     ] },
     Section { title: "", inputs: &[
