@@ -33,7 +33,7 @@ const SUBCOMMANDS: [&str; 11] = [
 /// Stands for the word at the cursor while the line is parsed. No shell can pass it as an argument.
 const CURSOR: &str = "\0";
 /// The shell accepts no input while it waits for the node.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest page of the API.
 const LIMIT: &str = "1000";
 

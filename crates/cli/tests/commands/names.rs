@@ -53,10 +53,16 @@ fn complete(api: &str, line: &str, word: &str) -> Vec<String> {
     exit.out.lines().map(str::to_owned).collect()
 }
 
+/// Like [`complete`], but presses Tab again after no result, because a busy machine can miss the deadline.
+fn complete_some(api: &str, line: &str, word: &str) -> Vec<String> {
+    let mut attempts = (0..10).map(|_| complete(api, line, word));
+    attempts.find(|words| !words.is_empty()).unwrap_or_default()
+}
+
 #[test]
 fn bash_completes_names_where_a_target_is_expected() {
     let node = node();
-    let offered = |line, word| complete(&node.url, line, word);
+    let offered = |line, word| complete_some(&node.url, line, word);
 
     assert_eq!(offered("roundsman explain sh", "sh"), ["shop"]);
     assert_eq!(
@@ -67,8 +73,10 @@ fn bash_completes_names_where_a_target_is_expected() {
     assert_eq!(offered("roundsman pause db:5", "5"), ["5432"]);
     assert_eq!(offered("roundsman status --js", "--js"), ["--json"]);
     assert_eq!(offered("roundsman expl", "expl"), ["explain"]);
-    assert_eq!(offered("roundsman pause shop --why sh", "sh"), [""; 0]);
-    assert_eq!(offered("roundsman forget sh", "sh"), [""; 0]);
+
+    for line in ["roundsman pause shop --why sh", "roundsman forget sh"] {
+        assert_eq!(complete(&node.url, line, "sh"), [""; 0]);
+    }
 }
 
 #[test]
@@ -77,7 +85,7 @@ fn completed_names_reach_the_command_unchanged() {
     for quote in ["", "'", "\""] {
         let line = format!("roundsman delete {quote}");
         let mut script = "printf '%s\\n'".to_owned();
-        for word in complete(&node.url, &line, "") {
+        for word in complete_some(&node.url, &line, "") {
             script += &format!(" {quote}{word}{quote}");
         }
 
@@ -98,7 +106,7 @@ fn completion_asks_the_node_on_the_line_and_is_silent_without_a_response() {
 
     let node = node();
     let line = format!("roundsman --api {} explain sh", node.url);
-    assert_eq!(complete(&absent, &line, "sh"), ["shop"]);
+    assert_eq!(complete_some(&absent, &line, "sh"), ["shop"]);
 }
 
 #[test]

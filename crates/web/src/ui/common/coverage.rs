@@ -174,29 +174,17 @@ pub(crate) fn read(form: &mut Form, document: &mut Document, if_empty: IfEmpty) 
     }
 
     let mut values = Values::new();
-    let mut lists = Vec::from(LISTS);
-    lists.retain(|(picker, _)| scope == ONLY || scope == picker.field.name);
-    for (picker, key) in &lists {
-        add_chosen(&mut values, form, picker, *key);
+    for (picker, key) in LISTS {
+        if scope == ONLY || scope == picker.field.name {
+            add_chosen(&mut values, form, &picker, key);
+        } else {
+            // An earlier release's form also submits its hidden lists. They must not count if it is shown again.
+            picker.clear(form);
+        }
     }
 
     if values.is_empty() {
-        match (&*scope, &lists[..]) {
-            // The YAML field has a filter that the lists cannot hold.
-            (ONLY, _) if document.has("match") => {}
-            (ONLY, _) if if_empty == IfEmpty::Refuse => {
-                form.fail(
-                    SCOPE.name,
-                    "nothing is ticked below; tick some targets, or choose All",
-                );
-            }
-            (ONLY | MATCH_NONE, _) => document.set(form, SCOPE, &["match"], &MATCH_NONE.into()),
-            (name, [(picker, _)]) => {
-                let message = format!("no {name} are chosen; choose some, or choose All");
-                form.fail(picker.field.name, message);
-            }
-            _ => form.fail(SCOPE.name, "choose the targets that this applies to"),
-        }
+        read_empty(form, document, if_empty);
     }
 
     for (key, (field, mut all)) in values {
@@ -206,6 +194,26 @@ pub(crate) fn read(form: &mut Form, document: &mut Document, if_empty: IfEmpty) 
             all.into()
         };
         document.set(form, field, &["match", &key], &value);
+    }
+}
+
+/// Handles a form that limits the targets, but has no tick.
+fn read_empty(form: &mut Form, document: &mut Document, if_empty: IfEmpty) {
+    let scope = form.get(SCOPE.name);
+    if let Some((picker, _)) = LISTS.iter().find(|(picker, _)| picker.field.name == scope) {
+        let message = format!("no {scope} are chosen; choose some, or choose All");
+        return form.fail(picker.field.name, message);
+    }
+
+    match scope {
+        // The YAML field has a filter that the lists cannot hold.
+        ONLY if document.has("match") => {}
+        ONLY if if_empty == IfEmpty::Refuse => {
+            let message = "nothing is ticked below; tick some targets, or choose All";
+            form.fail(SCOPE.name, message);
+        }
+        ONLY | MATCH_NONE => document.set(form, SCOPE, &["match"], &MATCH_NONE.into()),
+        _ => form.fail(SCOPE.name, "choose the targets that this applies to"),
     }
 }
 

@@ -122,6 +122,12 @@ impl Picker {
         form.set(&format!("{}{option}", self.prefix), "on");
     }
 
+    /// Removes the ticked and the typed names.
+    pub(crate) fn clear(&self, form: &mut Form) {
+        form.uncheck(self.prefix);
+        form.set(self.field.name, "");
+    }
+
     pub(crate) fn search(&self, form: &Form) -> Search {
         let text = form.get(&format!("{FIND}{}", self.field.name)).to_owned();
         let words = text.splitn(WORDS_MAX, ' ').filter(|it| !it.is_empty());
