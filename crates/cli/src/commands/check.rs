@@ -100,14 +100,14 @@ fn url_of(first: &str, names: &[String]) -> Option<String> {
 
 /// Whether `given` looks like an address, and not like a mistyped file or the name of a target.
 fn is_address(given: &str) -> bool {
-    let extensions = [".yaml", ".yml", ".json"];
-    let has_extension = extensions
-        .iter()
-        .any(|extension| given.ends_with(extension));
-    let is_file = has_extension || given.starts_with(['.', '~']);
-
     let host = given.split('/').next().unwrap_or(given);
-    !is_file && (host.contains(['.', ':']) || host == "localhost")
+    let is_host = host.contains(['.', ':']) || host == "localhost";
+
+    // The path of an address often ends in ".json", as in "example.org/health.json".
+    let is_config = given.ends_with(".yaml") || given.ends_with(".yml") || host.ends_with(".json");
+    let is_path = given.starts_with(['.', '~']) || Path::new(host).is_dir();
+
+    is_host && !is_config && !is_path
 }
 
 fn from_url(url: &str, timeout: Duration) -> Result<Definition, Failure> {

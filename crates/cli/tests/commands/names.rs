@@ -143,13 +143,21 @@ fn check_completes_an_address_as_add_does() {
     assert_eq!(connected["target"], format!("tcp://{socket}"));
     assert_eq!(connected["result"], "passed");
 
-    let page = format!("{socket}/health");
-    assert_eq!(checked(&page)["target"], format!("https://{page}"));
+    for path in ["health", "health.json"] {
+        let page = format!("{socket}/{path}");
+        assert_eq!(checked(&page)["target"], format!("https://{page}"));
+    }
 }
 
 #[test]
 fn check_takes_no_file_or_name_of_a_target_for_an_address() {
-    for given in ["missing.yaml", "./missing", "/missing.d", "shop"] {
+    for given in [
+        "missing.yaml",
+        "missing.json",
+        "./missing",
+        "/missing.d",
+        "shop",
+    ] {
         roundsman(&["check", given]).assert_error(2, "neither an address nor a config file");
     }
 
