@@ -12,6 +12,7 @@ pub mod routing;
 pub mod search;
 pub mod survey;
 pub mod version;
+pub mod wording;
 pub mod zones;
 
 use agent::handle::{NodeHandle, found_by, latency};

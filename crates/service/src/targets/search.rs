@@ -10,6 +10,7 @@ use health::{Audience, CheckResult, Push, Row, State};
 
 use super::alerts::has_warning;
 use super::failure::error_of;
+use super::wording::reword;
 
 /// A text with more terms is searched as one phrase.
 const TERMS_MAX: usize = 20;
@@ -110,7 +111,8 @@ impl Search {
             Some(address) => Cow::Borrowed(&**address),
             None => Cow::Owned(probes::safe_address(&row.definition().probe)),
         });
-        let error = LazyCell::new(|| error(handle, row, self.audience).unwrap_or_default());
+        let error = LazyCell::new(|| error(handle, row, self.audience));
+        let shown_error = LazyCell::new(|| error.as_deref().map(reword));
 
         let mentions = |text: &str| {
             contains(row.name(), text)
@@ -118,7 +120,10 @@ impl Search {
                 || row.group().is_some_and(|group| contains(group, text))
                 || row.labels().any(|(k, v)| is_in_label(k, v, text))
                 || contains(&address, text)
-                || contains(&error, text)
+                || error.as_ref().is_some_and(|stored| contains(stored, text))
+                || shown_error
+                    .as_ref()
+                    .is_some_and(|shown| contains(shown, text))
         };
         let holds = |term: &Term| match term {
             Term::Text(text) => mentions(text),

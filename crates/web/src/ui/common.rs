@@ -5,7 +5,6 @@ mod banners;
 mod config_advice;
 pub(super) mod coverage;
 pub(super) mod document;
-pub(super) mod failure;
 pub(super) mod form;
 pub(super) mod format;
 pub(super) mod history;
@@ -20,3 +19,5 @@ pub(super) mod undo;
 pub(super) mod units;
 pub(super) mod untouched;
 pub(super) mod viewer;
+
+pub(super) use service::targets::wording as failure;

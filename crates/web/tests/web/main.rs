@@ -52,4 +52,5 @@ mod target;
 mod tokens;
 mod uptime;
 mod user;
+mod wording;
 mod zones;

@@ -1,33 +1,35 @@
 //! Puts the failure of a check into plain words, such as "502 Bad Gateway".
 //!
-//! Only pages use these words. The stored details, the API, metrics and notifications keep the text of
-//! [`failure`], on which programs rely. That text is also the fallback here.
+//! Pages show these words, and a search finds them. The stored details, the API, metrics and notifications keep
+//! the text of [`failure`], on which programs rely. That text is also the fallback here.
 
-use axum::http::StatusCode;
 use health::{Detail, Phase, Reason};
-use service::targets::failure::failure;
+use hyper::StatusCode;
+
+use super::failure::failure;
 
 /// The statuses that pass unless a target names others.
 const DEFAULT_STATUSES: &str = "200-299";
 /// The characters with a special meaning in a regular expression.
-pub(crate) const REGEX_SYNTAX: &str = r"\.+*?()|[]{}^$";
+pub const REGEX_SYNTAX: &str = r"\.+*?()|[]{}^$";
 /// The flag with which a regular expression ignores case.
 const IGNORE_CASE: &str = "(?i)";
 
 /// Describes a reason and its stored detail in one line. Returns `None` without a reason.
-pub(crate) fn describe(reason: Reason, detail: Option<&str>) -> Option<String> {
+pub fn describe(reason: Reason, detail: Option<&str>) -> Option<String> {
     failure(reason, detail).map(|error| reword(&error))
 }
 
 /// Like [`describe`], for a reason and a detail that are already joined, as in the `error` fields of the API.
-pub(crate) fn reword(error: &str) -> String {
+pub fn reword(error: &str) -> String {
     let (finding, appended) = error.split_at(finding_length(error));
     let (description, detail) = finding.split_once(": ").unwrap_or((finding, ""));
 
     let words = match reason_of(description) {
         Some(Reason::Status(status)) => Some(wrong_status(status, detail)),
         Some(Reason::BodyMismatch) => wrong_body(detail),
-        Some(Reason::Timeout(_)) => Some(with_detail("The server did not respond in time", detail)),
+        // A command has this reason too, so the words must not mention a server.
+        Some(Reason::Timeout(_)) => Some(with_detail("No response in time", detail)),
         _ => None,
     };
     words.map_or_else(|| error.to_owned(), |words| words + appended)
