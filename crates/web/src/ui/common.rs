@@ -16,5 +16,8 @@ pub(super) mod picker;
 pub(super) mod review;
 pub(super) mod timeline;
 pub(super) mod undo;
+pub(super) mod units;
 pub(super) mod untouched;
 pub(super) mod viewer;
+
+pub(super) use service::targets::wording as failure;

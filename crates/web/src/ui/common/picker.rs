@@ -122,6 +122,12 @@ impl Picker {
         form.set(&format!("{}{option}", self.prefix), "on");
     }
 
+    /// Removes the ticked and the typed names.
+    pub(crate) fn clear(&self, form: &mut Form) {
+        form.uncheck(self.prefix);
+        form.set(self.field.name, "");
+    }
+
     pub(crate) fn search(&self, form: &Form) -> Search {
         let text = form.get(&format!("{FIND}{}", self.field.name)).to_owned();
         let words = text.splitn(WORDS_MAX, ' ').filter(|it| !it.is_empty());
@@ -139,6 +145,15 @@ impl Picker {
     pub(crate) fn typed<'a>(&self, form: &'a Form) -> impl Iterator<Item = &'a str> + use<'a> {
         let lines = form.get(self.field.name).lines().map(str::trim);
         lines.filter(|it| !it.is_empty())
+    }
+
+    /// Whether there is anything to show: an option, the user's input or an error.
+    pub(crate) fn has_content(&self, form: &Form, options: &Options) -> bool {
+        !options.listed.is_empty()
+            || options.has_more
+            || !self.search(form).is_empty()
+            || !self.chosen(form).is_empty()
+            || form.invalid(self.field.name).is_some()
     }
 
     /// Lists the fixed and the ticked options first. `beside` renders the rest of an option's row.
