@@ -1,4 +1,6 @@
-//! The transitions of one target, and the explanation of its state.
+//! The transitions of one target, and a snapshot of its details.
+
+mod explanation;
 
 use std::sync::Arc;
 
@@ -6,7 +8,6 @@ use agent::handle::{NodeHandle, OwnerStatsResult};
 use agent::telemetry::statistics::Reading;
 use api::{Checks, Counters, Last, Phases, Provider, TlsFallback};
 use base::{Duration, Time, Wall};
-use config_reader::duration_text;
 use health::MemberState;
 use health::alerting::Warning;
 use health::journal::{IncidentKind, Selection};
@@ -15,13 +16,13 @@ use health::{
     Audience, CheckRecord, CheckResult, Explanation, Missing, OpenRow, Phase, Private, Reason,
     State as Condition, Transition,
 };
-use net::text::rfc3339;
 
-use super::failure::{code, last_detail, shown_failure, zones_detail};
+use super::failure::{code, last_detail, shown_failure};
 use super::{order, pauses};
 use crate::format::{strings, time};
 use crate::state::Service;
 use crate::targets;
+pub use explanation::DescribeFailure;
 
 /// A transition with its error detail, if that is still known.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -328,153 +329,6 @@ impl TargetDetails {
             }),
         })
     }
-
-    fn why(&self) -> String {
-        let since = moment(self.row.status.since, self.is_of_today());
-        self.explain(&since, |keys| format!(" ({keys})"))
-    }
-
-    /// Like `why`, with this text for the time and without config keys. `None` if it would add nothing to "up".
-    pub fn remark(&self, since: &str) -> Option<String> {
-        let is_well = self.shown.state == Condition::Up && !self.row.awaits_first_heartbeat();
-        let has_more = if self.row.is_overall() {
-            self.row.status.detail.is_some()
-        } else {
-            !self.row.definition.probe.is_push() && !self.pending().is_empty()
-        };
-        (!is_well || has_more).then(|| self.explain(since, |_| String::new()))
-    }
-
-    /// `cite` formats the config keys that decided the state, such as "fall 3".
-    fn explain(&self, since: &str, cite: fn(&str) -> String) -> String {
-        let status = &self.row.status;
-        let rule = self.row.definition.rule;
-        let mut why = match status.state {
-            Condition::Paused => {
-                return format!("paused since {since} {}", self.paused_by);
-            }
-            Condition::Unknown if self.row.has_no_live_node() => {
-                let cause = self.cause();
-                return format!("unknown since {since}{cause}; other zones never check it");
-            }
-            _ if let Some(cause) = status.permanent_gap_cause() => {
-                let cause = cause.description();
-                return format!("unknown since {since} because it cannot be checked: {cause}");
-            }
-            _ if self.row.awaits_first_heartbeat() => {
-                return format!("{} since {since}", health::FIRST_HEARTBEAT);
-            }
-            Condition::Up if self.shown.state != Condition::Up => {
-                format!("unknown: no recent result; it was up from {since} until its last check")
-            }
-            Condition::Unknown if status.transition == 0 => {
-                "unknown: not enough checks yet".to_owned()
-            }
-            state if self.row.is_overall() => {
-                let zones = zones_detail(status.detail.as_ref(), self.audience);
-                let zones = zones.unwrap_or("no zone with fresh data reports a failure");
-                return format!("{} since {since}: {zones}", state.name());
-            }
-            Condition::Unknown => {
-                format!(
-                    "unknown since {since}: no conclusive result{}",
-                    self.cause()
-                )
-            }
-            Condition::Up => {
-                let mut transitions = self.changes.iter().map(|change| change.transition);
-                let last = transitions.rfind(|transition| !transition.is_crash());
-                let from = last.map(|transition| transition.from);
-                let because = if from == Some(Condition::Down) {
-                    checks(rule.rise, "passed") + &cite(&format!("rise {}", rule.rise))
-                } else {
-                    "a check passed".to_owned()
-                };
-                format!("up since {since} because {because}")
-            }
-            Condition::Down => {
-                let (checks, demand) = if rule.of > rule.fall {
-                    let failed = format!("{} of {} checks in a row failed", rule.fall, rule.of);
-                    (failed, format!("fall {} of {}", rule.fall, rule.of))
-                } else {
-                    (checks(rule.fall, "failed"), format!("fall {}", rule.fall))
-                };
-                format!(
-                    "down since {since} because {checks}{}{}",
-                    cite(&demand),
-                    self.cause()
-                )
-            }
-        };
-
-        why.push_str(&self.pending());
-        if self.row.votes.as_ref().is_some_and(|votes| votes.contested) {
-            why.push_str("; contested: most of the voting nodes can reach it");
-        }
-        why
-    }
-
-    fn cause(&self) -> String {
-        let status = &self.row.status;
-        shown_failure(status.reason, status.detail.as_ref(), self.audience)
-            .map(|error| format!(": {error}"))
-            .unwrap_or_default()
-    }
-
-    /// Describes the progress towards the next state change.
-    fn pending(&self) -> String {
-        let rule = self.row.definition.rule;
-        let (failures, successes) = self
-            .counters
-            .as_ref()
-            .map_or((0, 0), |c| (c.failures, c.successes));
-        let mut pending = match self.row.status.state {
-            Condition::Down if successes > 0 => {
-                format!(
-                    "; {} since, {} needed to recover",
-                    checks(successes, "passed"),
-                    rule.rise
-                )
-            }
-            Condition::Up | Condition::Unknown if failures > 0 => {
-                let reason = self.last_failure().map(|words| format!(" ({words})"));
-                let reason = reason.unwrap_or_default();
-                format!(
-                    "; {} since{reason}, {} needed to mark it down",
-                    checks(failures, "failed"),
-                    rule.fall
-                )
-            }
-            _ => String::new(),
-        };
-
-        if let Some(retry_interval) = self.pending_retry() {
-            pending.push_str("; retrying every ");
-            pending.push_str(&duration_text(retry_interval));
-        }
-        if let Some(CheckResult::Inconclusive(inconclusive)) =
-            self.reading.last.map(|last| last.result)
-        {
-            pending.push_str("; the last check was inconclusive: ");
-            pending.push_str(inconclusive.description());
-        }
-        pending
-    }
-
-    /// Why the last check failed, if it did.
-    fn last_failure(&self) -> Option<String> {
-        match self.reading.last?.result {
-            CheckResult::Failed(reason) => {
-                shown_failure(reason, self.reading.detail.as_ref(), self.audience)
-            }
-            CheckResult::Passed | CheckResult::Inconclusive(_) => None,
-        }
-    }
-
-    /// Whether the last change was today (UTC), so that the date can be omitted.
-    fn is_of_today(&self) -> bool {
-        rfc3339(self.row.status.since)[..10] == rfc3339(self.wall)[..10]
-    }
 }
 
 /// A report by one node that another did not respond.
@@ -514,23 +368,4 @@ fn accusations(handle: &NodeHandle, row: &OpenRow) -> Vec<Accusation> {
             at: handle.clock().wall_at(accusation.at),
         })
         .collect()
-}
-
-/// "02:14:03 UTC", with the day before it unless it was today.
-fn moment(at: Wall, is_today: bool) -> String {
-    let text = rfc3339(at);
-    let day = &text[..10];
-    let time = &text[11..19];
-    if is_today {
-        format!("{time} UTC")
-    } else {
-        format!("{day} {time} UTC")
-    }
-}
-
-fn checks(count: u16, result: &str) -> String {
-    match count {
-        1 => format!("1 check {result}"),
-        n => format!("{n} checks in a row {result}"),
-    }
 }

@@ -69,7 +69,8 @@ pub(crate) static MAINTENANCE: LazyLock<Asset> =
 pub(crate) static TARGET: LazyLock<Asset> = LazyLock::new(|| {
     script(concat!(
         include_str!("../static/vendor/uPlot.iife.min.js"),
-        include_str!("../static/target.js")
+        include_str!("../static/target.js"),
+        include_str!("../static/chart.js")
     ))
 });
 pub(crate) static CHART_STYLE: LazyLock<Asset> = LazyLock::new(|| {

@@ -17,11 +17,19 @@ pub(super) fn phases(phases: &Phases) -> Markup {
                 @let span = phases.get(phase);
                 li .none[span.is_zero()] {
                     span class={ "swatch " (phase.name()) } {}
-                    (phase.name()) " " b { @if span.is_zero() { "–" } @else { (text::latency(span)) } }
+                    (title(phase)) " " b { @if span.is_zero() { "–" } @else { (text::latency(span)) } }
                 }
             }
             li.total { "total " b { (text::latency(phases.total())) } }
         }
+    }
+}
+
+/// The name of a phase on a page. Metrics and JSON keep the names of blackbox_exporter.
+const fn title(phase: Phase) -> &'static str {
+    match phase {
+        Phase::Processing => "server response",
+        Phase::Resolve | Phase::Connect | Phase::Tls | Phase::Transfer => phase.name(),
     }
 }
 

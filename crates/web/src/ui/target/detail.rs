@@ -1,11 +1,17 @@
 //! `/targets/{name}`: one target in full. This file gathers the data and arranges the cards.
 
 mod checks;
+mod failure;
 mod head;
 mod heartbeat;
+mod lead;
+mod more;
 mod notes;
 mod plot;
 mod rules;
+mod runs;
+mod slowest;
+mod source;
 mod uptime;
 mod zones;
 
@@ -17,14 +23,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use base::Duration;
 use health::journal::Selection;
-use health::{Audience, Missing, OpenRow, Row, Transition};
+use health::{Audience, Missing, Row, Transition};
 use maud::{Markup, html};
 use net::text::encode_segment;
-use probes::target::target_to_json;
-use serde_json::json;
 use service::change_log::TARGETS;
 use service::incidents::{Part, find};
-use service::reports::uptime::{ResponseTimes, Uptime, read};
+use service::reports::uptime::{Histories, ResponseTimes, Uptime, read};
 use service::targets::detail::TargetDetails;
 use service::targets::zones::{selected, zone_title};
 
@@ -34,6 +38,9 @@ use crate::extract::{Query, TargetName};
 use crate::problem::Problem;
 use crate::ui::common::{assets, parts, undo};
 use crate::ui::{Viewer, bad_request, incidents, not_found};
+use plot::Plot;
+use source::Source;
+use uptime::Window;
 
 /// The timeout for the owner's details. The driver waits half a second for the owner.
 const DETAILS_TIMEOUT: Duration = Duration::from_millis(750);
@@ -93,26 +100,22 @@ pub(in crate::ui) async fn show(
     };
 
     let history = &histories[0];
-    let sources = history.zones.iter().filter_map(|(zone, _, history)| {
-        Some(plot::Source {
-            name: zone_title(zone),
-            details: of_zones.iter().find(|it| it.row.zone() == Some(zone))?,
-            history,
-        })
-    });
-    let mut sources = Vec::from_iter(sources);
-    let mut shown = plot::Source {
+    let target = Source {
         name: "",
         details,
         history: &history.own,
     };
-    if let Some(chosen) = sources.iter().find(|it| it.details.row.zone() == zone) {
-        (shown, sources) = (*chosen, Vec::new());
-    }
+    let zones = zone_sources(history, &of_zones);
+    let chosen = zones.iter().find(|own| own.details.row.zone() == zone);
+    let shown = chosen.unwrap_or(&target);
+    let drawn = if chosen.is_some() || zones.is_empty() {
+        std::slice::from_ref(shown)
+    } else {
+        &zones
+    };
 
-    let window = uptime::Window::choose(query.get("over"), &shown);
-    let maintenance = notes::windows(handle, &details.row, details.wall);
-    let plot = plot::Plot::new(&shown, &sources, &window, &found.items, &maintenance);
+    let window = Window::choose(query.get("over"), shown);
+    let figures = lead::show(handle, &target, &of_zones);
     let actions = actions::show(&viewer, &details.row, &found.items).await;
     let push = details.row.definition.probe.push();
     let is_fragment = query.get("fragment").is_some();
@@ -120,28 +123,36 @@ pub(in crate::ui) async fn show(
     let content = html! {
         div data-live="head" {
             p.back { a href="/" data-back { "← All targets" } }
-            (head::show(handle, details))
+            (head::show(handle, details, &figures))
             @if row.source == health::Source::Api { (undo::changed_by(&viewer, TARGETS, &name)) }
             (notes::show(&viewer, details))
         }
         (actions)
         @if let Some(push) = &push {
-            div.columns {
-                @if !is_fragment { (heartbeat::address(&viewer, &details.row, push, &headers)) }
-                div data-live="run" { (heartbeat::last_run(details, push)) }
-            }
+            @let address = html! { @if !is_fragment { (heartbeat::address(&viewer, &details.row, push, &headers)) } };
+            @let runs = html! {
+                div data-live="runs" {
+                    div.columns { (runs::card(details, &found.items)) (heartbeat::last_run(details, push)) }
+                }
+            };
+            // A job that has never reported first needs its URL.
+            @if row.awaits_first_heartbeat() { (address) (runs) } @else { (runs) (address) }
         }
         div data-live="target" {
             @if has_zones {
                 (zones::card(handle, &history.zones, zone, Uptime::WINDOWS[window.index], details.wall, details.audience))
             }
-            (uptime::card(&shown, &window, &plot))
+            @if push.is_none() {
+                @let maintenance = notes::windows(handle, &details.row, details.wall);
+                @let plot = Plot::new(shown, drawn, &window, &found.items, &maintenance);
+                (uptime::card(shown, drawn, &window, &plot))
+            }
             div.columns {
                 (incident_card(&viewer, details, &found))
                 @if push.is_none() && !shown.details.row.is_overall() { (checks::card(shown.details)) }
             }
         }
-        (details_card(handle, &details.row))
+        (more::card(handle, &details.row, shown, &window))
         link rel="stylesheet" href=(assets::CHART_STYLE.path());
         script type="module" src=(assets::TARGET.path()) {}
     };
@@ -152,6 +163,25 @@ pub(in crate::ui) async fn show(
         compression::forbid(&mut response);
     }
     response
+}
+
+/// Pairs the history of each zone with its details.
+fn zone_sources<'a>(history: &'a Histories<'_>, details: &'a [TargetDetails]) -> Vec<Source<'a>> {
+    let sources = history.zones.iter().filter_map(|(zone, _, history)| {
+        Some(Source {
+            name: zone_title(zone),
+            details: details.iter().find(|own| own.row.zone() == Some(zone))?,
+            history,
+        })
+    });
+    sources.collect()
+}
+
+/// Whether there are other nodes. Without any, the page does not mention nodes.
+fn has_peers(handle: &NodeHandle) -> bool {
+    let view = handle.view();
+    view.cluster_view()
+        .is_some_and(|cluster| cluster.members.len() > 1)
 }
 
 /// Asks the owners at the same time. After a timeout, a row is shown without its owner's details.
@@ -210,16 +240,6 @@ fn crashes(details: &TargetDetails) -> Markup {
             dl #crashes {
                 @for crash in crashes { dt { (parts::moment(crash.at)) } dd { (crash.reason.description()) } }
             }
-        }
-    }
-}
-
-fn details_card(handle: &NodeHandle, row: &OpenRow) -> Markup {
-    html! {
-        section.card #facts aria-label="Details" {
-            h2 { "Details" }
-            (head::facts(handle, row))
-            (parts::as_yaml(&json!({ "targets": [target_to_json(&row.definition)] })))
         }
     }
 }

@@ -1,12 +1,12 @@
 //! The last check of a target, and its progress towards the next change of state.
 
 use base::{Duration, Time, Wall};
-use health::{Explanation, State};
+use health::{CheckResult, Explanation, State};
 use maud::{Markup, html};
 use service::targets::detail::{TargetDetails, missing};
 use service::targets::failure::last_detail;
 
-use super::rules;
+use super::{failure, rules};
 use crate::ui::common::{format, parts};
 use crate::ui::target::{chart, verdict};
 
@@ -17,7 +17,11 @@ pub(super) fn card(details: &TargetDetails) -> Markup {
             h2 { "Last check" }
             @if let Some(last) = reading.last {
                 p.result {
-                    (verdict(last.result, last_detail(reading, details.audience)))
+                    @let detail = last_detail(reading, details.audience);
+                    @match last.result {
+                        CheckResult::Failed(reason) => { b.down { "failed" } " " (failure::text(reason, detail).unwrap_or_default()) }
+                        result => { (verdict(result, detail)) }
+                    }
                     " · " (parts::ago(last.at, details.wall)) " ago"
                 }
                 (rules::list(&details.row.definition, reading, details.audience))
@@ -31,7 +35,13 @@ pub(super) fn card(details: &TargetDetails) -> Markup {
                 @if let Some(report) = &details.path { (path(report, details.wall)) }
                 @if let Some(at) = reading.cert_expiry { (expiry("Certificate", at, details)) }
                 @if let Some(at) = reading.domain_expiry { (expiry("Domain", at, details)) }
-                @if let Some(counters) = &details.counters { (progress(details, counters)) }
+                @if let Some(counters) = &details.counters {
+                    dt { "Next check" }
+                    dd {
+                        (next_check(counters, details.now))
+                        @if details.pending_retry().is_some() { " (a retry)" }
+                    }
+                }
             }
         }
     }
@@ -69,7 +79,12 @@ fn expiry(title: &str, ends: Wall, details: &TargetDetails) -> Markup {
     }
 }
 
-fn progress(details: &TargetDetails, counters: &Explanation) -> Markup {
+/// The counter that leads to the next change of state, as entries of a description list.
+pub(super) fn progress(details: &TargetDetails) -> Markup {
+    let Some(counters) = &details.counters else {
+        return html! {};
+    };
+
     let rule = details.row.definition.rule;
     let (window, failures) = if rule.of > rule.fall {
         let seen = u64::MAX >> (64 - u32::from(rule.of).clamp(1, 64));
@@ -92,11 +107,6 @@ fn progress(details: &TargetDetails, counters: &Explanation) -> Markup {
         @if state == State::Down {
             dt { "Until up" }
             dd { (chart::pips(counters.successes, rule.rise, "up")) " successes in a row" }
-        }
-        dt { "Next check" }
-        dd {
-            (next_check(counters, details.now))
-            @if details.pending_retry().is_some() { " (a retry)" }
         }
     }
 }

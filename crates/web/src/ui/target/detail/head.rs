@@ -1,28 +1,29 @@
-//! The head of a target's page: its state, its settings in brief, and the explanation of the state.
+//! The head of a target's page: its state, its settings in brief, the explanation of the state, and the main figures.
 
 use agent::handle::NodeHandle;
 use health::OpenRow;
 use maud::{Markup, html};
-use net::text::rfc3339;
 use service::targets::detail::TargetDetails;
 use service::targets::order;
 use service::targets::zones::locations_text;
 
+use super::{failure, has_peers};
 use crate::ui::common::{format, parts};
 use crate::ui::notifications;
-use crate::ui::target::origin;
 
-pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
+pub(super) fn show(handle: &NodeHandle, details: &TargetDetails, figures: &Markup) -> Markup {
     let definition = &details.row.definition;
     let row = &details.row;
-    let is_stale = handle.is_stale(row, details.now);
+    let has_peers = has_peers(handle);
+    let awaits_first_pass = details.awaits_first_pass(handle);
+    let is_stale = handle.is_stale(row, details.now) && !awaits_first_pass;
     let is_waiting = row.awaits_first_heartbeat();
     let look = if is_waiting {
         "paused"
     } else {
         parts::look(&details.shown)
     };
-    let why = details.remark(&rfc3339(details.shown.since));
+    let why = details.remark(handle, failure::text);
 
     html! {
         header.who {
@@ -30,7 +31,7 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
                 @if is_waiting { (parts::waiting()) }
                 @else { (parts::status(&details.shown)) }
                 " " span.name { (row.title()) } " "
-                small { "for " (parts::ago(details.shown.since, details.wall)) }
+                @if !awaits_first_pass { small { "for " (parts::ago(details.shown.since, details.wall)) } }
             }
             @if is_stale { span.badge.stale { (parts::shape("stale")) "stale" } }
             @if row.votes.as_ref().is_some_and(|votes| votes.contested) {
@@ -54,32 +55,18 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
                         }
                         ", timeout " (format::exact(definition.timeout)) }
                 }
-                @if handle.view().cluster_view().is_some() { span { (owners(handle, row)) } }
+                @if has_peers { span { (owners(handle, row)) } }
             }
-            (parts::labels(definition, usize::MAX))
             @if let Some(why) = why { p class={ "why " (look) } { (parts::with_moments(&why)) "." } }
-            p { (notifications::recipients(handle, row)) }
+            (figures)
+            div.about {
+                (parts::labels(definition, usize::MAX))
+                p { (notifications::recipients(handle, row)) }
+            }
             @if let Some(from) = &definition.from { p.quiet { "Locations: " (locations_text(from)) } }
-            @if let Some(votes) = &row.votes { p.quiet { "Votes: " (ballots(&votes.votes)) } }
+            @if let Some(votes) = row.votes.as_ref().filter(|_| has_peers) { p.quiet { "Votes: " (ballots(&votes.votes)) } }
             @let accused = accused(details);
             @if !accused.is_empty() { p.quiet { "Not responding: " (accused) } }
-        }
-    }
-}
-
-/// The facts that the head leaves to the card Details.
-pub(super) fn facts(handle: &NodeHandle, row: &OpenRow) -> Markup {
-    let rule = row.definition.rule;
-    html! {
-        dl data-live="facts" {
-            dt { "Source" } dd { (origin(handle, row)) }
-            @if row.definition.title.is_some() {
-                dt { "Permanent name" } dd #permanent-name { code { (row.name()) } ", in metrics and URLs" }
-            }
-            @if handle.view().cluster_view().is_none() { dt { "Node" } dd { (owners(handle, row)) } }
-            dt { "Failures until down" } dd { (rule.fall) @if rule.of > rule.fall { " of " (rule.of) } }
-            dt { "Successes until up" } dd { (rule.rise) }
-            dt { "State since" } dd { (parts::moment(row.status.since)) }
         }
     }
 }

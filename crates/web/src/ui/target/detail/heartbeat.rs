@@ -4,15 +4,15 @@ use axum::http::{HeaderMap, header};
 use base::{Duration, Wall};
 use config::Role;
 use config_reader::expand::expand;
-use health::text;
-use health::{Calendar, CheckResult, OpenRow, Push, Reason, SecretSource, State, View};
+use health::{Calendar, CheckResult, OpenRow, Push, Reason, SecretSource, State};
 use maud::{Markup, html};
 use net::text::{encode_segment, encode_target};
 use service::targets::detail::{TargetDetails, missing};
 use service::targets::failure::last_detail;
 
+use super::runs;
 use crate::ui::Viewer;
-use crate::ui::common::{format, parts};
+use crate::ui::common::parts;
 use crate::ui::target::is_editable;
 
 pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &HeaderMap) -> Markup {
@@ -37,21 +37,19 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
     let segment = token
         .as_deref()
         .map_or_else(|| "TOKEN".to_owned(), encode_segment);
-    let mut named = format!("{base}/v1/push/{}", encode_target(row.name()));
+    // The shorter URL of Uptime Kuma reaches the target too, but it takes no suffixes.
+    let mut url = format!("{base}/v1/push/{}", encode_target(row.name()));
     if push.token.is_some() {
-        named += &format!("/token={segment}");
+        url += &format!("/token={segment}");
     }
-    let short = format!("{base}/api/push/{segment}");
-    let is_short = token.is_some() && has_own_token(&handle.view(), row, push);
-    let url = if is_short { &short } else { &named };
 
     html! {
         // A proxy may have replaced the Host header, so the script prefers the browser's origin.
         section.card #heartbeat aria-label="Heartbeat URL" data-origin=[handle.url().is_none().then_some(&base)] {
             h2 { "Heartbeat URL" }
             p { "Have the job call this URL at the end of each run." }
-            (parts::copyable("Copy URL", url))
-            (parts::copyable("Copy command", &command(url)))
+            (parts::copyable("Copy URL", &url))
+            (parts::copyable("Copy command", &command(&url)))
             p.quiet {
                 @if push.token.is_some() && token.is_none() {
                     "Replace " code { "TOKEN" } " with the target's token"
@@ -60,30 +58,12 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
                     "The target has no token, so the job needs credentials with read access. "
                 }
             }
-            details.folded {
-                summary { "Report the start, failures and output" }
-                @if is_short { p { "Use this URL instead." } (parts::copyable("Copy long URL", &named)) }
-                p.quiet {
-                    "As with Healthchecks, append " code { "/start" } " when a run begins, " code { "/fail" } " or the exit status when it ends, or "
-                    code { "/log" } " for a message. Send the message as the body, or as " code { "?msg=TEXT" } "."
-                }
+            p.quiet {
+                "Append " code { "/fail" } " or the exit status to report a failure, " code { "/start" } " when a run begins, or "
+                code { "/log" } " for a message. Send output as the body, or as " code { "?msg=TEXT" } "."
             }
         }
     }
-}
-
-/// Whether the token alone identifies the target.
-fn has_own_token(view: &View, row: &OpenRow, push: &Push) -> bool {
-    !view
-        .rows(None)
-        .filter(|other| other.probe_tag() == Push::TAG && other.name() != row.name())
-        .any(|other| {
-            other
-                .definition()
-                .probe
-                .push()
-                .is_some_and(|it| it.token == push.token)
-        })
 }
 
 /// A command that calls `url` from a script or a crontab line.
@@ -155,7 +135,7 @@ pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {
                     dt { "Received" }
                     dd { (parts::moment(at)) " " span.quiet { "(" (parts::ago(at, now)) " ago)" } }
                 }
-                @if took > Duration::ZERO { dt { "Duration" } dd { @if took < Duration::from_mins(1) { (text::latency(took)) } @else { (format::span(took)) } } }
+                @if took > Duration::ZERO { dt { "Duration" } dd { (runs::duration(took)) } }
                 @if let Some(at) = started {
                     dt { "Running since" }
                     dd { (parts::moment(at)) " " span.quiet { "(started " (parts::ago(at, now)) " ago)" } }

@@ -69,11 +69,11 @@ pub(super) fn windows(handle: &NodeHandle, row: &OpenRow, now: Wall) -> Vec<Arc<
 fn one(viewer: &Viewer, target: &str, silence: &Silence) -> Markup {
     let is_silence = silence.kind == Quieting::Silence;
     let kind = Scope::of(silence).map(|it| it.alert.kind);
-    let is_own = !is_silence
-        || matches!(&*silence.of, [only] if *only.name == *"target" && *only.value == *target);
+    let is_own =
+        matches!(&*silence.of, [only] if *only.name == *"target" && *only.value == *target);
     let end = html! {
         input type="hidden" name="id" value=(silence.id);
-        button { @if is_own { "End" } @else { "End for all targets" } }
+        button { @if !is_silence { "Undo" } @else if is_own { "End" } @else { "End for all targets" } }
     };
     html! {
         li data-key=(silence.id) {

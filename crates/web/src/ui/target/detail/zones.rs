@@ -10,6 +10,7 @@ use service::reports::uptime::History;
 use service::targets::order;
 use service::targets::zones::{zone_error, zone_title};
 
+use super::{failure, has_peers};
 use crate::ui::common::{parts, timeline};
 
 /// One row per zone, with its uptime in `window`. Each links to the details of its checks.
@@ -22,6 +23,7 @@ pub(super) fn card(
     audience: Audience,
 ) -> Markup {
     let now = handle.clock().now();
+    let has_peers = has_peers(handle);
     html! {
         section.card.zones aria-label="Zones" {
             h2 {
@@ -36,7 +38,7 @@ pub(super) fn card(
             }
             table {
                 thead { tr {
-                    th scope="col" { "State" } th scope="col" { "Zone" } th.since scope="col" { "For" }
+                    th scope="col" { "State" } th scope="col" { "Zone" } th.since scope="col" { "Duration" }
                     th.beats scope="col" { "Uptime, " (key) } th.latency scope="col" { "Latency" }
                     th.error scope="col" { "Error" }
                 } }
@@ -51,12 +53,12 @@ pub(super) fn card(
                         th scope="row" {
                             a href={ "?zone=" (encode_segment(zone)) "&over=" (key) }
                                 aria-current=[(chosen == Some(*zone)).then_some("true")] { (zone_title(zone)) }
-                            @if let Some(owner) = order(handle, row).first() { span.address { "checked by " (owner) } }
+                            @if let Some(owner) = order(handle, row).first().filter(|_| has_peers) { span.address { "checked by " (owner) } }
                         }
                         td.since { (parts::ago(status.since, wall)) }
                         td.beats { (timeline::bar(&Vec::from_iter(history.periods(&uptime)), &uptime)) span { (uptime.label()) } }
                         td.latency { @if let Some(latency) = latency::last_known(handle, row) { (text::latency(latency)) } }
-                        td.error { (zone_error(handle, row, audience).unwrap_or_default()) }
+                        td.error { @if let Some(error) = zone_error(handle, row, audience) { (failure::joined(&error)) } }
                     }
                 } }
             }

@@ -4,7 +4,9 @@
 use base::Wall;
 use maud::{Markup, html};
 
-use super::{Line, Plot, Span};
+use super::Plot;
+use super::line::{Line, Point};
+use super::spans::Span;
 use crate::ui::common::format;
 
 /// The possible distances between two ticks of the time axis, in seconds.
@@ -13,66 +15,71 @@ const STEPS: [i64; 14] = [
     7_862_400,
 ];
 const TICKS_MAX: i64 = 5;
-const STRIP: f64 = 14.0;
+const HEIGHT: f64 = 190.0;
+const STRIP: f64 = 8.0;
+const STRIP_TOP: f64 = HEIGHT + 6.0;
 
 pub(super) fn draw(plot: &Plot) -> Markup {
-    let height = if plot.has_lines() { 190.0 } else { 30.0 };
-    let length = (plot.until - plot.from).max(1);
-    let x = |at: i64| {
-        (at.clamp(plot.from, plot.from + length) - plot.from) as f64 * 100.0 / length as f64
-    };
-
-    let values = plot
-        .lines
-        .iter()
-        .flat_map(|line| line.points.iter().chain(&line.dots));
-    let highest = values.filter_map(|point| point.1).fold(0.0, f64::max);
-    let step = round_up(highest.max(0.4) / 4.0);
-    let count = (highest / step).ceil().max(1.0);
-
-    let rect = |span: &Span, class: &str, y: f64, height: f64| {
-        let width = (x(span.until) - x(span.from)).max(0.15);
-        html! {
-            rect class=(class) x=(format!("{:.2}%", x(span.from))) width=(format!("{width:.2}%"))
-                y=(format!("{y:.1}")) height=(format!("{height:.1}")) { title { (span.text) } }
-        }
-    };
-
     html! {
-        svg height=(height + STRIP + 26.0) role="img" aria-label="Uptime and response time, in UTC" {
-            @for span in &plot.shades { (rect(span, &format!("shade {}", span.class), 0.0, height)) }
-            @if plot.has_lines() {
-                @for tick in 0..=count as u32 {
-                    @let y = format!("{:.1}", height * (1.0 - f64::from(tick) / count));
-                    line x2="100%" y1=(y) y2=(y) {}
-                    text.value x="-8" y=(y) { (milliseconds(step * f64::from(tick))) }
-                }
+        svg height=(HEIGHT + STRIP + 26.0) role="img" aria-label="Response time and uptime, in UTC" {
+            @for span in &plot.shades { (rect(plot, span, &format!("shade {}", span.class), 0.0, HEIGHT)) }
+            @for &tick in &plot.axis.ticks {
+                @let y = format!("{:.1}", HEIGHT * (1.0 - plot.axis.share(tick)));
+                line x2="100%" y1=(y) y2=(y) {}
+                text.value x="-8" y=(y) { (milliseconds(tick)) }
             }
-            svg height=(height) viewBox="0 0 100 100" preserveAspectRatio="none" {
-                @for line in &plot.lines { path class=(line.class) d=(path(line, x, step * count)) {} }
-            }
-            @for line in &plot.lines {
-                @for (at, value) in line.dots.iter().filter_map(|&(at, value)| Some((at, value?))) {
-                    circle class=(line.class) r="2.5" cx=(format!("{:.2}%", x(at))) cy=(format!("{:.1}", height * (1.0 - value / (step * count)))) {}
-                }
+            svg height=(HEIGHT) viewBox="0 0 100 100" preserveAspectRatio="none" {
+                @for line in &plot.lines { (paths(plot, line)) }
             }
             @for span in &plot.strip {
-                (rect(span, span.class, height + 6.0, STRIP))
-                @if span.down > 0.0 { (rect(span, "down", height + 6.0 + STRIP * (1.0 - span.down), STRIP * span.down)) }
+                (rect(plot, span, span.class, STRIP_TOP, STRIP))
+                @if span.down > 0.0 { (rect(plot, span, "down", STRIP_TOP + STRIP * (1.0 - span.down), STRIP * span.down)) }
             }
             @for (at, label) in ticks(plot.from, plot.until) {
-                text x=(format!("{:.2}%", x(at))) y=(height + STRIP + 22.0) { (label) }
+                text x=(format!("{:.2}%", x(plot, at))) y=(HEIGHT + STRIP + 22.0) { (label) }
             }
-            text.value x="-30" y=(height + STRIP + 18.0) { "UTC" }
+            text.value x="-30" y=(HEIGHT + STRIP + 18.0) { "UTC" }
         }
     }
 }
 
-/// The next number that is 1, 2 or 5 times a power of ten.
-fn round_up(value: f64) -> f64 {
-    let power = 10_f64.powf(value.log10().floor());
-    let factor = [1.0, 2.0, 5.0].into_iter().find(|it| it * power >= value);
-    factor.unwrap_or(10.0) * power
+/// The horizontal position of a time, in percent.
+fn x(plot: &Plot, at: i64) -> f64 {
+    let length = (plot.until - plot.from).max(1);
+    (at - plot.from).clamp(0, length) as f64 * 100.0 / length as f64
+}
+
+fn rect(plot: &Plot, span: &Span, class: &str, y: f64, height: f64) -> Markup {
+    let left = x(plot, span.from);
+    let width = (x(plot, span.until) - left).max(0.15);
+    html! {
+        rect class=(class) x=(format!("{left:.2}%")) width=(format!("{width:.2}%"))
+            y=(format!("{y:.1}")) height=(format!("{height:.1}")) { title { (span.text) } }
+    }
+}
+
+/// The band of a line, and its median on top of that.
+fn paths(plot: &Plot, line: &Line) -> Markup {
+    let position = |at, value| {
+        let y = 100.0 * (1.0 - plot.axis.share(value));
+        format!("{:.2} {y:.1}", x(plot, at))
+    };
+    let at_median = |point: &Point| position(point.at, point.median);
+    let at_slowest = |point: &Point| position(point.at, point.slowest);
+
+    let mut median = String::new();
+    let mut band = String::new();
+    for run in &line.runs {
+        let lower = Vec::from_iter(run.iter().map(at_median)).join("L");
+        let upper = Vec::from_iter(run.iter().rev().map(at_slowest)).join("L");
+        median += &format!("M{lower}");
+        band += &format!("M{lower}L{upper}Z");
+    }
+
+    html! {
+        path class={ "band " (line.class) } d=(band) {}
+        path class={ "median " (line.class) } d=(median) {}
+    }
 }
 
 fn milliseconds(value: f64) -> String {
@@ -98,22 +105,4 @@ fn ticks(from: i64, until: i64) -> impl Iterator<Item = (i64, String)> {
     let step = step * 1_000;
     let all = (from / step + 1..=until / step).map(move |it| it * step);
     all.map(move |at| (at, format::moment(Wall(at))[part.clone()].to_owned()))
-}
-
-fn path(line: &Line, x: impl Fn(i64) -> f64, top: f64) -> String {
-    let mut path = String::new();
-    let mut is_drawing = false;
-    for (at, value) in &line.points {
-        if let Some(value) = value {
-            let point = format!("{:.2} {:.1}", x(*at), 100.0 - value / top * 100.0);
-            // A segment without a length shows a single point as a dot.
-            path += &if is_drawing {
-                format!("L{point}")
-            } else {
-                format!("M{point}h0")
-            };
-        }
-        is_drawing = value.is_some();
-    }
-    path
 }

@@ -1,0 +1,103 @@
+//! The recent runs of a job: those that it has reported, and those that it has missed.
+
+use std::cmp::Reverse;
+
+use api::Incident;
+use base::{Duration, Wall};
+use health::{Audience, JobRun, Reason, text};
+use maud::{Markup, html};
+use net::text::parse_rfc3339;
+use service::targets::detail::TargetDetails;
+
+use crate::ui::common::{format, parts};
+
+/// As many as the owner keeps, so that the list has no holes.
+const LISTED: usize = 10;
+
+struct Run<'a> {
+    at: Wall,
+    /// The state whose colour the result has.
+    look: &'static str,
+    result: &'static str,
+    took: Option<Duration>,
+    message: &'a str,
+}
+
+impl<'a> Run<'a> {
+    fn reported(run: &'a JobRun, audience: Audience) -> Self {
+        Self {
+            at: run.at,
+            look: if run.is_success { "up" } else { "down" },
+            result: if run.is_success {
+                "Succeeded"
+            } else {
+                "Failed"
+            },
+            took: run.took,
+            message: run.summary.show(audience).unwrap_or_default(),
+        }
+    }
+
+    /// A run without a heartbeat leaves only an incident. One incident may span several scheduled runs.
+    fn missed(at: &str, reason: &str) -> Option<Self> {
+        let (result, message) = if reason == Reason::Missed.code() {
+            ("Missed", "No heartbeat arrived in time.")
+        } else if reason == Reason::Unfinished.code() {
+            ("Not finished", "The run started, but did not end in time.")
+        } else {
+            return None;
+        };
+
+        Some(Self {
+            at: parse_rfc3339(at)?,
+            look: "down",
+            result,
+            took: None,
+            message,
+        })
+    }
+}
+
+pub(super) fn card(details: &TargetDetails, incidents: &[Incident]) -> Markup {
+    let reported = details.job.iter().flat_map(|job| &job.runs);
+    let reported = reported.map(|run| Run::reported(run, details.audience));
+    let missed = incidents
+        .iter()
+        .filter_map(|incident| Run::missed(&incident.began_at, &incident.reason));
+
+    let mut runs = Vec::from_iter(reported.rev().chain(missed));
+    runs.sort_by_key(|run| Reverse(run.at));
+    runs.truncate(LISTED);
+
+    html! {
+        section.card #runs aria-label="Recent runs" {
+            h2 { "Recent runs" }
+            @if runs.is_empty() { p.quiet { "No runs have been recorded yet." } } @else { (table(&runs)) }
+        }
+    }
+}
+
+fn table(runs: &[Run<'_>]) -> Markup {
+    html! {
+        table {
+            thead { tr { @for title in ["When", "Result", "Duration", "Message"] { th scope="col" { (title) } } } }
+            tbody { @for run in runs {
+                tr {
+                    th scope="row" { (parts::moment(run.at)) }
+                    td { b class=(run.look) { (run.result) } }
+                    td { @if let Some(took) = run.took { (duration(took)) } }
+                    td { (run.message) }
+                }
+            } }
+        }
+    }
+}
+
+/// Formats the duration of a run, which may be milliseconds or hours.
+pub(super) fn duration(took: Duration) -> String {
+    if took < Duration::from_mins(1) {
+        text::latency(took)
+    } else {
+        format::span(took)
+    }
+}
