@@ -256,6 +256,7 @@ fn act_as_a_new_user(access: Access) {
     is_up.store(false, Relaxed);
     browser.until("document.querySelector('.why.down')");
 
+    browser.click("#quiet > summary");
     browser.click("#silence summary");
     browser.fill("#comment", "new disk");
     browser.screenshot(&artifacts().join("new-user-outage.png"));
@@ -281,6 +282,7 @@ fn act_as_a_new_user(access: Access) {
     let same_id = "for (const it of document.querySelectorAll('[name=form_id]')) it.value = 'same'";
     for is_first in [true, false] {
         browser.eval(same_id);
+        browser.click("#quiet > summary");
         browser.click("#pause summary");
         browser.follow("#pause button");
         browser.until_text(".why.paused", "by ann");

@@ -66,9 +66,11 @@ fn a_user_signs_in_at_the_provider_and_is_the_author_of_changes() {
     site.nodes.iter_mut().for_each(Node::kill);
     Node::boot_all(&mut site.nodes);
     browser.open(&format!("{url}/targets/shop"));
+    browser.click("#quiet > summary");
     browser.click("#silence summary");
     browser.follow("#silence button");
     browser.until_text(".notes", "Silenced by sso:ann until ");
+    browser.click("#quiet > summary");
     browser.click("#pause summary");
     browser.follow("#pause button");
     browser.until_text(".why.paused", "by sso:ann");

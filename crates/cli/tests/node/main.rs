@@ -27,6 +27,7 @@ mod flood;
 mod history;
 mod import;
 mod incidents;
+mod job_page;
 mod kubernetes;
 mod lifecycle;
 mod lists;

@@ -217,11 +217,11 @@ fn a_refresh_keeps_the_input_of_a_silence() {
     browser.follow("main button");
     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
 
+    browser.click("#quiet > summary");
     browser.click("#silence summary");
     browser.fill("#comment", "new ");
     fake::change(&handle, "shop-eu-0000", State::Down, Reason::Refused);
     browser.until("document.querySelector('#acknowledge')");
-    browser.press("Escape");
     browser.type_text("disk");
     browser.follow("#silence button");
     browser.until_text(".notes", "Silenced by otto until ");

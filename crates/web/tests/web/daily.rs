@@ -91,8 +91,8 @@ async fn the_head_of_a_target_explains_only_problems_and_leaves_the_rest_to_deta
         assert_eq!(head.contains("class=\"why"), why.is_some(), "{head}");
         assert_text(
             between(&page, "<h2>Details", "</dl>"),
-            &["checked by", "Source", "Failures until down"],
-            &[],
+            &["Source", "Failures until down"],
+            &["checked by"],
         );
     }
 }

@@ -1,5 +1,7 @@
 //! A target's page: its chart, its rules, its times and the layout of a heartbeat.
 
+mod slowness;
+
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
@@ -55,13 +57,10 @@ async fn the_chart_of_a_new_target_shows_its_first_check() {
     create(&router, "new", json!({ "tcp": "10.0.0.9:80" })).await;
     record(&handle, Slot(3), &Outcome::new(CheckResult::Passed));
     let chart = chart(&router, "/targets/new").await;
-    assert_eq!(
-        chart["lines"][0]["points"],
-        json!([]),
-        "no line joins single checks"
-    );
     let [from, until] = ["from", "until"].map(|key| chart[key].as_i64().unwrap());
-    let at = chart["lines"][0]["dots"][0][0].as_i64().expect("a point");
+    let at = chart["lines"][0]["runs"][0][0]["at"]
+        .as_i64()
+        .expect("a point");
     assert!(
         from <= at && at <= until && until - from < 600_000,
         "{chart}"
@@ -98,7 +97,7 @@ async fn each_zone_has_a_line() {
     let router = roundsman_web::router(crate::zones::handle());
     let lines = &chart(&router, "/targets/shop").await["lines"];
     assert_eq!(column(lines, "name"), ["ap", "eu-1", "us"]);
-    assert_eq!(lines[1]["dots"][0][1], 12.0);
+    assert_eq!(lines[1]["runs"][0][0]["median"], 12.0);
 }
 
 #[tokio::test]
@@ -152,6 +151,7 @@ async fn an_outage_can_be_acknowledged_once() {
     otto.post(&format!("{DOWN}/acknowledge"), &[]).await;
     let page = otto.get(DOWN).await.text;
     assert!(page.contains("Acknowledged by <b>otto") && !page.contains("id=\"acknowledge\""));
+    assert!(between(&page, "Acknowledged by", "</li>").contains(">Undo</button>"));
 }
 
 #[tokio::test]
@@ -172,22 +172,11 @@ async fn only_an_admin_sees_the_token_in_a_heartbeat_url() {
     let path = "/targets/my%20job";
     let admin = User::sign_in(&router, "ada-token").await;
     let page = admin.get(path).await.text;
-    let command = r"3 'http://node:7717/api/push/s3cret'\%'26'";
+    let command = r"3 'http://node:7717/v1/push/my'\%'20job/token=s3cret'\%'26'";
     assert!(page.contains(command), "{page}");
-    for absent in ["Apdex", "median", "0.00 ms", "resolve"] {
+    for absent in ["Apdex", "Median", "0.00 ms", "resolve", "/api/push/"] {
         assert!(!page.contains(absent), "{absent}");
     }
-    create(
-        &router,
-        "twin",
-        json!({ "push": { "every": "1d", "token": "s3cret&" } }),
-    )
-    .await;
-    assert_text(
-        &admin.get(path).await.text,
-        &["/token=s3cret"],
-        &["/api/push/"],
-    );
     let operator = User::sign_in(&router, "otto-token").await;
     for user in [operator, User::anonymous(&router)] {
         let page = user.get(path).await.text;
@@ -289,14 +278,20 @@ async fn rare_figures_and_periods_beyond_the_targets_life_are_folded() {
     let (handle, router) = node(|_| {});
     record_history(&handle, 200);
     let page = get(&router, UP).await.text;
-    let folded = [">7 days<", ">Year<", "p99", "Apdex", "/explain"];
-    let open = between(&page, "aria-label=\"Uptime\"", "<summary>More figures");
-    assert_text(open, &[">Hour<", "p95"], &folded);
-    assert_text(
-        between(&page, "<summary>More figures", "</details>"),
-        &folded,
-        &[],
-    );
+    let (open, more) = page.split_once("<summary>More figures").expect("a fold");
+    let folded = [
+        ">7 days<",
+        ">Year<",
+        "p95",
+        "Apdex",
+        "Until down",
+        "Source",
+        "Show as YAML",
+        "/explain",
+    ];
+    assert_text(open, &[">Hour<", ">24 hours<"], &folded);
+    assert_text(more, &folded, &[]);
+
     record_a_year(&handle);
     // Reads and messages from peers take turns, and each of the three targets has a message.
     for _ in 0..3 {
@@ -304,7 +299,7 @@ async fn rare_figures_and_periods_beyond_the_targets_life_are_folded() {
     }
     let page = get(&router, UP).await.text;
     assert_text(
-        between(&page, "aria-label=\"Uptime\"", "<summary>More figures"),
+        between(&page, "aria-label=\"Period\"", "</ul>"),
         &[">90 days<"],
         &[],
     );
@@ -354,11 +349,90 @@ async fn a_certificate_is_highlighted_only_while_it_has_a_warning() {
     record(&handle, slot, &outcome);
     let is_highlighted = async || {
         let page = get(&router, UP).await.text;
-        between(&page, "<dt>Certificate</dt>", "expires in").contains("unknown")
+        between(&page, "<dt>Certificate</dt>", "</dd>").contains("unknown")
     };
     assert!(!is_highlighted().await);
 
     let warning = Warning::Expiry(health::Expiry::certificate(ends), 2, None);
     handle.set_warnings(name.into(), [warning].into());
     assert!(is_highlighted().await);
+}
+
+#[tokio::test]
+async fn a_failure_right_after_an_edit_is_not_shown_as_a_long_gap() {
+    let (handle, router) = node(|_| {});
+
+    // The driver discards a target's results when its probe changes.
+    handle.statistics().clear(Slot(0));
+    let failure = Outcome::new(CheckResult::Failed(Reason::Refused));
+    record(&handle, Slot(0), &failure);
+
+    let page = get(&router, UP).await.text;
+    assert_text(
+        between(&page, "class=\"who\"", "</header>"),
+        &[
+            "it was up before the last edit",
+            "1 check failed since (refused)",
+        ],
+        &["stale", "<small>for ", "no recent result"],
+    );
+}
+
+#[tokio::test]
+async fn a_target_without_recent_checks_is_stale_since_a_readable_time() {
+    let (handle, router) = node(|_| {});
+    handle.statistics().clear(Slot(0));
+
+    let page = get(&router, UP).await.text;
+    let head = between(&page, "class=\"who\"", "</header>");
+    assert_text(head, &["stale", "no recent result since <time"], &[]);
+}
+
+#[tokio::test]
+async fn a_single_node_is_not_mentioned_and_the_words_are_plain() {
+    let router = roundsman_web::router(crate::zones::handle());
+    let page = get(&router, "/targets/shop?zone=eu-1").await.text;
+    assert_text(
+        between(&page, "<main", "</main>"),
+        &[">Duration<", "server response <b>"],
+        &[
+            "checked by",
+            "evaluated by",
+            "alice",
+            ">For<",
+            "processing <b>",
+        ],
+    );
+}
+
+#[test]
+fn one_menu_silences_pauses_and_starts_maintenance_and_escape_closes_it() {
+    let Some(mut browser) = browser() else { return };
+    let (handle, _) = node(|_| {});
+    browser.set_screen(390, 844, "light");
+    browser.open(&format!("http://{}{UP}", serve(handle)));
+    browser.follow(".actions a");
+    browser.fill("#token", "otto-token");
+    browser.follow("main button");
+    assert_eq!(browser.text(".actions").trim(), "Silence or pause");
+
+    browser.click("#quiet > summary");
+    for effect in ["downtime counts", "No checks", "downtime does not count"] {
+        browser.until_text("#quiet", effect);
+    }
+    browser.click("#silence summary");
+    browser.fill("#comment", "new disk");
+    browser.press("Escape");
+    browser.until("!document.querySelector('#quiet').open");
+    browser.until("document.activeElement.matches('#quiet > summary')");
+
+    // Escape on the menu's button must not also leave the page.
+    browser.click("#quiet > summary");
+    browser.press("Escape");
+    browser.click("#quiet > summary");
+    browser.follow("#maintain");
+    assert_eq!(
+        browser.eval("location.pathname + location.search"),
+        "/maintenance/new?target=shop-eu-0000&start=now"
+    );
 }

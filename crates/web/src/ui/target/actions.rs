@@ -68,21 +68,13 @@ pub(super) async fn show(viewer: &Viewer, row: &OpenRow, incidents: &[Incident])
                         a.button #new-notice href={ "/notices?target=" (name) } { "Post a notice" }
                     }
                 }
-                details #silence name="action" {
-                    summary.button { "Silence" }
-                    (silence_form(viewer, row.name(), &Form::default()))
-                }
-                details #pause name="action" {
-                    summary.button { "Pause" }
-                    (pause_form(viewer, row.name(), &Form::default()))
-                }
+                (quiet_menu(viewer, row))
                 div data-live="actions" {
                     @if let Some(why) = pauses::obstacle(row, viewer.caller.role()) {
                         p.quiet #stays-paused { "You cannot resume it here. It is " (&*why) "." }
                     } @else if row.is_paused() {
                         (viewer.form(&format!("{path}/resume"), &html! { button #resume { "Resume" } }))
                     }
-                    a.button #schedule href={ "/maintenance/new?target=" (name) } { "Schedule maintenance" }
                     @if viewer.may(Role::Admin) {
                         @if is_editable(row) { a.button #edit href={ (path) "/edit" } { "Edit" } }
                         details.menu #more name="action" {
@@ -98,6 +90,33 @@ pub(super) async fn show(viewer: &Viewer, row: &OpenRow, incidents: &[Incident])
             } @else if viewer.caller.token.is_none() {
                 (acknowledge)
                 p.quiet { a href=(sign_in::link(&path)) { "Sign in" } " to silence, pause or edit this target." }
+            }
+        }
+    }
+}
+
+/// The three ways to stop notifications, each with what it does to the checks and to the uptime.
+fn quiet_menu(viewer: &Viewer, row: &OpenRow) -> Markup {
+    let name = row.name();
+    let new_window = format!("/maintenance/new?target={}", encode_segment(name));
+    html! {
+        details.menu #quiet name="action" {
+            summary.button { "Silence or pause" }
+            div {
+                details #silence name="quiet" {
+                    summary { b { "Silence" } " " span { "No notifications. Checks continue, and downtime counts." } }
+                    (silence_form(viewer, name, &Form::default()))
+                }
+                details #pause name="quiet" {
+                    summary { b { "Pause" } " " span { "No checks. The time counts as neither up nor down." } }
+                    (pause_form(viewer, name, &Form::default()))
+                }
+                a #maintain href={ (new_window) "&start=now" } {
+                    b { "Start maintenance now" } " " span { "No notifications. Checks continue, but downtime does not count." }
+                }
+                a #schedule href=(new_window) {
+                    b { "Schedule maintenance" } " " span { "The same at a later time, once or regularly." }
+                }
             }
         }
     }
