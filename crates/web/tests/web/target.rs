@@ -104,6 +104,8 @@ async fn each_zone_has_a_line() {
 async fn the_chart_without_javascript_has_round_ticks() {
     let (handle, router) = node(|_| {});
     record_history(&handle, 1_500);
+    // The recent checks of the fake node are slower than its history.
+    handle.statistics().clear(Slot(0));
     let page = get(&router, UP).await.text;
     let texts = between(&page, "class=\"fallback\"", "</div>").split("</text>");
     let labels = Vec::from_iter(texts.filter_map(|it| it.rsplit('>').next()));

@@ -21,7 +21,7 @@ const PAGE: &str = "/targets/blog";
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
 
-/// A time in which each check spent `millis` in one phase.
+/// A time in which each check spent `millis` in one phase, and 100 ms on the transfer.
 struct Spell {
     from: Wall,
     minutes: i64,
@@ -66,6 +66,7 @@ impl Blog {
             let at = Wall(self.now - ago * MINUTE);
             let mut phases = Phases([0, 10_000, 0, 20_000, 0]);
             if let Some(spell) = spells.iter().find(|spell| spell.covers(at)) {
+                phases = Phases([0, 0, 0, 0, 100_000]);
                 phases.0[spell.phase as usize] = spell.millis as u32 * 1_000;
             }
 
@@ -89,13 +90,13 @@ impl Blog {
             from: blog.hours_ago(14),
             minutes: 5,
             phase: Phase::Processing,
-            millis: 2_990,
+            millis: 2_900,
         };
         let outlier = Spell {
             from: blog.hours_ago(3),
             minutes: 1,
             phase: Phase::Resolve,
-            millis: 4_970,
+            millis: 4_900,
         };
         blog.record(48 * 60, &[night, outlier]);
         blog
@@ -143,7 +144,8 @@ async fn the_leading_figures_are_the_same_for_every_period() {
         let figures = without_tags(between(&page, "<dl id=\"lead\">", "</dl>"));
         let expected = [
             "Response now77.0 ms",
-            "Usual response30.",
+            // The history rounds to 3 %.
+            "Usual response29.6 ms",
             "Uptime, 24 hours100 %",
             "Uptime, 30 days100 %",
             "Certificate41 days left",
@@ -161,17 +163,17 @@ async fn the_page_names_the_slowest_check_and_the_other_slow_hours() {
 
     let outlier = rfc3339(blog.hours_ago(3));
     let expected = [
-        "<b>5.00 s</b> at",
+        "<b>5.0 s</b> at",
         &outlier,
-        "of which 4.97 s resolving the name.",
+        "of which 4.9 s resolving the name.",
     ];
     assert_text(sentence, &expected, &[]);
 
     let night = rfc3339(blog.hours_ago(14));
     let expected = [
-        "<b>3.00 s</b> at",
+        "<b>3.0 s</b> at",
         &night[..14],
-        "of which 2.99 s waiting for the server.",
+        "of which 2.9 s waiting for the server.",
     ];
     assert_text(others, &expected, &[]);
     assert_eq!(others.matches("<li>").count(), 1, "{others}");
@@ -186,13 +188,13 @@ async fn a_lasting_spell_is_listed_before_slower_single_checks() {
         phase: Phase::Processing,
         millis,
     };
-    let mut spells = Vec::from_iter((1..=9).map(|hours| spell(hours, 1, 4_990)));
-    spells.push(spell(14, 40, 990));
+    let mut spells = Vec::from_iter((1..=9).map(|hours| spell(hours, 1, 4_900)));
+    spells.push(spell(14, 40, 900));
     blog.record(24 * 60, &spells);
 
     let slowest = blog.slowest("").await;
     let open = between(&slowest, "Other slow hours", "<summary>4 more");
-    assert_text(open, &["<b>1.00 s</b>", "Half of the checks"], &[]);
+    assert_text(open, &["<b>1.0 s</b>", "Half of the checks"], &[]);
 }
 
 #[tokio::test]
@@ -202,13 +204,13 @@ async fn a_time_has_its_date_unless_it_is_today() {
         from: blog.hours_ago(30),
         minutes: 1,
         phase: Phase::Connect,
-        millis: 980,
+        millis: 1_900,
     };
     let at = rfc3339(spell.from);
     blog.record(48 * 60, &[spell]);
 
     let expected = format!(
-        "Slowest check: 1.00 s at {} UTC on {}, of which 980 ms connecting.",
+        "Slowest check: 2.0 s at {} UTC on {}, of which 1.9 s connecting.",
         &at[11..16],
         &at[..10]
     );
@@ -238,7 +240,7 @@ async fn the_hour_is_one_line_whose_axis_reaches_a_short_spell() {
         from: Wall(blog.now - 20 * MINUTE),
         minutes: 1,
         phase: Phase::Processing,
-        millis: 2_990,
+        millis: 3_400,
     };
     blog.record(50, &[spell]);
     blog.pass_now(30);
@@ -248,10 +250,10 @@ async fn the_hour_is_one_line_whose_axis_reaches_a_short_spell() {
     assert_eq!(points[0]["at"], chart["from"]);
     assert!(points[points.len() - 1]["at"].as_i64() >= chart["until"].as_i64());
     assert!(highest(points, "median") < 40.0, "{chart}");
-    assert!(highest(points, "slowest") > 2_900.0, "{chart}");
+    assert!(highest(points, "slowest") > 3_300.0, "{chart}");
 
     // The median is a hundredth of the spike, and must not vanish in the bottom line.
-    assert_eq!(chart["axis"]["ticks"], json!([10.0, 100.0, 1e3, 3e3]));
+    assert_eq!(chart["axis"]["ticks"], json!([10.0, 100.0, 1e3, 1e4]));
 }
 
 #[tokio::test]
@@ -273,7 +275,7 @@ fn tapping_an_hour_shows_its_slowest_check_in_the_readers_time() {
     browser.open(&format!("http://{}{PAGE}", serve(blog.handle)));
 
     let local = rfc3339(Wall(outlier + 330 * MINUTE));
-    let expected = format!("Slowest check: 5.00 s at {}", &local[11..16]);
+    let expected = format!("Slowest check: 5.0 s at {}", &local[11..16]);
     browser.until_text("#slowest", &expected);
     browser.eval("refresh()");
     browser.until_text("#slowest", &expected);
@@ -289,7 +291,7 @@ fn tapping_an_hour_shows_its_slowest_check_in_the_readers_time() {
     }
 
     browser.until_text(".tip", &expected);
-    browser.until_text(".tip", "of which 4.97 s resolving the name");
+    browser.until_text(".tip", "of which 4.9 s resolving the name");
     assert_eq!(browser.eval("document.documentElement.scrollWidth"), 390);
     assert_eq!(browser.console_errors(), [""; 0]);
 }

@@ -2,7 +2,7 @@
 
 use agent::handle::NodeHandle;
 use base::{Duration, Wall};
-use health::{OpenRow, text};
+use health::OpenRow;
 use maud::{Markup, html};
 use net::text::{encode_segment, encode_target};
 use probes::target::target_to_json;
@@ -10,12 +10,13 @@ use serde_json::json;
 use service::reports::uptime::Uptime;
 
 use super::checks;
+use super::slowest::rounded;
 use super::source::Source;
 use super::uptime::{NAMES, Window, link};
 use crate::ui::common::{format, parts};
 use crate::ui::target::origin;
 
-const PERCENTILES: [(&str, u64); 4] = [("Median", 50), ("p95", 95), ("p99", 99), ("Slowest", 100)];
+const PERCENTILES: [(&str, u64); 3] = [("Median", 50), ("p95", 95), ("p99", 99)];
 
 pub(super) fn card(
     handle: &NodeHandle,
@@ -87,17 +88,16 @@ fn unseen(uptime: &Uptime, first_record: Option<Wall>) -> String {
 }
 
 fn response_times(uptime: &Uptime) -> Markup {
-    let time = |rank| match uptime.slowest {
-        Some(check) if rank == 100 => Some(check.took),
-        // A rounded percentile must not exceed the exact maximum.
-        Some(check) => Some(uptime.latency(rank)?.min(check.took)),
-        None => uptime.latency(rank),
-    };
+    let shown = |time: Option<Duration>| time.map_or_else(|| "–".to_owned(), rounded);
+    let exact = uptime.slowest.map(|check| check.took);
+    let slowest = exact.or_else(|| uptime.latency(100));
     html! {
         dl {
             @for (name, rank) in PERCENTILES {
-                dt { (name) } dd { (time(rank).map_or_else(|| "–".to_owned(), text::latency)) }
+                // A percentile is less precise than the slowest check, and must not exceed it.
+                dt { (name) } dd { (shown(uptime.latency(rank).min(slowest))) }
             }
+            dt { "Slowest" } dd { (shown(slowest)) }
             dt title="1 means that every check passed within warn.latency (default: 500ms)" { "Apdex" }
             dd { (uptime.apdex().map_or_else(|| "–".to_owned(), |score| format!("{score:.2}"))) }
         }

@@ -38,7 +38,14 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// A run without a heartbeat leaves only an incident. One incident may span several scheduled runs.
+    /// A run without a heartbeat leaves only an incident. One incident may span several scheduled runs,
+    /// and may have begun with a failed one.
+    fn missed_in(incident: &Incident) -> Option<Self> {
+        let mut later = incident.observations.iter();
+        Self::missed(&incident.began_at, &incident.reason)
+            .or_else(|| later.find_map(|seen| Self::missed(&seen.at, &seen.reason)))
+    }
+
     fn missed(at: &str, reason: &str) -> Option<Self> {
         let (result, message) = if reason == Reason::Missed.code() {
             ("Missed", "No heartbeat arrived in time.")
@@ -61,9 +68,7 @@ impl<'a> Run<'a> {
 pub(super) fn card(details: &TargetDetails, incidents: &[Incident]) -> Markup {
     let reported = details.job.iter().flat_map(|job| &job.runs);
     let reported = reported.map(|run| Run::reported(run, details.audience));
-    let missed = incidents
-        .iter()
-        .filter_map(|incident| Run::missed(&incident.began_at, &incident.reason));
+    let missed = incidents.iter().filter_map(Run::missed_in);
 
     let mut runs = Vec::from_iter(reported.rev().chain(missed));
     runs.sort_by_key(|run| Reverse(run.at));

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 
 use base::{Duration, Wall};
+use health::Phase;
 use health::history::Ring;
-use health::{Phase, text};
 use maud::{Markup, html};
 use net::text::rfc3339;
 use service::reports::uptime::Uptime;
@@ -97,12 +97,12 @@ fn list(entries: &[Entry<'_>], window: &Uptime) -> Markup {
     html! { ul { @for entry in &entries { li { (describe(entry, window)) } } } }
 }
 
-/// "3.00 s at 02:14, of which 2.90 s waiting for the server."
+/// "3.0 s at 02:14, of which 2.9 s waiting for the server."
 fn describe(entry: &Entry<'_>, window: &Uptime) -> Markup {
     let sample = &entry.sample;
     let now = window.until;
     html! {
-        b { (text::latency(sample.slowest)) }
+        b { (rounded(sample.slowest)) }
         @match sample.check {
             Some(check) => { " at " (time_of_day(check.at, now)) }
             None => { " in the " (singular(window.ring)) " from " (time_of_day(Wall(sample.span.from), now)) }
@@ -111,12 +111,12 @@ fn describe(entry: &Entry<'_>, window: &Uptime) -> Markup {
         @if let Some(cause) = cause(sample) { ", " (cause) }
         "."
         @if entry.is_slow(sample.median) {
-            " " span.quiet { "Half of the checks in that " (singular(window.ring)) " took at least " (text::latency(sample.median)) "." }
+            " " span.quiet { "Half of the checks in that " (singular(window.ring)) " took at least " (rounded(sample.median)) "." }
         }
     }
 }
 
-/// Names the longest phase of the slowest check: "of which 2.90 s waiting for the server".
+/// Names the longest phase of the slowest check: "of which 2.9 s waiting for the server".
 pub(super) fn cause(sample: &Sample) -> Option<String> {
     let phases = sample.check?.phases?;
     let longest = Phase::ALL
@@ -125,6 +125,10 @@ pub(super) fn cause(sample: &Sample) -> Option<String> {
 
     // The phases and their total are rounded separately.
     let took = phases.get(longest).min(sample.slowest);
+    if took.is_zero() {
+        return None;
+    }
+
     let activity = match longest {
         Phase::Resolve => "resolving the name",
         Phase::Connect => "connecting",
@@ -132,7 +136,24 @@ pub(super) fn cause(sample: &Sample) -> Option<String> {
         Phase::Processing => "waiting for the server",
         Phase::Transfer => "receiving the response",
     };
-    (!took.is_zero()).then(|| format!("of which {} {activity}", text::latency(took)))
+    let part = rounded(took);
+    if part == rounded(sample.slowest) {
+        Some(format!("nearly all of it {activity}"))
+    } else {
+        Some(format!("of which {part} {activity}"))
+    }
+}
+
+/// A response time with fewer digits than that of the last check, because the history has rounded it.
+pub(super) fn rounded(time: Duration) -> String {
+    let seconds = time.as_secs_f64();
+    let millis = seconds * 1_000.0;
+    match time.as_micros() {
+        0..1_000 => format!("{millis:.2} ms"),
+        1_000..10_000 => format!("{millis:.1} ms"),
+        10_000..995_000 => format!("{millis:.0} ms"),
+        _ => format!("{seconds:.1} s"),
+    }
 }
 
 /// A time with its date unless that is today. `target.js` converts it to the reader's zone.

@@ -4,11 +4,11 @@
 
 use health::CheckResult;
 use health::history::ledger::Span;
-use health::text::{latency, millis};
+use health::text::millis;
 use serde::Serialize;
 
 use super::series::Series;
-use crate::ui::target::detail::slowest::cause;
+use crate::ui::target::detail::slowest::{cause, rounded};
 use crate::ui::target::detail::source::Sample;
 
 /// The longest time without data that the line crosses.
@@ -81,8 +81,11 @@ impl Builder {
             let span = period.span;
             match Sample::of_period(period, &series.known) {
                 Some(sample) => {
-                    self.add(&sample, span.from.midpoint(span.until));
-                    self.tips.push(tip(&sample, Some(latency(sample.median))));
+                    // With a single point in its middle, a spike would reach far into the adjacent periods.
+                    let margin = span.length() / 8;
+                    self.add(&sample, span.from + margin);
+                    self.add(&sample, span.until - margin);
+                    self.tips.push(tip(&sample, Some(rounded(sample.median))));
                 }
                 // The interval is longer than a period.
                 None if period.figures.down == 0 => self.extend(span),
@@ -160,7 +163,7 @@ fn tip(sample: &Sample, median: Option<String>) -> Tip {
         from: sample.span.from,
         until: sample.span.until,
         median,
-        slowest: latency(sample.slowest),
+        slowest: rounded(sample.slowest),
         slowest_ms: millis(sample.slowest),
         at: sample.check.map(|check| check.at.0),
         cause: cause(sample),

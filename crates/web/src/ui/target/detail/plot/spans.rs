@@ -85,7 +85,7 @@ fn partly_down(period: &Period) -> Span {
     let text = figures.percent().map_or_else(String::new, format_percent) + " up";
     Span {
         // A short outage must be visible.
-        down: (figures.down as f64 / figures.observed as f64).max(0.3),
+        down: (figures.down as f64 / figures.observed as f64).max(0.5),
         ..Span::new(period.span.from, period.span.until, "up", text)
     }
 }
