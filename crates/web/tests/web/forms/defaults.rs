@@ -129,13 +129,7 @@ fn the_heartbeat_command_works_in_a_script_and_in_a_crontab() {
                 .env("no_proxy", "*")
                 .output()
                 .unwrap();
-            // Only the first target has the token to itself, and so gets the short URL.
-            let expected = if name == fake::ODD[0] {
-                r#"{"ok":true}"#
-            } else {
-                "OK"
-            };
-            assert_eq!(output.stdout, expected.as_bytes(), "{line}: {output:?}");
+            assert_eq!(output.stdout, b"OK", "{line}: {output:?}");
         }
     }
 }
