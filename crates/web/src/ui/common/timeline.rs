@@ -87,6 +87,7 @@ mod tests {
             },
             has_planned_outage: false,
             times: Sum::default(),
+            slowest: None,
         };
         seconds.iter().map(period).collect()
     }
