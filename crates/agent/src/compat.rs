@@ -42,6 +42,8 @@ pub enum Feature {
     Routing,
     /// `retry_interval` of a discovery source or its `defaults`. An older member would skip that source.
     Retries,
+    /// The passwords of people. An older member would accept the sessions that a change of password has ended.
+    Passwords,
 }
 
 impl Feature {
@@ -58,6 +60,7 @@ impl Feature {
             }
             Self::Exclusions | Self::PageLayout | Self::Routing => 7,
             Self::Retries => Definition::RETRY_WIRE,
+            Self::Passwords => 8,
         }
     }
 }

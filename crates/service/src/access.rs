@@ -1,4 +1,4 @@
-//! Who may do what: principals, their tokens, and the links and keys with which they sign in.
+//! Who may do what: principals, their tokens, and the passwords, links and keys with which they sign in.
 
 pub mod credentials;
 pub mod generated_token;
@@ -6,6 +6,8 @@ pub mod keys;
 pub mod links;
 pub mod named;
 pub mod page_keys;
+pub mod passwords;
+pub mod people;
 pub mod reads;
 pub mod tokens;
 
@@ -86,7 +88,7 @@ impl Principal {
 /// The author to record for a write: the token's name, followed by the name that the client gave.
 ///
 /// `api.token` is shared and has no name of its own, so its clients choose any author that does not
-/// begin with the name of another token or of a user.
+/// begin with the name of another token or of a user. No client can write under the name of another person.
 pub fn author(tokens: &Tokens, token: &Token, given: &str) -> String {
     let name = &*token.name;
     let given = given.trim();
@@ -94,8 +96,11 @@ pub fn author(tokens: &Tokens, token: &Token, given: &str) -> String {
     let is_unnamed = tokens.unnamed().as_ref() == Some(token);
     let is_user = tokens.settings.oidc.is_some() && given.starts_with(USER_PREFIX);
     let is_free = is_unnamed && !is_user && !tokens.all().any(|other| begins_with(&other.name));
+    let is_other_person = !given.is_empty()
+        && people::token_name_of(&tokens.items, given).is_some_and(|other| other != name);
     match given {
         "" => name.to_owned(),
+        _ if is_other_person => format!("{name} ({given})"),
         // A client that updates a silence sends the recorded author back.
         _ if is_free || begins_with(name) => given.to_owned(),
         _ => format!("{name} ({given})"),

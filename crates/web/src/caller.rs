@@ -1,5 +1,6 @@
 //! Identifies the caller of a request by a bearer token, Basic credentials or a session.
 
+pub(crate) mod address;
 pub(crate) mod cookies;
 pub(crate) mod session;
 pub(crate) mod user;

@@ -5,7 +5,7 @@
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use service::items::submission::Submission;
@@ -15,6 +15,7 @@ use url::form_urlencoded;
 use crate::loading;
 use crate::problem::Problem;
 use crate::state::submissions::{Effect, Reply, Turn};
+use crate::ui::password::{self, PASSWORD};
 use crate::ui::{Form, Viewer};
 
 /// The length of the longest path that the record of a submission keeps.
@@ -38,8 +39,7 @@ pub(super) async fn run(viewer: Viewer, size: BodySize, request: Request, next: 
         Err(problem) => return problem.into_response(),
     };
 
-    let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
-    let submission = Submission::of(viewer.author(), path, &body);
+    let submission = identify(viewer.author(), &parts.uri, &body);
     let turn = if has_id(&body) {
         viewer.app.submissions.begin(submission)
     } else {
@@ -63,6 +63,26 @@ pub(super) async fn run(viewer: Viewer, size: BodySize, request: Request, next: 
             wait_for_reply(outcome).await
         }
     }
+}
+
+/// Identifies a form. A person's password is set apart, so that no stored ID is derived from it.
+fn identify(author: &str, uri: &Uri, body: &[u8]) -> Submission {
+    let path = uri.path_and_query().map_or("/", |path| path.as_str());
+    if !password::is_posted_to(uri.path()) {
+        return Submission::of(author, path, body);
+    }
+
+    let mut other_fields = form_urlencoded::Serializer::new(String::new());
+    let mut password = String::new();
+    for (name, value) in form_urlencoded::parse(body) {
+        if name == PASSWORD {
+            password = value.into_owned();
+        } else {
+            other_fields.append_pair(&name, &value);
+        }
+    }
+
+    Submission::of(author, path, other_fields.finish().as_bytes()).with_password(&password)
 }
 
 async fn read_body(body: Body, size: BodySize) -> Result<Bytes, Problem> {

@@ -7,12 +7,14 @@ mod suffixes;
 mod write_timeout;
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use axum::Router;
 use axum::body::Body;
+use axum::extract::ConnectInfo;
 use axum::http::{Method, Request, StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use base::Duration;
@@ -93,11 +95,11 @@ async fn accept(
         };
         while connections.try_join_next().is_some() {}
         match accepted {
-            Ok((stream, _)) => match Arc::clone(&permits).try_acquire_owned() {
+            Ok((stream, peer)) => match Arc::clone(&permits).try_acquire_owned() {
                 Ok(permit) => {
                     let site = site.clone();
                     let handle = Arc::clone(&handle);
-                    connections.spawn(handle_connection(stream, site, handle, permit));
+                    connections.spawn(handle_connection(stream, peer, site, handle, permit));
                 }
                 Err(_) => refuse(&stream, &handle),
             },
@@ -133,6 +135,7 @@ fn refuse(stream: &TcpStream, handle: &NodeHandle) {
 
 async fn handle_connection(
     stream: TcpStream,
+    peer: SocketAddr,
     site: Site,
     handle: Arc<NodeHandle>,
     permit: OwnedSemaphorePermit,
@@ -140,7 +143,7 @@ async fn handle_connection(
     let _ = stream.set_nodelay(true);
     let secured = handle.settings().secured.clone();
     let Some(secured) = secured else {
-        return serve_http(WriteTimeout::new(stream), site, handle, permit).await;
+        return serve_http(WriteTimeout::new(stream), peer, site, handle, permit).await;
     };
 
     // A TLS handshake starts with byte 22. A letter means that the client used http://.
@@ -158,7 +161,7 @@ async fn handle_connection(
     let handshake =
         tokio::time::timeout(HEAD_WAIT, acceptor.accept(WriteTimeout::new(stream))).await;
     match handshake {
-        Ok(Ok(stream)) => serve_http(stream, site, handle, permit).await,
+        Ok(Ok(stream)) => serve_http(stream, peer, site, handle, permit).await,
         Ok(Err(error)) => {
             tracing::debug!(target: "roundsman_agent::web::server", event = "api_tls_failed", %error, "TLS handshake with an API client failed")
         }
@@ -172,12 +175,20 @@ async fn handle_connection(
 const BAD_REQUEST_HEAD: &str = "HTTP/1.1 400 Bad Request\r\n\
     content-type: text/plain\r\nconnection: close\r\n\r\n";
 
-async fn serve_http<S>(stream: S, site: Site, handle: Arc<NodeHandle>, permit: OwnedSemaphorePermit)
-where
+async fn serve_http<S>(
+    stream: S,
+    peer: SocketAddr,
+    site: Site,
+    handle: Arc<NodeHandle>,
+    permit: OwnedSemaphorePermit,
+) where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let permit = Arc::new(permit);
-    let service = service_fn(move |request| site.respond(request, &permit));
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(ConnectInfo(peer));
+        site.respond(request, &permit)
+    });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_WAIT)

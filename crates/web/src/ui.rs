@@ -36,6 +36,7 @@ use crate::route::{Route, routes};
 pub(crate) use access::settings::corrects_address;
 pub(crate) use common::assets::is_asset;
 pub(crate) use common::form::Form;
+pub(crate) use common::password;
 pub(crate) use common::viewer::Viewer;
 pub(crate) use import::upload::unpack;
 pub(crate) use sign_in::{kept, refused};
@@ -124,13 +125,13 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/sign-in"                      OPEN    sign_in::submit,
         GET    START                           OPEN    sign_in::oidc::start,
         GET    CALLBACK                        OPEN    sign_in::oidc::callback,
-        GET    "/invitation"                   OPEN    sign_in::invitation,
-        POST   "/invitation"                   OPEN    sign_in::accept,
+        GET    "/invitation"                   OPEN    sign_in::invitation::show,
+        POST   "/invitation"                   OPEN    sign_in::invitation::accept,
         GET    "/access"                       ADMIN   access::show,
         POST   "/access"                       ADMIN   access::submit,
         // The handlers require a session even if reads are open.
         GET    "/access/account"               READ    sign_in::account::show,
-        POST   "/access/account"               READ    sign_in::account::request,
+        POST   "/access/account"               READ    sign_in::account::submit,
         POST   "/access/invite"                ADMIN   access::invite,
         GET    "/access/revoke"                ADMIN   access::confirm,
         POST   "/access/revoke"                ADMIN   access::revoke,

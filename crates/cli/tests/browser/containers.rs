@@ -23,7 +23,7 @@ fn the_form_lists_the_containers_and_saves_one() {
     browser.set_screen(1280, 900, "light");
     browser.open(&node.url("/sign-in"));
     browser.fill("#token", TOKEN);
-    browser.follow("main button.primary");
+    browser.follow("#use-token");
 
     daemon.set_mode(Mode::Proxy(403));
     browser.open(&node.url("/new-target?kind=docker"));

@@ -103,7 +103,7 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
     browser.follow("#save");
 
     browser.go_to("/access");
-    browser.fill("#name", "colleague");
+    browser.fill("#person", "colleague");
     browser.follow("#invite");
     let invitation = browser.text("#link code");
 
@@ -146,13 +146,12 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
         "only the shop is public"
     );
     browser.open(&invitation);
+    browser.fill("#password", "a long password");
     browser.follow("#accept");
-    let key = browser.text("#key code");
-    browser.screenshot(&artifacts().join("week-key.png"));
-    browser.follow("#continue");
     browser.follow("header button");
-    browser.fill("#token", &key);
-    browser.follow("main button.primary");
+    browser.fill("#username", "colleague");
+    browser.fill("#password", "a long password");
+    browser.follow("#sign-in");
     browser.until_text("header", "colleague");
     assert_eq!(browser.eval("document.querySelector('#add')"), json!(null));
     browser.open(&format!("{url}/new-target"));

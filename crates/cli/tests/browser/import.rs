@@ -98,7 +98,7 @@ fn an_imported_target_is_renamed_deleted_and_restored_on_another_node() {
     browser.set_screen(1280, 900, "light");
     browser.open(&first.url("/sign-in"));
     browser.fill("#token", "correct-horse");
-    browser.follow("main button.primary");
+    browser.follow("#use-token");
 
     browser.follow("#add");
     browser.follow("#paste");

@@ -95,7 +95,7 @@ impl Site {
 fn sign_in(browser: &mut Browser, node: &Node) {
     browser.open(&node.url("/sign-in"));
     browser.fill("#token", support::client::TOKEN);
-    browser.follow("main button.primary");
+    browser.follow("#use-token");
 }
 
 fn contains(url: &str, text: &str) -> String {
@@ -213,7 +213,7 @@ fn act_as_a_new_user(access: Access) {
     ));
     browser.until(&contains(&format!("{url}/sign-in"), "--token-file"));
     browser.fill("#token", "correct-horse");
-    browser.follow("main button.primary");
+    browser.follow("#use-token");
     assert_eq!(browser.eval("document.cookie"), "");
 
     // Signing in has led on to the form.

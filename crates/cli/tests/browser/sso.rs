@@ -59,6 +59,19 @@ fn a_user_signs_in_at_the_provider_and_is_the_author_of_changes() {
         browser.until_text(".account", "sso:ann");
         browser.until("document.querySelector('.account .user').title === 'Role: operate'");
     }
+
+    // The provider has the user's password, so the node offers none.
+    let last_page = browser.eval("location.href");
+    for page in ["/", "/access/account"] {
+        browser.open(&format!("{url}{page}"));
+        browser.until_text(".account", "sso:ann");
+        assert_eq!(
+            browser.eval("document.querySelector('[type=password]')"),
+            json!(null)
+        );
+    }
+    browser.open(last_page.as_str().unwrap());
+
     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
 
     // The session needs neither the provider nor the processes that started it.
@@ -83,7 +96,7 @@ fn a_user_signs_in_at_the_provider_and_is_the_author_of_changes() {
     browser.until_text("main", "The identity provider is unavailable");
     site.wait_log("oidc_failed");
     browser.fill("#token", TOKEN);
-    browser.follow("main button");
+    browser.follow("#use-token");
     browser.until_text("#single-sign-on", &format!("{url}/sign-in/oidc/callback"));
     browser.screenshot(&artifacts().join("sso-access.png"));
     site.nodes[0].cli(&["status"]).success();

@@ -1,5 +1,7 @@
 //! A node without a configured token: its sign-in link, the CLI's lookup, and replicated tokens.
 
+mod passwords;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;

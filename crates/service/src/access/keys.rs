@@ -1,24 +1,14 @@
-//! Sign-in keys, with which a user who has only a session can sign in again.
+//! Sign-in keys, which releases up to 0.4.0 issued in place of passwords.
 //!
-//! The value of a token is not stored, so it cannot be shown to its user. A key is `NAME.NONCE.TAG`, signed
-//! with the token like a session. Nothing is stored, so any node accepts it, until the token is revoked.
-//! Only the sign-in form accepts it.
+//! A key is `NAME.NONCE.TAG`, signed with the token like a session. Nothing is stored, so any node accepts it,
+//! until the token is revoked or its password is changed. Only the sign-in page accepts it.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config::Token;
 
 use super::tokens::Tokens;
 use super::{constant_time_eq, sign};
-use crate::random::random;
 
 const PURPOSE: &str = "key";
-
-/// A new key. The token's earlier keys stay valid.
-pub fn issue(token: &Token) -> String {
-    let nonce = URL_SAFE_NO_PAD.encode(random::<6>());
-    format!("{}.{nonce}.{}", token.name, sign(token, PURPOSE, &nonce))
-}
 
 /// The token that has signed `key`.
 pub fn signer(tokens: &Tokens, key: &str) -> Option<Token> {

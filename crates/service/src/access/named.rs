@@ -7,6 +7,7 @@ use config_reader::{Secret, message};
 use tokio::sync::Mutex;
 
 use super::credentials::allow_owner;
+use super::passwords;
 use super::tokens::{Tokens, decode, encode};
 use crate::change_log;
 use crate::compat;
@@ -49,26 +50,30 @@ pub fn list(handle: &NodeHandle) -> Vec<api::Token> {
     local.chain(stored).collect()
 }
 
+/// Stores a new token, and returns its value. `person` is the name under which its holder is invited.
 pub(crate) async fn insert(
     handle: &NodeHandle,
     name: &str,
     role: Role,
+    person: Option<&str>,
     by: &str,
 ) -> Result<Secret, Error> {
     let value = fresh_secret();
     TOKENS
-        .put(handle, name, encode(name, role, &value), by)
+        .put(handle, name, encode(name, role, person, &value), by)
         .await?;
     let role = role.name();
     tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_created", name, role, by, "token created");
     let created = [None, Some(serde_json::json!({ "role": role }))];
-    change_log::event(handle, (change_log::TOKENS, name, None), created, by).await;
+    change_log::event(handle, (change_log::TOKENS, name, person), created, by).await;
     Ok(value)
 }
 
 /// The token [`OWNER`], if it exists.
 pub(super) fn owner(handle: &NodeHandle) -> Option<Token> {
-    decode(&OWNER.into(), TOKENS.item(&handle.items(), OWNER)?)
+    let items = handle.items();
+    let issued = decode(&OWNER.into(), TOKENS.item(&items, OWNER)?)?;
+    Some(passwords::with_generation(&items, issued))
 }
 
 /// The token with which a browser signs in for `token`. That is `token` itself, except that
@@ -85,7 +90,7 @@ pub async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
         handle.is_ready() && compat::require(handle, Feature::Items, "this token").is_ok();
     if may_create && allow_owner(handle) && owner(handle).is_none() {
         // Nobody learns the value. After a failure, the generated token is still a way in.
-        drop(insert(handle, OWNER, Role::Admin, &token.name).await);
+        drop(insert(handle, OWNER, Role::Admin, None, &token.name).await);
     }
     owner(handle).unwrap_or(token)
 }
@@ -94,10 +99,15 @@ pub async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
 ///
 /// This needs no editor, because the revocation of a leaked token must not wait for an import.
 pub async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Error> {
+    let person = TOKENS
+        .get(&handle.items(), name)
+        .and_then(|stored| stored.person);
     if TOKENS.delete(handle, name).await? {
         tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_revoked", name, by, "token revoked");
         let revoked = [Some(serde_json::Value::Null), None];
-        change_log::event(handle, (change_log::TOKENS, name, None), revoked, by).await;
+        let subject = (change_log::TOKENS, name, person.as_deref());
+        change_log::event(handle, subject, revoked, by).await;
+        passwords::clean_up(handle, name).await;
         return Ok(());
     }
     let local = list(handle).into_iter().find(|it| it.name == name);

@@ -1,7 +1,8 @@
 //! The tokens that a node accepts: from its config file, from its data directory and from the API.
 //!
 //! Of a token from the API, only the SHA-256 hash is stored. Its [`Token::secret`] is that hash,
-//! which signs sessions and links, but which no client may send in place of the token.
+//! which signs sessions and links, but which no client may send in place of the token. Once the holder has
+//! changed a password, the secret also includes that password's generation.
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use config_reader::Secret;
 use super::constant_time_eq;
 use super::credentials::{are_configured, why_disabled};
 use super::named::OWNER;
+use super::passwords::with_generation;
 use crate::items::records::{StoredToken, TOKENS};
 
 /// The name under which the token of `api.read` appears.
@@ -87,16 +89,34 @@ impl Tokens {
         self.settings.tokens.iter().any(|it| *it.name == *name)
     }
 
-    fn stored(&self) -> impl Iterator<Item = Token> {
-        let items = TOKENS.items(&self.items);
-        items
-            .filter(|(name, _)| !self.is_in_file(name) && (self.has_owner || ***name != *OWNER))
+    /// The valid tokens from the API as they were created, without the generation of a password.
+    pub(super) fn issued(&self) -> impl Iterator<Item = Token> {
+        TOKENS
+            .items(&self.items)
+            .filter(|(name, _)| self.accepts_stored(name))
             .filter_map(|(name, item)| decode(name, item))
+    }
+
+    /// `token` as it was created, if it comes from the API and still signs sessions.
+    pub(super) fn as_issued(&self, token: &Token) -> Option<Token> {
+        let item = TOKENS.item(&self.items, &token.name)?;
+        let issued = decode(&token.name, item)?;
+        let is_current = with_generation(&self.items, issued.clone()) == *token;
+        (is_current && self.accepts_stored(&token.name)).then_some(issued)
+    }
+
+    fn accepts_stored(&self, name: &str) -> bool {
+        !self.is_in_file(name) && (self.has_owner || name != OWNER)
+    }
+
+    fn stored(&self) -> impl Iterator<Item = Token> {
+        self.issued()
+            .map(|issued| with_generation(&self.items, issued))
     }
 
     /// Whether `token` is generated or from the API, so that another node may have ended it.
     pub fn depends_on_peers(&self, token: &Token) -> bool {
-        self.is_generated(token) || self.stored().any(|it| it == *token)
+        self.is_generated(token) || self.as_issued(token).is_some()
     }
 
     /// All API tokens.
@@ -118,9 +138,9 @@ impl Tokens {
         unhashed.find(|it| is_secret(given, it)).or_else(|| {
             let hash = sha256(given);
             let generated = self.unnamed().filter(|it| self.is_generated(it));
-            self.stored()
-                .chain(generated)
-                .find(|it| is_secret(&hash, it))
+            let mut hashed = self.issued().chain(generated);
+            let found = hashed.find(|token| is_secret(&hash, token))?;
+            Some(with_generation(&self.items, found))
         })
     }
 
@@ -136,17 +156,18 @@ fn is_secret(given: &str, token: &Token) -> bool {
 }
 
 /// The values are random, so the hash needs no salt.
-fn sha256(value: &str) -> String {
+pub(super) fn sha256(value: &str) -> String {
     let hash = ring::digest::digest(&ring::digest::SHA256, value.as_bytes());
     let bytes = hash.as_ref().iter();
     bytes.map(|byte| format!("{byte:02x}")).collect()
 }
 
-pub(super) fn encode(name: &str, role: Role, value: &Secret) -> StoredToken {
+pub(super) fn encode(name: &str, role: Role, person: Option<&str>, value: &Secret) -> StoredToken {
     StoredToken {
         role: role.name().to_owned(),
         sha256: sha256(value.expose()),
         declared: name == OWNER,
+        person: person.map(String::from),
     }
 }
 

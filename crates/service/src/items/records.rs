@@ -17,6 +17,8 @@ use crate::error::Error;
 
 /// The tokens from the API, by name. They stay until they are revoked.
 pub(crate) const TOKENS: Records<StoredToken> = Records::new("tokens", Token::COUNT_MAX);
+/// The passwords, by the name of their token. Each stays until its token is revoked.
+pub(crate) const PASSWORDS: Records<StoredPassword> = Records::new("passwords", Token::COUNT_MAX);
 /// What each member has declared, by member. At the limit, that of a former member gives way.
 pub(crate) const DECLARATIONS: Records<Declaration> =
     Records::new("credentials", ApiItem::COUNT_MAX / 2);
@@ -42,6 +44,20 @@ pub(crate) struct StoredToken {
     /// Marks a token `owner` of a release that has declarations.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) declared: bool,
+    /// The name under which the holder was invited as a person. Release 0.4.0 ignores this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) person: Option<String>,
+}
+
+#[derive(Deserialize, Serialize)]
+pub(crate) struct StoredPassword {
+    /// The Argon2id hash, as a PHC string.
+    pub(crate) hash: String,
+    /// The fingerprint of the token that the password belongs to.
+    pub(crate) token: String,
+    /// A random part of the token's signing secret. The first password has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) generation: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]

@@ -28,7 +28,12 @@ tokio::task_local! {
 
 /// The hash of a submitted form. It includes the form's random ID, so it reveals nothing about the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Submission([u8; 16]);
+pub struct Submission {
+    /// The hash from which stored IDs are derived.
+    seed: [u8; 16],
+    /// Tells duplicates from other submissions. It stays in memory, so it may depend on a password.
+    exact: [u8; 16],
+}
 
 /// A hash that also depends on where each part ends.
 pub fn digest(parts: &[&[u8]]) -> [u8; 16] {
@@ -44,7 +49,16 @@ pub fn digest(parts: &[&[u8]]) -> [u8; 16] {
 impl Submission {
     /// Identifies the form that `author` has posted to `path`.
     pub fn of(author: &str, path: &str, body: &[u8]) -> Self {
-        Self(digest(&[author.as_bytes(), path.as_bytes(), body]))
+        let seed = digest(&[author.as_bytes(), path.as_bytes(), body]);
+        Self { seed, exact: seed }
+    }
+
+    /// Adds a password that was left out of the body. No stored ID depends on it, because such a
+    /// fast hash would make it easy to guess.
+    #[must_use]
+    pub fn with_password(self, password: &str) -> Self {
+        let exact = digest(&[&self.exact, password.as_bytes()]);
+        Self { exact, ..self }
     }
 
     /// Runs the handler of this submission.
@@ -53,7 +67,7 @@ impl Submission {
     }
 
     fn derive(self, purpose: &str) -> [u8; 16] {
-        digest(&[&self.0, purpose.as_bytes()])
+        digest(&[&self.seed, purpose.as_bytes()])
     }
 
     fn name(self) -> String {

@@ -5,6 +5,9 @@ use axum::http::{HeaderMap, header};
 use cookie::time::Duration;
 use cookie::{Cookie, SameSite};
 
+/// The lifetime of a cookie that outlasts sessions.
+pub(crate) const YEAR_SECONDS: i64 = 365 * 86_400;
+
 /// The names and values of a request's cookies.
 pub(crate) fn cookies(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
     // Other applications on the host may have cookies that are not UTF-8, which must not hide ours.

@@ -2,7 +2,7 @@
 //!
 //! A session is a cookie `EXPIRY.ID.TAG`, where the tag is an HMAC under the token that signed in.
 //! Any node that has the token can verify it, also after a restart, and it ends when the token
-//! changes. Cookies do not distinguish ports, so the cookie's name is derived from the token too:
+//! or its password changes. Cookies do not distinguish ports, so the cookie's name is derived from the token too:
 //! otherwise two nodes on one host would overwrite each other's session.
 //!
 //! A session in use is renewed with a later expiry. `ID` then becomes `ID~FIRST`, with the first expiry,
@@ -41,7 +41,7 @@ const HTTPS: &str = "s";
 pub(crate) enum Lifetime {
     /// For a user who has the token, and can sign in again with it.
     Day,
-    /// For a user who would need a new link.
+    /// For a user who has signed in with a password, a key or a link.
     Month,
 }
 
@@ -181,6 +181,18 @@ impl Session {
         (!self.is_sso()).then(|| self.extended(handle.clock().wall(), scope))
     }
 
+    /// The `Set-Cookie` values that remove the session from the browser.
+    pub(crate) fn removal(&self, handle: &NodeHandle, headers: &HeaderMap) -> Vec<String> {
+        let scope = Scope::of(handle, headers);
+        let mut cookies = vec![scope.remove(&self.cookie_name)];
+
+        // The session may be older than the prefix.
+        if !handle.prefix().is_empty() {
+            cookies.push(scope.widened().remove(&self.cookie_name));
+        }
+        cookies
+    }
+
     fn lifetime(&self, now: Wall) -> Lifetime {
         let id = self.claim.split_once('.').unwrap_or_default().1;
         // An older release does not mark the ID.
@@ -230,13 +242,7 @@ impl Sessions {
     pub(crate) fn end(&self, handle: &NodeHandle, headers: &HeaderMap) -> Vec<String> {
         let mut cookies = Vec::new();
         for session in self.all(handle, headers) {
-            let name = &session.cookie_name;
-            let scope = Scope::of(handle, headers);
-            cookies.push(scope.remove(name));
-            // The session may be older than the prefix.
-            if !handle.prefix().is_empty() {
-                cookies.push(scope.widened().remove(name));
-            }
+            cookies.extend(session.removal(handle, headers));
             let mut ended = self.ended();
             ended.truncate(ENDED_MAX - 1);
             ended.push_front(session.claim);

@@ -1,7 +1,8 @@
-//! `/access`: lists the tokens, invites people and revokes their tokens, and has the settings for access.
+//! `/access`: invites people, creates API tokens, revokes both, and has the settings for access.
 //!
 //! Names are passed in forms and queries, because browsers would drop the name `..` from a path.
 
+mod holders;
 pub(super) mod settings;
 
 use api::SignInLink;
@@ -10,10 +11,10 @@ use axum::response::Response;
 use config::{Oidc, Role};
 use config_reader::Secret;
 use maud::{Markup, html};
-use net::text::{encode_segment, parse_rfc3339};
-use service::access::{links, named};
+use net::text::parse_rfc3339;
+use service::access::tokens::Tokens;
+use service::access::{links, named, passwords, people};
 
-use super::common::form::Field;
 use super::common::parts;
 use super::{Form, Viewer};
 use crate::caller;
@@ -21,9 +22,7 @@ use crate::extract::Query;
 use crate::oidc::redirect_uri;
 use crate::problem::Problem;
 use crate::state::submissions::Effect;
-
-const NAME: Field = Field::new("name", "Name", "ann@example.org", "");
-const ROLE: Field = Field::new("role", "Role", "", "");
+use holders::{Holder, WITHOUT_LINK};
 
 /// What a role allows, in words.
 pub(super) const fn permissions(role: Role) -> &'static str {
@@ -42,26 +41,11 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
         div.access {
             header.page {
                 h1 { "Access" }
-                p.quiet { "Each person or program has a token with a role." }
+                p.quiet { "People sign in with a password, and programs send a token." }
             }
-            section.card {
-                h2 { "Invite a person or program" }
-                (invite_form(&viewer, &Form::default()))
-            }
+            (holders::cards(&viewer))
             (settings::card(&viewer, query.get("saved").is_some()))
             @if let Some(oidc) = &settings.oidc { (single_sign_on(&viewer, oidc)) }
-            section.card {
-                h2 { "Tokens" }
-                @if settings.allows_generated_token() {
-                    p.quiet #first-token {
-                        "An API token in a config file of any node disables the generated one, so such a file needs a token "
-                        "with the role admin."
-                    }
-                }
-                ul.rows data-live="tokens" {
-                    @for token in named::list(handle) { (row(&viewer, &token)) }
-                }
-            }
         }
     };
     viewer.live_page("Access", &content, query.get("fragment").is_some())
@@ -83,59 +67,10 @@ fn single_sign_on(viewer: &Viewer, oidc: &Oidc) -> Markup {
     }
 }
 
-fn invite_form(viewer: &Viewer, form: &Form) -> Markup {
-    let roles = [Role::Read, Role::Operate, Role::Admin];
-    let labels = roles.map(|it| (it.name(), format!("{}: {}", it.name(), permissions(it))));
-    let options = labels.each_ref().map(|(name, text)| (*name, text.as_str()));
-    let fields = html! {
-        (form.alert())
-        div.invite {
-            (form.input(NAME))
-            (form.select(ROLE, &options))
-            button.primary #invite { "Invite" }
-        }
-    };
-    viewer.form("/access", &fields)
-}
-
-fn row(viewer: &Viewer, token: &api::Token) -> Markup {
-    let name = &token.name;
-    let is_stored = token.source == "api";
-    let invite = html! {
-        input type="hidden" name="name" value=(name);
-        button aria-label={ "New invitation for " (name) } { "New invitation" }
-    };
-    html! {
-        li data-key={ (token.source) "/" (name) } {
-            div {
-                b { (name) } " " span.badge { (token.role) }
-                @if !token.shadowed && name == viewer.author() { " " span.badge.you { "you" } }
-                p.quiet { (origin(token)) }
-            }
-            div.buttons {
-                @if !token.shadowed { (viewer.form("/access/invite", &invite)) }
-                @if is_stored {
-                    a.button href={ "/access/revoke?name=" (encode_segment(name)) } aria-label={ "Revoke " (name) } { "Revoke" }
-                }
-            }
-        }
-    }
-}
-
-fn origin(token: &api::Token) -> Markup {
-    let at = token.created_at.as_deref().and_then(parse_rfc3339);
-    html! {
-        @match token.source.as_str() {
-            "file" => "Defined in the config file, and can be changed only there",
-            "generated" => "Generated in this node's data directory, where the CLI finds it",
-            _ => {
-                @if token.name == named::OWNER { "Created for sign-in links" }
-                @else { "Created by " (token.created_by.as_deref().unwrap_or_default()) }
-                @if let Some(at) = at { ", " (parts::moment(at)) }
-                @if token.shadowed { ". On this node, the config file overrides it." }
-            }
-        }
-    }
+/// Whether the viewer is signed in with `token`.
+fn is_own(viewer: &Viewer, token: &api::Token) -> bool {
+    let own = viewer.caller.token.as_ref();
+    !token.shadowed && own.is_some_and(|own| *own.name == token.name)
 }
 
 /// `POST /access`.
@@ -154,22 +89,67 @@ pub(super) async fn submit(
 
 /// The response shows secrets, so it cannot redirect.
 async fn create(viewer: Viewer, headers: HeaderMap, mut form: Form) -> Response {
-    let name = form.get(NAME.name);
-    let role = form.get(ROLE.name);
-    let role = if role.is_empty() {
-        Role::Read.name()
-    } else {
-        role
+    let holder = Holder::of(&form);
+    let problem = match try_create(&viewer, &headers, holder, &form).await {
+        Ok(page) => return page,
+        Err(error) => Problem::from(error),
     };
-    let created = viewer.edit().await.create_token(name, role).await;
-    match created {
-        Ok(value) => invitation(&viewer, &headers, name, Some(&value)).await,
-        Err(error) => {
-            let problem = Problem::from(error);
-            let is_about_name = problem.status().is_client_error();
-            form.reject(if is_about_name { NAME.name } else { "" }, &problem);
-            let content = invite_form(&viewer, &form);
-            viewer.page(form.status(), "Invite a person or program", &content)
+
+    let is_about_name = problem.status().is_client_error();
+    let field = if is_about_name {
+        holder.name_field().name
+    } else {
+        ""
+    };
+    form.reject(field, &problem);
+    viewer.page(form.status(), holder.title(), &holder.form(&viewer, &form))
+}
+
+async fn try_create(
+    viewer: &Viewer,
+    headers: &HeaderMap,
+    holder: Holder,
+    form: &Form,
+) -> Result<Response, service::Error> {
+    let name = form.get(holder.name_field().name);
+    let role = match form.get(holder.role_field().name) {
+        "" => Role::Read.name(),
+        role => role,
+    };
+
+    if holder == Holder::Person {
+        let token_name = viewer.edit().await.create_person(name, role).await?;
+        return Ok(invitation(viewer, headers, &token_name, None).await);
+    }
+
+    let value = viewer.edit().await.create_token(name, role).await?;
+    if form.has(WITHOUT_LINK) {
+        return Ok(shown_once(
+            viewer,
+            &format!("API token {name}"),
+            &token_section(&value),
+        ));
+    }
+    // The form of release 0.4.0 serves both people and programs.
+    Ok(invitation(viewer, headers, name, Some(&value)).await)
+}
+
+/// A page with new secrets.
+fn shown_once(viewer: &Viewer, title: &str, secrets: &Markup) -> Response {
+    let content = html! {
+        p { "Copy what you need now, because this page is shown only once." }
+        (secrets)
+        p.buttons { a.button.primary href="/access" { "Done" } }
+    };
+    Effect::Done.of(viewer.page(StatusCode::OK, title, &content))
+}
+
+fn token_section(value: &Secret) -> Markup {
+    html! {
+        section.secret #value {
+            h2 { "Token for a program" }
+            (parts::copyable("Copy token", value.expose()))
+            p.quiet { "It works for the API, the CLI and the sign-in page until you revoke it." }
         }
     }
 }
@@ -202,14 +182,23 @@ async fn invitation(
     let browser = browser.and_then(origin_of);
     let other_origin = browser.filter(|it| origin_of(&url).as_ref() != Some(it));
 
+    let handle = &*viewer.app.handle;
+    let token = Tokens::of(handle)
+        .signers()
+        .find(|token| *token.name == *name);
+    let asks_password = token
+        .as_ref()
+        .is_some_and(|token| passwords::check_allowed(handle, token).is_ok());
+    let invited = token.map_or_else(|| name.to_owned(), |token| people::name_of(handle, &token));
+
     let address = html! { a href="/access#access-settings" { "public address" } };
     let content = html! {
-        p { "Copy what you need now, because this page is shown only once." }
         section.secret #link {
             h2 { "Link for a person" }
             (parts::copyable("Copy link", &url))
             p.quiet {
-                "It signs one browser in, and gives its user a key for signing in again."
+                "It signs one browser in."
+                @if asks_password { " Its user chooses a password there, which replaces any earlier one." }
                 @if let Some(at) = parse_rfc3339(&expires_at) { " Use it before " (parts::moment(at)) "." }
                 @if let Some(origin) = &other_origin {
                     " The link starts with the public address, but you use " code { (origin) } ". If it does not open for others, "
@@ -217,16 +206,9 @@ async fn invitation(
                 } @else if is_loopback { " This address works only on the node's machine. For others, set the " (address) ", and use a proxy or start the node with " code { "--listen" } "." }
             }
         }
-        @if let Some(value) = value {
-            section.secret #value {
-                h2 { "Token for a program" }
-                (parts::copyable("Copy token", value.expose()))
-                p.quiet { "It works for the API, the CLI and the sign-in page until you revoke it." }
-            }
-        }
-        p.buttons { a.button.primary href="/access" { "Done" } }
+        @if let Some(value) = value { (token_section(value)) }
     };
-    Effect::Done.of(viewer.page(StatusCode::OK, &format!("Invitation for {name}"), &content))
+    shown_once(viewer, &format!("Invitation for {invited}"), &content)
 }
 
 /// `GET /access/revoke`.
@@ -244,13 +226,15 @@ pub(super) async fn confirm(viewer: Viewer, query: Query) -> Response {
         p.buttons { button.danger #revoke { "Revoke" } a.button href="/access" { "Cancel" } }
     };
     let content = html! {
-        p { "The token and its sessions, sign-in keys and links stop working on all nodes. This cannot be undone." }
-        @if !token.shadowed && name == viewer.author() {
+        p { "The token and its password, sessions, sign-in keys and links stop working on all nodes. This cannot be undone." }
+        @if is_own(&viewer, token) {
             p.why.unknown { "You are signed in with this token, so you will be signed out." }
         }
         (viewer.form("/access/revoke", &fields))
     };
-    viewer.page(StatusCode::OK, &format!("Revoke {name}?"), &content)
+    let person = holders::person_of(&viewer, token);
+    let shown = person.as_ref().map_or(name, |person| &person.name);
+    viewer.page(StatusCode::OK, &format!("Revoke {shown}?"), &content)
 }
 
 /// `POST /access/revoke`.

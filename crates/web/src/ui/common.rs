@@ -1,7 +1,7 @@
 //! What all pages are built from. Nothing here imports a page.
 
 pub(super) mod assets;
-mod banners;
+pub(super) mod banners;
 mod config_advice;
 pub(super) mod coverage;
 pub(super) mod document;
@@ -12,6 +12,7 @@ pub(super) mod labels;
 pub(super) mod layout;
 mod navigation;
 pub(super) mod parts;
+pub(crate) mod password;
 pub(super) mod picker;
 pub(super) mod review;
 pub(super) mod timeline;

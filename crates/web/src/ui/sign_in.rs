@@ -1,8 +1,10 @@
-//! `/sign-in`, `/invitation` and `/sign-out`.
+//! `/sign-in` and `/sign-out`, and the start of a session.
 
 pub(super) mod account;
+pub(super) mod invitation;
 pub(crate) mod kept;
 pub(super) mod oidc;
+mod password;
 
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
@@ -13,11 +15,15 @@ use net::text::encode_segment;
 use service::access::keys;
 use service::access::links::{Kind, Link};
 use service::access::named::for_browsers;
+use service::access::passwords::devices;
 use service::access::tokens::Tokens;
 
 use super::common::form::Field;
 use super::common::parts;
-use super::{Form, Viewer, access};
+use super::common::password::{self as password_fields, PASSWORD};
+use super::{Form, Viewer};
+use crate::caller::address::ClientAddress;
+use crate::caller::cookies::{Scope, YEAR_SECONDS};
 use crate::caller::session::{Lifetime, Session};
 use crate::extract::Query;
 use crate::problem::Problem;
@@ -50,48 +56,12 @@ pub(super) async fn show(
     page(&viewer, StatusCode::OK, &form)
 }
 
-/// `GET /invitation`.
-pub(super) async fn invitation(viewer: Viewer, query: Query) -> Response {
-    let code = query.get("code").unwrap_or_default();
-    let token = match Link::verify(&viewer.app.handle, Kind::Invitation, code) {
-        Ok(link) => link.token,
-        Err(error) => return unusable(&viewer, Kind::Invitation, code, &error.into()),
-    };
-    let fields = html! {
-        input type="hidden" name="code" value=(code);
-        p.buttons { button.primary #accept { "Sign in as " (token.name) } }
-    };
-    let content = html! {
-        p {
-            "This invitation signs this browser in with the role " b { (token.role.name()) } ": "
-            (access::permissions(token.role)) "."
-        }
-        @if let Some(session) = &viewer.caller.session {
-            p.why.unknown {
-                "You are signed in as " b { (session.token.name) } ". Accepting ends that session, and nobody else can use the invitation."
-            }
-        }
-        (viewer.form("/invitation", &fields))
-    };
-    viewer.page(StatusCode::OK, "You are invited to roundsman", &content)
-}
-
-/// `POST /invitation`.
-pub(super) async fn accept(viewer: Viewer, headers: HeaderMap, form: Form) -> Response {
-    redeem(&viewer, &headers, Kind::Invitation, form.get("code")).await
-}
-
 async fn redeem(viewer: &Viewer, headers: &HeaderMap, kind: Kind, code: &str) -> Response {
     let token = async {
         let link = Link::verify(&viewer.app.handle, kind, code)?;
         link.redeem(&viewer.app).await
     };
     match token.await {
-        Ok(token) if kind == Kind::Invitation => {
-            let (next, cookie) = account::showing(viewer, headers, account::KEY);
-            let response = start(viewer, headers, &token, Lifetime::Month, next);
-            with_cookies(vec![cookie], response)
-        }
         Ok(token) => start(viewer, headers, &token, Lifetime::Month, "/"),
         Err(error) => unusable(viewer, kind, code, &error.into()),
     }
@@ -117,7 +87,7 @@ fn unusable(viewer: &Viewer, kind: Kind, code: &str, problem: &Problem) -> Respo
             "; get a new one as shown below"
         }
         (StatusCode::GONE | StatusCode::BAD_REQUEST, Kind::Invitation) => {
-            "; use your sign-in key, or ask an administrator for a new invitation"
+            "; sign in with your password, or ask an administrator for a new invitation"
         }
         // Using a link is a write, but signing in with a token is not.
         (StatusCode::SERVICE_UNAVAILABLE, Kind::SignIn) if !viewer.app.handle.is_catching_up() => {
@@ -156,19 +126,43 @@ fn reason<'a>(viewer: &Viewer, problem: &'a Problem) -> &'a str {
 }
 
 /// `POST /sign-in`.
-pub(super) async fn submit(viewer: Viewer, headers: HeaderMap, mut form: Form) -> Response {
+pub(super) async fn submit(
+    viewer: Viewer,
+    headers: HeaderMap,
+    ClientAddress(address): ClientAddress,
+    mut form: Form,
+) -> Response {
+    // A password manager fills a saved token or key into the field for the password.
+    let is_password_form = form.get(TOKEN.name).is_empty() && form.has(PASSWORD);
+    let given = form.get(if is_password_form {
+        PASSWORD
+    } else {
+        TOKEN.name
+    });
+
     let tokens = Tokens::of(&viewer.app.handle);
-    let given = form.get("token");
-    let by_token = tokens.find_signer(given).map(|it| (it, Lifetime::Day));
+    let by_token = tokens
+        .find_signer(given)
+        .map(|token| (token, Lifetime::Day));
     let by_key = || Some((keys::signer(&tokens, given)?, Lifetime::Month));
-    let Some((token, lifetime)) = by_token.or_else(by_key) else {
-        tracing::info!(target: "roundsman_agent::web::ui::sign_in", event = "sign_in_failed", "sign-in with an invalid token");
-        form.fail("token", "this node has no such token");
-        return page(&viewer, form.status(), &form);
-    };
-    let token = for_browsers(&viewer.app.handle, token).await;
-    let next = Some(form.get("next")).filter(|next| is_local(next));
-    start(&viewer, &headers, &token, lifetime, next.unwrap_or("/"))
+    if let Some((token, lifetime)) = by_token.or_else(by_key) {
+        let token = for_browsers(&viewer.app.handle, token).await;
+        return start(&viewer, &headers, &token, lifetime, next_path(&form));
+    }
+
+    if is_password_form {
+        return password::submit(&viewer, &headers, address, form).await;
+    }
+
+    tracing::info!(target: "roundsman_agent::web::ui::sign_in", event = "sign_in_failed", "sign-in with an invalid token");
+    form.fail(TOKEN.name, "this node has no such token");
+    page(&viewer, form.status(), &form)
+}
+
+/// The path to which a form leads after it has succeeded.
+fn next_path(form: &Form) -> &str {
+    let next = form.get("next");
+    if is_local(next) { next } else { "/" }
 }
 
 fn start(
@@ -181,7 +175,18 @@ fn start(
     let cookie = Session::start(token, lifetime, &viewer.app.handle, headers);
     let name = &*token.name;
     tracing::info!(target: "roundsman_agent::web::ui::sign_in", event = "signed_in", name, "signed in to the web UI");
-    enter(viewer, headers, cookie, next)
+
+    let response = enter(viewer, headers, cookie, next);
+    let device = device_cookie(viewer, headers, token);
+    with_cookies(Vec::from_iter(device), response)
+}
+
+/// The `Set-Cookie` value that marks a browser as known to the holder of `token`. It outlasts the session.
+fn device_cookie(viewer: &Viewer, headers: &HeaderMap, token: &Token) -> Option<String> {
+    let handle = &*viewer.app.handle;
+    let cookie = devices::issue(&Tokens::of(handle), token)?;
+    let scope = Scope::of(handle, headers);
+    Some(scope.set(&cookie.name, &cookie.value, Some(YEAR_SECONDS)))
 }
 
 /// Replaces the browser's sessions with the one in `cookie`, and goes on to the path `next`.
@@ -211,26 +216,33 @@ fn is_local(path: &str) -> bool {
 fn page(viewer: &Viewer, status: StatusCode, form: &Form) -> Response {
     let tokens = Tokens::of(&viewer.app.handle);
     let has_oidc = tokens.settings.oidc.is_some();
-    let fields = html! {
-        input type="hidden" name="next" value=(form.get("next"));
-        (form.password(TOKEN))
-        p.buttons { button.primary[!has_oidc] { "Sign in" } }
+    let next = html! { input type="hidden" name="next" value=(form.get("next")); };
+
+    let with_password = html! {
+        (next)
+        (password_fields::current(form))
+        p.buttons { button.primary[!has_oidc] #sign-in { "Sign in" } }
     };
-    let with_token = viewer.form("/sign-in", &fields);
+    let with_token = html! {
+        (next)
+        (form.password(TOKEN))
+        p.buttons { button #use-token { "Sign in with the token" } }
+    };
+    let command = if tokens.settings.allows_generated_token() {
+        "roundsman sign-in"
+    } else {
+        "roundsman sign-in --token-file FILE"
+    };
 
     let content = html! {
         (form.alert())
-        @if has_oidc {
-            section.way { (oidc::button(viewer, form.get("next"))) }
-            section.way { h2 { "Or use a token" } (with_token) }
-        } @else if tokens.signers().next().is_none() {
+        @if !has_oidc && tokens.signers().next().is_none() {
             p { "This node has no token. Set api.token_file in its config." (viewer.steps(Remedy::AddToFile)) }
-        } @else if !tokens.settings.allows_generated_token() {
-            section.way { (with_token) }
-            section.way { h2 { "Or use a link" } (with_link("roundsman sign-in --token-file FILE")) }
         } @else {
-            section.way { (with_link("roundsman sign-in")) }
-            section.way { h2 { "Or use a token" } (with_token) }
+            section.way { (viewer.form("/sign-in", &with_password)) }
+            @if has_oidc { section.way { (oidc::button(viewer, form.get("next"))) } }
+            section.way { h2 { "Or use a token" } (viewer.form("/sign-in", &with_token)) }
+            @if !has_oidc { section.way { h2 { "No password, or forgot it?" } (with_link(command)) } }
         }
     };
     viewer.page(status, "Sign in", &content)
@@ -238,11 +250,11 @@ fn page(viewer: &Viewer, status: StatusCode, form: &Form) -> Response {
 
 fn with_link(command: &str) -> Markup {
     html! {
-        p { "Run this on the node's machine, and open the link that it prints:" }
+        p { "Ask an administrator for an invitation. Or run this on the node's machine, and open the link that it prints:" }
         (parts::copyable("Copy", command))
         p.quiet {
             "For a container, begin with " code { "docker exec CONTAINER /roundsman" }
-            ". A browser that is signed in can also get a link, on its account page. Otherwise, ask an administrator for an invitation."
+            ". A browser that is signed in can also get a link, on its account page."
         }
     }
 }

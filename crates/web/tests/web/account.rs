@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use agent::handle::NodeHandle;
 use axum::Router;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
 use serde_json::json;
+use service::access::sign;
+use service::access::tokens::Tokens;
 
 use crate::schema::{Reply, call, send_as};
 use crate::user::{User, between, node, private};
@@ -15,7 +18,7 @@ const ACCOUNT: &str = "/access/account";
 const HOUR_MS: i64 = 3_600_000;
 
 /// Stores the cookies of `reply` as a browser does, follows its redirect, and returns the page.
-async fn follow(user: &mut User, mut reply: Reply) -> String {
+pub(crate) async fn follow(user: &mut User, mut reply: Reply) -> String {
     loop {
         for line in reply.headers.get_all("set-cookie") {
             let cookie = between(line.to_str().expect("ASCII"), "", ";");
@@ -37,8 +40,12 @@ async fn press(user: &mut User, secret: &str) -> String {
     follow(user, reply).await
 }
 
-fn key_in(page: &str) -> String {
-    between(page, "type=\"password\" value=\"", "\"").to_owned()
+/// A sign-in key of the token `name`, as release 0.4.0 issued it.
+pub(crate) fn released_key(handle: &NodeHandle, name: &str) -> String {
+    let tokens = Tokens::of(handle);
+    let token = tokens.all().find(|token| *token.name == *name);
+    let tag = sign(&token.expect("a token"), "key", "nonce");
+    format!("{name}.nonce.{tag}")
 }
 
 async fn accepts(router: &Router, key: &str) -> bool {
@@ -57,10 +64,8 @@ async fn an_invited_user_of_any_role_signs_in_again_on_another_node_until_revoke
         let mut ben = User::anonymous(&router);
         let code = between(&link.text, "?code=", "\"");
         let accepted = ben.post("/invitation", &[("code", code)]).await;
-        let welcome = follow(&mut ben, accepted).await;
-        assert!(welcome.contains("value=\"b.en\" autocomplete=\"username\""));
-        assert!(!ben.get(ACCOUNT).await.text.contains("type=\"password\""));
-        let keys = [key_in(&welcome), key_in(&press(&mut ben, "key").await)];
+        follow(&mut ben, accepted).await;
+        let key = released_key(&first, "b.en");
         let mut links = Vec::new();
         for _ in 0..2 {
             let page = press(&mut ben, "link").await;
@@ -68,9 +73,9 @@ async fn an_invited_user_of_any_role_signs_in_again_on_another_node_until_revoke
         }
 
         replicate();
-        assert!(accepts(&other, &keys[0]).await && accepts(&other, &keys[1]).await);
-        assert!(!accepts(&other, &keys[0].replacen("b.en", "ada", 1)).await);
-        let bearer = format!("Bearer {}", keys[0]);
+        assert!(accepts(&other, &key).await);
+        assert!(!accepts(&other, &key.replacen("b.en", "ada", 1)).await);
+        let bearer = format!("Bearer {key}");
         assert_eq!(
             send_as(&other, &bearer, "GET", "/metrics", "").await.status,
             401
@@ -86,7 +91,7 @@ async fn an_invited_user_of_any_role_signs_in_again_on_another_node_until_revoke
         call(&router, "DELETE", "/v1/tokens/b.en", "").await;
         call(&router, "POST", "/v1/tokens", &token).await;
         replicate();
-        assert!(!accepts(&other, &keys[0]).await && !accepts(&other, &keys[1]).await);
+        assert!(!accepts(&other, &key).await);
         assert_eq!(phone.get(&links[1]).await.status, 400);
         assert_eq!(phone.get("/").await.status, 401);
     }
@@ -95,7 +100,7 @@ async fn an_invited_user_of_any_role_signs_in_again_on_another_node_until_revoke
 #[tokio::test]
 async fn a_visitor_has_no_account_page() {
     let mut visitor = User::anonymous(&node(|_| {}).1);
-    visitor.cookie = "roundsman_show=key".to_owned();
+    visitor.cookie = "roundsman_show=link".to_owned();
     let reply = visitor.get(ACCOUNT).await;
     assert!(reply.header("location").starts_with("/sign-in?next="));
 }
@@ -115,9 +120,9 @@ fn aged(user: &User, hours: i64) -> User {
 
 #[tokio::test]
 async fn a_session_in_use_is_renewed_and_keeps_its_forms_and_its_sign_out() {
-    let router = node(private).1;
-    let mut by_token = User::sign_in(&router, "otto-token").await;
-    let key = key_in(&press(&mut by_token, "key").await);
+    let (handle, router) = node(private);
+    let by_token = User::sign_in(&router, "otto-token").await;
+    let key = released_key(&handle, "otto");
     let by_key = User::sign_in(&router, &key).await;
     for (user, hours) in [(by_token, 24), (by_key, 720)] {
         assert_eq!(user.get("/").await.header("set-cookie"), "");

@@ -21,7 +21,7 @@ fn a_window_from_the_form_is_announced_only_if_the_user_asks() {
     let address = serve(Arc::clone(&handle));
     browser.open(&format!("http://{address}/sign-in?next=/maintenance/new"));
     browser.fill("#token", fake::TOKEN);
-    browser.follow("form[action='/sign-in'] button");
+    browser.follow("#use-token");
     browser.fill("[name='text']", "New disks");
     for is_announced in [false, true] {
         if is_announced {

@@ -155,7 +155,7 @@ fn the_names_of_targets_have_room_on_a_tablet() {
     user::configure(&handle, |_| {});
     browser.open(&format!("http://{}/sign-in", serve(handle)));
     browser.fill("#token", "ada-token");
-    browser.follow("main button");
+    browser.follow("#use-token");
     for width in (640..=1200).step_by(20) {
         browser.set_screen(width + 1, 900, "light");
         let name =
@@ -214,7 +214,7 @@ fn a_refresh_keeps_the_input_of_a_silence() {
     browser.open(&format!("http://{address}/targets/shop-eu-0000"));
     browser.follow(".actions a");
     browser.fill("#token", "otto-token");
-    browser.follow("main button");
+    browser.follow("#use-token");
     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
 
     browser.click("#silence summary");
@@ -249,7 +249,7 @@ fn the_first_outage_is_visible_on_a_phone_without_scrolling() {
     browser.set_screen(390, 660, "light");
     browser.open(&format!("http://{}/sign-in", serve(handle)));
     browser.fill("#token", "ada-token");
-    browser.follow("main button");
+    browser.follow("#use-token");
     browser.screenshot(&artifacts().join("page-phone.png"));
     let bottom =
         browser.eval("document.querySelector('tr.down').getBoundingClientRect().bottom + scrollY");

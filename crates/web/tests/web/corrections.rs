@@ -173,7 +173,7 @@ fn an_operator_previews_publishes_corrects_and_removes_an_update() {
     let address = serve(std::sync::Arc::clone(&handle));
     browser.open(&format!("http://{address}/sign-in?next=/targets/t0"));
     browser.fill("#token", "otto-token");
-    browser.follow("form[action='/sign-in'] button");
+    browser.follow("#use-token");
     browser.follow("#new-notice");
     browser.fill("#text", "**Crads** fail <i>\n\n- Visa");
     browser.follow("[name=preview]");

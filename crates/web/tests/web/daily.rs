@@ -165,7 +165,7 @@ fn new_items_get_the_browsers_zone_and_a_phone_folds_the_filter() {
     let url = format!("http://{}", serve(handle));
     browser.open(&format!("{url}/sign-in"));
     browser.fill("#token", "ada-token");
-    browser.follow("main button");
+    browser.follow("#use-token");
     for (path, field) in [
         ("/notifications/new?kind=slack", "zone"),
         ("/page?new=1", "timezone"),

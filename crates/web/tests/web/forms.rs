@@ -208,9 +208,9 @@ async fn duplicates_on_separated_nodes_create_the_same_ids() {
 async fn a_secret_is_shown_again_only_by_its_node() {
     let (handle, user) = admin().await;
     let form = Filled::open(&user, "/access", "/access").await;
-    let form = form.with(&[("name", "bob")]);
+    let form = form.with(&[("person", "bob")]);
     let (first, second) = tokio::join!(form.send(&user), form.send(&user));
-    first.assert_is(200, "Copy token");
+    first.assert_is(200, "Copy link");
     assert_eq!(first.text, second.text);
     let other = form.send(&elsewhere(&handle, &user)).await;
     other.assert_is(409, "already submitted");
@@ -316,7 +316,7 @@ fn a_browser_keeps_the_id_through_updates_and_never_resubmits() {
     browser.set_screen(1400, 900, "light");
     browser.open(&format!("{url}/sign-in"));
     browser.fill("#token", "ada-token");
-    browser.follow("main button");
+    browser.follow("#use-token");
     browser.open(&format!("{url}{SHOP}"));
     let ids = "[...new Set([...document.querySelectorAll('[name=form_id]')].map(it => it.value))]";
     let before = browser.eval(ids);

@@ -33,6 +33,7 @@ mod page;
 mod page_editor;
 mod page_options;
 mod page_settings;
+mod passwords;
 mod pickers;
 mod probe;
 mod public;

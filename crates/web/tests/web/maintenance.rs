@@ -426,7 +426,7 @@ fn the_scripts_fill_in_the_time_zone_and_scale_a_logo() {
     );
     browser.open(&format!("http://{address}/sign-in?next=/maintenance/new"));
     browser.fill("#token", fake::TOKEN);
-    browser.follow("form[action='/sign-in'] button");
+    browser.follow("#use-token");
     let before = handle.clock().wall().0;
     browser.follow("#save");
     let window = windows(&handle).pop().unwrap();

@@ -18,7 +18,7 @@ fn the_form_gives_the_default_page_a_look_and_a_password() {
     let address = serve(Arc::clone(&handle));
     browser.open(&format!("http://{address}/sign-in?next=/page"));
     browser.fill("#token", "ada-token");
-    browser.follow("form[action='/sign-in'] button");
+    browser.follow("#use-token");
     browser.fill("#match", "target: shop-eu-0000");
     browser.click("#page-look > summary");
     browser.fill("#description", "Plans from ${5}");

@@ -85,7 +85,7 @@ fn the_script_searches_while_the_user_types_and_keeps_the_ticks() {
     let address = serve(Arc::clone(&handle));
     browser.open(&format!("http://{address}/sign-in?next=/page"));
     browser.fill("#token", "ada-token");
-    browser.follow("form[action='/sign-in'] button");
+    browser.follow("#use-token");
     browser.click(&format!("[name='target:{FIRST}']"));
     browser.fill(&format!("[name='group:{FIRST}']"), "Sales");
     browser.fill("[data-filter]", "zebra");

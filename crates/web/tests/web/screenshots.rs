@@ -42,7 +42,7 @@ fn screenshots_of_a_company() {
     wait_until("every day has data", || browser.eval(is_complete) == true);
     browser.open(&format!("{url}/sign-in"));
     browser.fill("#token", "ada-token");
-    browser.follow("main button");
+    browser.follow("#use-token");
     browser.eval("document.cookie = 'roundsman_first_steps=hidden; path=/'");
     for (name, path, folder) in [
         ("report", report.as_str(), "guides/images"),

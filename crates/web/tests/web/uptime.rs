@@ -241,7 +241,10 @@ async fn anonymous_clients_see_only_public_targets() {
         let (status, text) = browse(&router, path).await;
         assert_eq!(status, StatusCode::UNAUTHORIZED, "{path}");
         // The sign-in form returns to the requested path.
-        assert!(!text.replace(path, "").contains("eu-0"), "{text}");
+        let rest = text
+            .replace(path, "")
+            .replace(&path.replace('/', "%2F"), "");
+        assert!(!rest.contains("eu-0"), "{text}");
     }
     let links = page.split("=\"./status/static/").skip(1);
     for link in links.map(|rest| &rest[..rest.find('"').unwrap()]) {

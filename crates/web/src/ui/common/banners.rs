@@ -1,18 +1,28 @@
-//! The problems of the checker itself, which every page of the bar shows above its content.
+//! The problems of the checker itself, which every page of the bar shows above its content, and the
+//! overview's offer to set a password.
 
 use agent::compat::{self, Feature};
 use agent::handle::NodeHandle;
+use axum::http::HeaderMap;
 use config::status_page::Access;
 use health::MemberState;
 use health::{Audience, ClusterView, Detail, Private, View};
 use maud::{Markup, html};
+use service::access::passwords;
 use service::edits::settings::{READ, stored};
 
-use super::parts;
+use super::{parts, password};
+use crate::caller::cookies::cookies;
+use crate::ui::{Form, Viewer};
 
 /// The most nodes, sinks or addresses that are named.
 const NAMED: usize = 3;
 const WARNINGS_MAX: usize = 50;
+
+/// The name of the button that dismisses the offer to set a password.
+pub(crate) const DISMISS: &str = "dismiss";
+/// The cookie of a browser in which the offer was dismissed.
+pub(crate) const DISMISSED_COOKIE: &str = "roundsman_no_password";
 
 pub(crate) fn show(handle: &NodeHandle, audience: Audience, undo: &Markup) -> Markup {
     let view = handle.view();
@@ -24,6 +34,45 @@ pub(crate) fn show(handle: &NodeHandle, audience: Audience, undo: &Markup) -> Ma
             (config(&handle.config_warnings(), audience))
         }
     }
+}
+
+pub(super) fn is_offer_dismissed(headers: &HeaderMap) -> bool {
+    cookies(headers).any(|(name, _)| name == DISMISSED_COOKIE)
+}
+
+/// The form with which a person who has no password sets one. It is outside the live region, so that no
+/// update disturbs the typing.
+pub(super) fn password_offer(viewer: &Viewer) -> Markup {
+    if !offers_password(viewer) {
+        return html! {};
+    }
+
+    let name = viewer.author();
+    let fields = html! {
+        (password::new(&Form::default(), name, "Password"))
+        p.buttons {
+            button.primary #set-password { "Set password" }
+            button #dismiss name=(DISMISS) value="1" formnovalidate { "Not now" }
+        }
+    };
+    html! {
+        section.banner #password-offer aria-label="Set a password" {
+            p { "Set a password to sign in on other devices with the name " b { (name) } "." }
+            (viewer.form("/access/account", &fields))
+        }
+    }
+}
+
+fn offers_password(viewer: &Viewer) -> bool {
+    let handle = &*viewer.app.handle;
+    let Some(session) = &viewer.caller.session else {
+        return false;
+    };
+
+    viewer.path == "/"
+        && !viewer.has_dismissed_offer
+        && !passwords::is_set(handle, &session.token)
+        && passwords::check_allowed(handle, &session.token).is_ok()
 }
 
 fn banner(look: &str, text: &Markup, link: Option<(&str, &str)>) -> Markup {

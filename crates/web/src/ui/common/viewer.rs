@@ -10,13 +10,14 @@ use config::Role;
 use config_reader::Remedy;
 use health::Audience;
 use maud::{Markup, html};
-use service::access::sign;
+use net::text::encode_segment;
+use service::access::{people, sign};
 use service::edits::{Author, Editor};
 use service::random::random;
 
 use super::config_advice::ConfigAdvice;
 use super::layout::Frame;
-use super::{format, history};
+use super::{banners, format, history};
 use crate::caller::Caller;
 use crate::compression;
 use crate::problem::Problem;
@@ -30,6 +31,12 @@ pub(crate) struct Viewer {
     pub(crate) caller: Caller,
     /// The path of the request, without the external prefix.
     pub(crate) path: String,
+    /// The query of the request.
+    query: Option<String>,
+    /// Whether this browser has dismissed the offer to set a password.
+    pub(super) has_dismissed_offer: bool,
+    /// See [`Self::author`].
+    author: OnceLock<String>,
     /// The ID of the forms on the page that is built.
     form_id: OnceLock<String>,
     /// The path and query of the request, if it is a form.
@@ -46,12 +53,11 @@ impl FromRequestParts<Arc<AppState>> for Viewer {
         app: &Arc<AppState>,
     ) -> Result<Self, Self::Rejection> {
         let caller = parts.extensions.get().cloned().unwrap_or_default();
-        Ok(Self::new(
-            Arc::clone(app),
-            caller,
-            &parts.method,
-            &parts.uri,
-        ))
+        let viewer = Self::new(Arc::clone(app), caller, &parts.method, &parts.uri);
+        Ok(Self {
+            has_dismissed_offer: banners::is_offer_dismissed(&parts.headers),
+            ..viewer
+        })
     }
 }
 
@@ -62,6 +68,9 @@ impl Viewer {
             app,
             caller,
             path: uri.path().to_owned(),
+            query: uri.query().map(String::from),
+            has_dismissed_offer: false,
+            author: OnceLock::new(),
             form_id: OnceLock::new(),
             posted: posted.map(|it| it.as_str().to_owned()),
             own_address: None,
@@ -91,9 +100,33 @@ impl Viewer {
         self.caller.audience()
     }
 
-    /// The name of the user's token, as the author of a write.
+    /// The name of the person, or else of the token. It is unique, so it identifies the author of a write.
     pub(crate) fn author(&self) -> &str {
-        self.caller.token.as_ref().map_or("", |token| &token.name)
+        let Some(token) = &self.caller.token else {
+            return "";
+        };
+        self.author
+            .get_or_init(|| people::name_of(&self.app.handle, token))
+    }
+
+    /// The address of the sign-in page, which then returns to this page.
+    pub(crate) fn sign_in_link(&self) -> String {
+        let query = self.query.as_deref().unwrap_or_default();
+        if self.path == "/sign-in" && query.starts_with("next=") {
+            return format!("/sign-in?{query}");
+        }
+
+        // The query of these pages may hold the code of a link.
+        let is_signing_in = self.path.starts_with("/sign-in") || self.path == "/invitation";
+        if is_signing_in || self.posted.is_some() {
+            return "/sign-in".to_owned();
+        }
+
+        let next = match query {
+            "" => self.path.clone(),
+            query => format!("{}?{query}", self.path),
+        };
+        format!("/sign-in?next={}", encode_segment(&next))
     }
 
     /// The user as the author of an edit.

@@ -1,106 +1,168 @@
-//! `/access/account`: lets a user sign in again, and on another device, without an administrator.
+//! `/access/account`: lets a user set a password, and sign in on another device.
 //!
-//! A button redirects here with a cookie that asks for a new key or link. The page shows that once, and
+//! The button for a link redirects here with a cookie that asks for one. The page shows the link once, and
 //! removes the cookie, so that reloading it or going back reveals and repeats nothing.
 
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::HeaderMap;
 use axum::response::Response;
 use config::Token;
 use maud::{Markup, html};
-use service::access::keys;
 use service::access::links::{self, Kind};
+use service::access::passwords::{self, NewPassword};
+use service::{Error, ErrorKind};
 
-use super::{link, with_cookies};
+use super::{device_cookie, link, next_path, start, with_cookies};
 use crate::caller;
-use crate::caller::cookies::Scope;
-use crate::caller::cookies::cookies;
+use crate::caller::cookies::{Scope, YEAR_SECONDS, cookies};
+use crate::caller::session::{Lifetime, Session};
+use crate::extract::Query;
 use crate::ui::access::permissions;
-use crate::ui::common::parts;
+use crate::ui::common::banners::{DISMISS, DISMISSED_COOKIE};
+use crate::ui::common::password::{self, PASSWORD};
+use crate::ui::common::{format, parts};
 use crate::ui::{Form, Viewer};
 
 const PATH: &str = "/access/account";
-const COOKIE: &str = "roundsman_show";
-pub(super) const KEY: &str = "key";
+const SAVED_PATH: &str = "/access/account?saved";
+const SHOW_COOKIE: &str = "roundsman_show";
 const LINK: &str = "link";
 
-/// The path of the page, and the cookie with which it shows a new `secret`.
-pub(super) fn showing(
-    viewer: &Viewer,
-    headers: &HeaderMap,
-    secret: &str,
-) -> (&'static str, String) {
-    let scope = Scope::of(&viewer.app.handle, headers);
-    (PATH, scope.set(COOKIE, secret, Some(60)))
-}
-
-/// `POST /access/account`.
-pub(crate) async fn request(viewer: Viewer, headers: HeaderMap, form: Form) -> Response {
-    let secret = if form.get("show") == KEY { KEY } else { LINK };
-    let (path, cookie) = showing(&viewer, &headers, secret);
-    with_cookies(vec![cookie], viewer.redirect(path))
+/// What the page shows once, after a button was pressed.
+enum Outcome {
+    Nothing,
+    PasswordSaved,
+    Link(String),
 }
 
 /// `GET /access/account`.
-pub(crate) async fn show(viewer: Viewer, headers: HeaderMap) -> Response {
+pub(crate) async fn show(viewer: Viewer, headers: HeaderMap, query: Query) -> Response {
     let Some(session) = &viewer.caller.session else {
         return viewer.redirect(&link(PATH));
     };
     let handle = &*viewer.app.handle;
-    let token = &session.token;
-    let shown = cookies(&headers).find(|it| it.0 == COOKIE).map(|it| it.1);
+    let wants_link = cookies(&headers).any(|cookie| cookie == (SHOW_COOKIE, LINK));
 
-    let button = |secret: &str, label: &str| {
-        let fields = html! {
-            input type="hidden" name="show" value=(secret);
-            p.buttons { button id={ "new-" (secret) } { (label) } }
-        };
-        viewer.form(PATH, &fields)
+    let outcome = if wants_link && !session.is_sso() {
+        let origin = caller::origin_of(handle, &headers);
+        let link = links::issue(handle, &session.token, Kind::SignIn, origin.as_deref());
+        Outcome::Link(link.url)
+    } else if query.get("saved").is_some() {
+        Outcome::PasswordSaved
+    } else {
+        Outcome::Nothing
     };
 
-    let content = html! {
-        p { "You are signed in as " b { (token.name) } ", with the role " b { (token.role.name()) } ": " (permissions(token.role)) "." }
-        @if session.is_sso() {
-            p { "Use single sign-on to sign in again, or on another device." }
-        } @else {
-            section.way.own #key {
-                h2 { "Sign in again" }
-                @if shown == Some(KEY) { (key(&viewer, token)) } @else {
-                    p { "This browser stays signed in while you use it. To sign in later, keep a key in your password manager." }
-                    (button(KEY, "Get a sign-in key"))
-                }
-            }
-            section.way.own #link {
-                h2 { "Sign in on another device" }
-                @if shown == Some(LINK) {
-                    (parts::copyable("Copy link", &links::issue(handle, token, Kind::SignIn, caller::origin_of(handle, &headers).as_deref()).url))
-                    p.quiet { "It works once, within an hour. The preview of a chat app may use it up." }
-                } @else { (button(LINK, "Get a link")) }
-            }
-        }
-    };
-
-    let removal = shown.map(|_| Scope::of(handle, &headers).remove(COOKIE));
-    let page = viewer.page(StatusCode::OK, "Your account", &content);
+    let removal = wants_link.then(|| Scope::of(handle, &headers).remove(SHOW_COOKIE));
+    let page = page(&viewer, session, &Form::default(), &outcome);
     with_cookies(Vec::from_iter(removal), page)
 }
 
-/// A new key in a sign-in form, because password managers offer to save what such a form submits.
-fn key(viewer: &Viewer, token: &Token) -> Markup {
-    let key = keys::issue(token);
+/// `POST /access/account`.
+pub(crate) async fn submit(viewer: Viewer, headers: HeaderMap, form: Form) -> Response {
+    let Some(session) = &viewer.caller.session else {
+        return viewer.redirect(&link(PATH));
+    };
+    let scope = Scope::of(&viewer.app.handle, &headers);
+
+    if form.has(DISMISS) {
+        let cookie = scope.set(DISMISSED_COOKIE, "1", Some(YEAR_SECONDS));
+        with_cookies(vec![cookie], viewer.redirect("/"))
+    } else if form.has(PASSWORD) {
+        change_password(&viewer, session, &headers, form).await
+    } else {
+        let cookie = scope.set(SHOW_COOKIE, LINK, Some(60));
+        with_cookies(vec![cookie], viewer.redirect(PATH))
+    }
+}
+
+async fn change_password(
+    viewer: &Viewer,
+    session: &Session,
+    headers: &HeaderMap,
+    mut form: Form,
+) -> Response {
+    let token = match store(viewer, &session.token, form.raw(PASSWORD)).await {
+        Ok(token) => token,
+        Err(error) => {
+            password::reject(&mut form, error);
+            return page(viewer, session, &form, &Outcome::Nothing);
+        }
+    };
+
+    if token == session.token {
+        // The first password ends no session, so the forms in other tabs stay valid too.
+        let device = device_cookie(viewer, headers, &token);
+        return with_cookies(Vec::from_iter(device), viewer.redirect(next_path(&form)));
+    }
+
+    let response = start(viewer, headers, &token, Lifetime::Month, next_path(&form));
+    with_cookies(session.removal(&viewer.app.handle, headers), response)
+}
+
+async fn store(viewer: &Viewer, token: &Token, text: &str) -> Result<Token, Error> {
+    let password = NewPassword::new(&viewer.app, token, text).await?;
+    password.store(&viewer.app, token).await
+}
+
+fn page(viewer: &Viewer, session: &Session, form: &Form, outcome: &Outcome) -> Response {
+    let role = session.token.role;
+    let content = html! {
+        p { "You are signed in as " b { (viewer.author()) } ", with the role " b { (role.name()) } ": " (permissions(role)) "." }
+        (form.alert())
+        @if matches!(outcome, Outcome::PasswordSaved) { p.why.up role="status" { "Your password is saved." } }
+        @if session.is_sso() {
+            p { "Use single sign-on to sign in again, or on another device." }
+        } @else {
+            (password_section(viewer, &session.token, form))
+            (link_section(viewer, outcome))
+        }
+    };
+    viewer.page(form.status(), "Your account", &content)
+}
+
+fn password_section(viewer: &Viewer, token: &Token, form: &Form) -> Markup {
+    let content = match passwords::check_allowed(&viewer.app.handle, token) {
+        Ok(()) => password_form(viewer, token, form),
+        Err(error) if error.kind() == ErrorKind::Forbidden => return html! {},
+        Err(error) => html! { p { (format::sentence(error.detail())) } },
+    };
+    html! { section.way.own { h2 { "Password" } (content) } }
+}
+
+fn password_form(viewer: &Viewer, token: &Token, form: &Form) -> Markup {
+    let is_change = passwords::is_set(&viewer.app.handle, token);
+    let name = viewer.author();
+
     let fields = html! {
-        div.field {
-            label for="username" { "Name" }
-            input #username name="username" type="text" value=(token.name) autocomplete="username" readonly;
+        input type="hidden" name="next" value=(SAVED_PATH);
+        (password::new(form, name, "New password"))
+        p.buttons {
+            button.primary #set-password { @if is_change { "Change password" } @else { "Set password" } }
         }
-        div.field {
-            label for="token" { "Sign-in key" }
-            input #token name="token" type="password" value=(key) autocomplete="new-password";
-        }
-        p.buttons { button.primary #continue { "Save and continue" } }
     };
     html! {
-        p { "Keep this key in your password manager, because it is shown only once. The sign-in page accepts it on any device, until your access is revoked." }
-        (parts::copyable("Copy key", &key))
-        (viewer.form("/sign-in", &fields))
+        p {
+            "Sign in on any device with the name " b { (name) } " and a password."
+            @if is_change { " Changing it signs you out everywhere else, and ends your sign-in keys and links." }
+        }
+        (viewer.form(PATH, &fields))
+    }
+}
+
+fn link_section(viewer: &Viewer, outcome: &Outcome) -> Markup {
+    let button = html! {
+        input type="hidden" name="show" value=(LINK);
+        p.buttons { button #new-link { "Get a link" } }
+    };
+    html! {
+        section.way.own #link {
+            h2 { "Sign in on another device" }
+            @if let Outcome::Link(url) = outcome {
+                (parts::copyable("Copy link", url))
+                p.quiet { "It works once, within an hour. The preview of a chat app may use it up." }
+            } @else {
+                (viewer.form(PATH, &button))
+            }
+        }
     }
 }

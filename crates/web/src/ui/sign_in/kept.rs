@@ -19,6 +19,7 @@ use crate::caller::cookies::Scope;
 use crate::caller::cookies::cookies;
 use crate::problem::Problem;
 use crate::ui::common::format;
+use crate::ui::common::password::{self, PASSWORD};
 use crate::ui::{Form, Viewer};
 
 const FIELD: &str = "kept_input";
@@ -32,6 +33,10 @@ pub(crate) fn page(viewer: &Viewer, problem: &Problem, request: &Parts, body: &s
     if body.split('&').all(is_token) {
         // A button has no input to lose.
         return refused(viewer, problem, None);
+    }
+
+    if password::is_posted_to(request.uri.path()) && Form::parse(body).has(PASSWORD) {
+        return without_password(viewer, problem);
     }
 
     // Other tabs may need the key that the browser already has.
@@ -58,6 +63,18 @@ pub(crate) fn page(viewer: &Viewer, problem: &Problem, request: &Parts, body: &s
     let page = viewer.page(problem.status(), "Your input is not saved yet", &content);
     let cookie = [(header::SET_COOKIE, cookie)];
     (AppendHeaders(problem.header()), cookie, page).into_response()
+}
+
+/// The page for a refused form with a person's password, which is never kept.
+///
+/// The second click of a double-click may end here, because the first has replaced the session.
+fn without_password(viewer: &Viewer, problem: &Problem) -> Response {
+    let mut form = Form::default();
+    form.set("next", "/access/account");
+    form.fail("", "the session of this form has ended; if you have just changed your password, sign in with the new one");
+
+    let page = super::page(viewer, problem.status(), &form);
+    (AppendHeaders(problem.header()), page).into_response()
 }
 
 /// The original input, if `form` comes from [`page`].

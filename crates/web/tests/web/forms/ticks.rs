@@ -119,7 +119,7 @@ fn saving_in_a_browser_does_not_turn_a_rule_into_a_tick() {
         serve(std::sync::Arc::clone(&handle))
     ));
     browser.fill("#token", "ada-token");
-    browser.follow("main button");
+    browser.follow("#use-token");
     browser.follow("#add");
     browser.fill("#address", "127.0.0.1:9");
     browser.until_text("#kind", "Automatic: ");

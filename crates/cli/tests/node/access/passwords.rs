@@ -1,0 +1,166 @@
+//! Passwords on real nodes: replication, backups, older members and a rollback.
+
+use std::process::Command;
+
+use testkit::free_address;
+
+use super::{cli, link_in, logged_link, pair, sign_in_with_cli, start, visit, without_token};
+use crate::cluster::member;
+use crate::support::client::{Response, request};
+use crate::support::node::{IN_OWN_DIRECTORY, Node};
+use crate::support::process::released;
+
+const ACCOUNT: &str = "/access/account";
+const OFFER: &str = "password-offer";
+
+/// Submits a form of the session in `cookie`.
+fn submit(node: &Node, cookie: &str, path: &str, fields: &str) -> Response {
+    let page = visit(node, ACCOUNT, cookie).text;
+    let (_, rest) = page.split_once("\"form_token\" value=\"").expect("a form");
+    let (form_token, _) = rest.split_once('"').expect("a value");
+
+    let body = format!("form_token={form_token}&{fields}");
+    request("POST", &node.url(path), &[("cookie", cookie)], &body)
+}
+
+fn set_password(node: &Node, cookie: &str, password: &str) -> Response {
+    submit(node, cookie, ACCOUNT, &format!("password={password}"))
+}
+
+fn sign_in(node: &Node, name: &str, password: &str) -> Response {
+    let body = format!("username={name}&password={password}");
+    request("POST", &node.url("/sign-in"), &[], &body)
+}
+
+fn is_signed_in(node: &Node, cookie: &str) -> bool {
+    visit(node, ACCOUNT, cookie).status == 200
+}
+
+/// Invites Anna Müller, who chooses `first-secret` and then changes it to `second-secret`. Returns her ended session.
+fn add_anna(node: &Node) -> String {
+    let owner = sign_in_with_cli(node);
+    let page = submit(node, &owner, "/access", "person=Anna+M%C3%BCller").text;
+    let link = link_in(&page.replace('<', "\n"));
+    let (path, code) = link.split_once('?').expect("a query");
+
+    let body = format!("{code}&password=first-secret");
+    let ended = request("POST", &node.url(path), &[], &body).cookie();
+    assert_eq!(set_password(node, &ended, "second-secret").status, 303);
+    ended
+}
+
+fn assert_anna_is_kept(node: &Node, ended: &str) {
+    assert_eq!(
+        sign_in(node, "Anna+M%C3%BCller", "second-secret").status,
+        303
+    );
+    assert!(!is_signed_in(node, ended));
+}
+
+#[test]
+fn a_password_and_its_change_reach_the_other_node_and_the_command_still_signs_in() {
+    let [a, b] = pair();
+    a.wait("the offer appears", || {
+        visit(&a, "/", &sign_in_with_cli(&a)).text.contains(OFFER)
+    });
+    let laptop = sign_in_with_cli(&a);
+    assert_eq!(set_password(&a, &laptop, "first-secret").status, 303);
+    b.wait("the password arrives", || {
+        visit(&b, ACCOUNT, &laptop).text.contains("Change password")
+    });
+
+    let phone = sign_in(&b, "owner", "first-secret").cookie();
+    assert!(is_signed_in(&a, &phone));
+    assert_eq!(set_password(&b, &phone, "second-secret").status, 303);
+    a.wait("the change arrives", || !is_signed_in(&a, &laptop));
+
+    assert_eq!(sign_in(&a, "owner", "first-secret").status, 422);
+    assert_eq!(sign_in(&a, "owner", "second-secret").status, 303);
+    assert!(is_signed_in(&b, &sign_in_with_cli(&a)));
+    for node in [&a, &b] {
+        let log = node.log();
+        assert!(
+            log.contains("password_set") && !log.contains("-secret") && !log.contains("argon2")
+        );
+    }
+}
+
+#[test]
+fn the_logged_link_works_after_a_change() {
+    let node = start(&[]);
+    let link = logged_link(&node);
+    let owner = sign_in_with_cli(&node);
+    for password in ["first-secret", "second-secret"] {
+        assert_eq!(set_password(&node, &owner, password).status, 303);
+    }
+
+    assert!(is_signed_in(&node, &visit(&node, &link, "").cookie()));
+}
+
+#[test]
+fn a_backup_keeps_a_password() {
+    let mut node = start(&[]);
+    let ended = add_anna(&node);
+    let file = node.path("backup");
+    cli(&node, &["backup", &file]).success();
+
+    node.kill();
+    std::fs::remove_dir_all(node.data()).unwrap();
+    node.restore(&file, &[]).success();
+    node.boot();
+    assert_anna_is_kept(&node, &ended);
+}
+
+#[test]
+fn no_password_is_offered_or_set_until_the_older_member_is_upgraded() {
+    let addresses = [free_address(), free_address()];
+    let prepare = |name, flags: &[&str], address| {
+        let node = member(IN_OWN_DIRECTORY, flags, name, address, &addresses, "");
+        without_token(&node);
+        node
+    };
+    let mut new = prepare("new", &[], addresses[0]);
+    let mut old = prepare("old", &["--wire-version", "7"], addresses[1]);
+    old.spawn();
+    new.boot();
+
+    let mut owner = String::new();
+    new.wait("the older member is known", || {
+        owner = sign_in_with_cli(&new);
+        visit(&new, ACCOUNT, &owner)
+            .text
+            .contains("(wire version 7)")
+    });
+    assert!(!visit(&new, "/", &owner).text.contains(OFFER));
+    assert_eq!(set_password(&new, &owner, "first-secret").status, 409);
+
+    old.kill();
+    let mut upgraded = prepare("old", &[], addresses[1]);
+    upgraded.spawn();
+    new.wait("the offer appears", || {
+        visit(&new, "/", &owner).text.contains(OFFER)
+    });
+}
+
+#[test]
+#[ignore = "builds the released program"]
+fn a_rollback_keeps_people_and_their_passwords() {
+    let mut node = start(&[]);
+    let ended = add_anna(&node);
+    node.stop();
+
+    let mut older = Command::new(released("242475f3"));
+    older.current_dir(node.path(""));
+    node.spawn_program(older, &[]);
+    node.wait_ready();
+    let invitation = link_in(&cli(&node, &["sign-in", "anna-müller"]).success());
+    assert!(
+        visit(&node, &invitation, "")
+            .text
+            .contains("Sign in as anna-müller")
+    );
+    node.stop();
+
+    node.boot();
+    assert_anna_is_kept(&node, &ended);
+}

@@ -1,0 +1,89 @@
+//! Checks a name and a password.
+//!
+//! An unknown name, a name without a password and a wrong password take the same path, so that neither the
+//! response nor its duration reveals who has an account.
+
+use std::net::IpAddr;
+use std::time::Instant;
+
+use base::Duration;
+use config::Token;
+use config_reader::message;
+
+use super::attempts::Source;
+use super::hasher::{Password, Queue};
+use super::{devices, record, with_generation};
+use crate::access::people;
+use crate::access::tokens::Tokens;
+use crate::error::Error;
+use crate::state::Service;
+
+/// The browser that tries to sign in.
+#[derive(Debug)]
+pub struct Client<'a> {
+    /// Its own address, rather than that of a proxy.
+    pub address: IpAddr,
+    /// The names and values of its cookies.
+    pub cookies: Vec<(&'a str, &'a str)>,
+}
+
+/// Why a client was not signed in.
+#[derive(Debug)]
+pub enum Refusal {
+    /// The name or the password is wrong.
+    Wrong,
+    /// The client has failed too often, and must wait this long. The password was not checked.
+    TooSoon(Duration),
+    /// The node cannot check a password at the moment.
+    Unavailable(Error),
+}
+
+/// Returns the token of the person with this name and password.
+pub async fn check(
+    service: &Service,
+    client: &Client<'_>,
+    name: &str,
+    password: &str,
+) -> Result<Token, Refusal> {
+    // The password may have been changed while this node was down.
+    if service.handle.is_catching_up() {
+        let detail = message!("the node is catching up with its peers")
+            .with_advice("try again in a few seconds");
+        return Err(Refusal::Unavailable(Error::unavailable(detail)));
+    }
+
+    let tokens = Tokens::of(&service.handle);
+    let issued = people::with_password(&tokens, name);
+    let source = source_of(client, issued.as_ref());
+    let admitted = service.attempts.begin(&source, Instant::now());
+    admitted.map_err(Refusal::TooSoon)?;
+
+    let stored = issued
+        .as_ref()
+        .and_then(|token| record(&tokens.items, token));
+    let hash = stored.map(|stored| stored.hash);
+    let password = Password::new(password);
+    let verify = move || password.matches(hash.as_deref());
+
+    let outcome = match service.hasher.run(queue_of(&source), verify).await {
+        Ok(is_right) => Ok(issued.filter(|_| is_right).ok_or(Refusal::Wrong)?),
+        Err(error) => Err(Refusal::Unavailable(error)),
+    };
+
+    service.attempts.forgive(&source, Instant::now());
+    outcome.map(|issued| with_generation(&tokens.items, issued))
+}
+
+fn source_of(client: &Client<'_>, issued: Option<&Token>) -> Source {
+    match issued.and_then(|token| devices::recognize(token, &client.cookies)) {
+        Some(id) => Source::Device(id),
+        None => Source::of_address(client.address),
+    }
+}
+
+const fn queue_of(source: &Source) -> Queue {
+    match source {
+        Source::Device(_) => Queue::Known,
+        Source::Network(_) => Queue::Strangers,
+    }
+}

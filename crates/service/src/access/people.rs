@@ -1,0 +1,141 @@
+//! The names of people.
+//!
+//! A person has a token from the API. Older releases accept no spaces in a token's name, so a name such as
+//! "Anna Müller" is a further field of the token, and the token's own name is derived from it.
+
+use agent::handle::NodeHandle;
+use agent::handle::items::ApiItems;
+use config::Token;
+use unicode_normalization::UnicodeNormalization as _;
+use unicode_normalization::char::is_combining_mark;
+
+use super::named::OWNER;
+use super::passwords;
+use super::tokens::{Tokens, decode};
+use crate::error::{Error, ErrorKind};
+use crate::items::records::TOKENS;
+
+/// The most characters of a name.
+const NAME_MAX: usize = 64;
+/// The most characters of a token's derived name, which leaves room for a number.
+const STEM_MAX: usize = 56;
+
+/// What the Access page shows about a person.
+#[derive(Debug)]
+pub struct Person {
+    /// The name under which the person is shown and signs in.
+    pub name: String,
+    /// Whether the person has set a password.
+    pub has_password: bool,
+}
+
+/// The person who holds the token `name` from the API. `None` if a program may hold it.
+pub fn of_token(items: &ApiItems, name: &str) -> Option<Person> {
+    let issued = decode(&name.into(), TOKENS.item(items, name)?)?;
+    let invited_as = invited_as(items, name);
+    let has_password = passwords::record(items, &issued).is_some();
+
+    let is_person = invited_as.is_some() || has_password || name == OWNER;
+    is_person.then(|| Person {
+        name: invited_as.unwrap_or_else(|| name.to_owned()),
+        has_password,
+    })
+}
+
+/// The name of the person who holds `token`, or else the token's own.
+pub fn name_of(handle: &NodeHandle, token: &Token) -> String {
+    let tokens = Tokens::of(handle);
+    let issued = tokens.as_issued(token);
+    let person = issued.and_then(|issued| invited_as(&tokens.items, &issued.name));
+    person.unwrap_or_else(|| token.name.to_string())
+}
+
+fn invited_as(items: &ApiItems, token_name: &str) -> Option<String> {
+    TOKENS.get(items, token_name)?.person
+}
+
+/// The name of the token whose holder was invited as `name`.
+pub(crate) fn token_name_of<'a>(items: &'a ApiItems, name: &str) -> Option<&'a str> {
+    let wanted = comparable(name);
+    let mut token_names = TOKENS.items(items).map(|(token_name, _)| &**token_name);
+    token_names.find(|token_name| {
+        invited_as(items, token_name).is_some_and(|person| comparable(&person) == wanted)
+    })
+}
+
+/// The token that has a password and is meant by `name`, as it was created.
+pub(super) fn with_password(tokens: &Tokens, name: &str) -> Option<Token> {
+    let wanted = comparable(name);
+    let is_meant = |token: &Token| {
+        let person = invited_as(&tokens.items, &token.name);
+        comparable(&token.name) == wanted
+            || person.is_some_and(|person| comparable(&person) == wanted)
+    };
+
+    // The names of two tokens may differ only in case. The exact spelling then decides.
+    tokens
+        .issued()
+        .filter(is_meant)
+        .filter(|token| passwords::record(&tokens.items, token).is_some())
+        .max_by_key(|token| *token.name == normalized(name))
+}
+
+/// Validates the name of a new person, and returns it as it is stored.
+pub(crate) fn parse_name(text: &str) -> Result<String, Error> {
+    let name = normalized(text);
+    // A colon would imitate a user of single sign-on, and parentheses the author that an API client adds.
+    let is_allowed =
+        |c: char| c.is_alphanumeric() || is_combining_mark(c) || " -_.,'’@+".contains(c);
+
+    let is_valid = name.chars().count() <= NAME_MAX
+        && name.chars().any(char::is_alphanumeric)
+        && name.chars().all(is_allowed);
+    if !is_valid {
+        let detail = format!(
+            "a name must have 1 to {NAME_MAX} characters: letters, digits, spaces and - _ . , ' @ +"
+        );
+        return Err(Error::new(ErrorKind::Invalid, detail));
+    }
+    Ok(name)
+}
+
+/// Whether `name` is reserved, or could be mistaken for the name of a token or a person.
+pub(crate) fn is_taken(tokens: &Tokens, name: &str) -> bool {
+    let wanted = comparable(name);
+    let is_same = |other: &str| comparable(other) == wanted;
+
+    [OWNER, Token::DEFAULT_NAME].into_iter().any(is_same)
+        || tokens.signers().any(|token| is_same(&token.name))
+        || TOKENS.items(&tokens.items).any(|(other, _)| is_same(other))
+        || token_name_of(&tokens.items, name).is_some()
+}
+
+/// An unused name for the token of a new person, such as `anna-müller`.
+pub(crate) fn derive_token_name(tokens: &Tokens, person: &str) -> String {
+    if Token::check_name(person).is_ok() {
+        return person.to_owned();
+    }
+
+    let lowercase = person.to_lowercase();
+    let words = lowercase.split(|c: char| !c.is_alphanumeric());
+    let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
+    let stem = String::from_iter(words.join("-").chars().take(STEM_MAX));
+
+    let mut candidate = stem.clone();
+    let mut number = 1;
+    while is_taken(tokens, &candidate) {
+        number += 1;
+        candidate = format!("{stem}-{number}");
+    }
+    candidate
+}
+
+/// `name` in Unicode's composed form (NFC), with single spaces between its words.
+fn normalized(name: &str) -> String {
+    let words = Vec::from_iter(name.split_whitespace());
+    words.join(" ").nfc().collect()
+}
+
+fn comparable(name: &str) -> String {
+    normalized(name).to_lowercase()
+}

@@ -1,0 +1,58 @@
+//! Signing in with a name and a password.
+
+use std::net::IpAddr;
+
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{AppendHeaders, IntoResponse, Response};
+use service::access::passwords::sign_in::{self, Client, Refusal};
+
+use super::{next_path, page, start};
+use crate::caller::cookies::cookies;
+use crate::caller::session::Lifetime;
+use crate::problem::Problem;
+use crate::ui::common::password::{PASSWORD, USERNAME};
+use crate::ui::{Form, Viewer};
+
+/// Handles the first form of the sign-in page.
+pub(super) async fn submit(
+    viewer: &Viewer,
+    headers: &HeaderMap,
+    address: IpAddr,
+    form: Form,
+) -> Response {
+    let client = Client {
+        address,
+        cookies: cookies(headers).collect(),
+    };
+
+    match sign_in::check(&viewer.app, &client, form.get(USERNAME), form.raw(PASSWORD)).await {
+        Ok(token) => start(viewer, headers, &token, Lifetime::Month, next_path(&form)),
+        Err(refusal) => refused(viewer, address, form, refusal),
+    }
+}
+
+fn refused(viewer: &Viewer, address: IpAddr, mut form: Form, refusal: Refusal) -> Response {
+    let mut retry_after = None;
+
+    match refusal {
+        Refusal::Wrong => {
+            // The name is not logged, because people type their passwords into that field by mistake.
+            tracing::info!(target: "roundsman_agent::web::ui::sign_in", event = "sign_in_failed", %address, "sign-in with a wrong name or password");
+            form.fail("", "the name or the password is wrong");
+        }
+        Refusal::TooSoon(wait) => {
+            let seconds = wait.as_millis().div_ceil(1_000).max(1);
+            let unit = if seconds == 1 { "second" } else { "seconds" };
+            let detail = format!("too many attempts have failed; try again in {seconds} {unit}");
+            form.reject("", Problem::new(StatusCode::TOO_MANY_REQUESTS, detail));
+            retry_after = Some(seconds);
+        }
+        Refusal::Unavailable(error) => {
+            form.reject("", error);
+            retry_after = Some(1);
+        }
+    }
+
+    let header = retry_after.map(|seconds| (header::RETRY_AFTER, seconds.to_string()));
+    (AppendHeaders(header), page(viewer, form.status(), &form)).into_response()
+}
