@@ -8,8 +8,6 @@ use agent::handle::NodeHandle;
 use health::Overview;
 use tokio::sync::Semaphore;
 
-use crate::access::passwords::attempts::Attempts;
-use crate::access::passwords::hasher::Hasher;
 use overview::Freshness;
 
 /// The node, and the locks and caches that its operations share.
@@ -27,10 +25,6 @@ pub struct Service {
     pub reports: Arc<Semaphore>,
     /// Lets one import be in memory at a time.
     pub(crate) imports: Arc<Semaphore>,
-    /// Limits the passwords that are hashed at once.
-    pub(crate) hasher: Hasher,
-    /// The recent failures to sign in with a password.
-    pub(crate) attempts: Attempts,
     overview: overview::OverviewCache,
 }
 
@@ -47,8 +41,6 @@ impl Service {
             searches: Arc::new(Semaphore::new(2)),
             reports: Arc::new(Semaphore::new(1)),
             imports: Arc::new(Semaphore::new(1)),
-            hasher: Hasher::default(),
-            attempts: Attempts::default(),
             overview: overview::OverviewCache::default(),
         }
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use axum::http::HeaderMap;
 use service::Service;
+use service::access::passwords;
 use service::access::tokens::Tokens;
 use service::targets::{inventory, survey};
 use tokio::sync::Semaphore;
@@ -30,6 +31,7 @@ pub(crate) fn is_anonymous(app: &AppState, headers: &HeaderMap) -> bool {
 pub(crate) struct AppState {
     pub(crate) service: Arc<Service>,
     pub(crate) sessions: session::Sessions,
+    pub(crate) passwords: passwords::Limits,
     pub(crate) submissions: submissions::Submissions,
     pub(crate) provider: provider::Provider,
     pub(crate) survey: survey::SurveyCache,
@@ -43,6 +45,7 @@ impl AppState {
         Self {
             service: Arc::new(Service::new(handle)),
             sessions: session::Sessions::default(),
+            passwords: passwords::Limits::default(),
             submissions: submissions::Submissions::default(),
             provider: provider::Provider::default(),
             survey: survey::SurveyCache::default(),

@@ -28,12 +28,20 @@ use crate::error::{Error, ErrorKind};
 use crate::items::records::{PASSWORDS, StoredPassword, TOKENS};
 use crate::random::fresh_secret;
 use crate::state::Service;
-use hasher::{Password, Queue};
+use attempts::Attempts;
+use hasher::{Hasher, Password, Queue};
 
 /// The fewest characters of a password.
 pub const LENGTH_MIN: usize = 8;
 /// The most characters of a password.
 pub const LENGTH_MAX: usize = 256;
+
+/// What keeps passwords from being guessed, and from exhausting the node. A node needs only one.
+#[derive(Debug, Default)]
+pub struct Limits {
+    hasher: Hasher,
+    attempts: Attempts,
+}
 
 /// The hash of a valid password that has yet to be stored.
 #[derive(Debug)]
@@ -87,8 +95,13 @@ fn holder(handle: &NodeHandle, token: &Token) -> Result<Token, Error> {
 
 impl NewPassword {
     /// Validates and hashes a password for the holder of `token`. Nothing is stored.
-    pub async fn new(service: &Service, token: &Token, text: &str) -> Result<Self, Error> {
-        check_allowed(&service.handle, token)?;
+    pub async fn new(
+        handle: &NodeHandle,
+        limits: &Limits,
+        token: &Token,
+        text: &str,
+    ) -> Result<Self, Error> {
+        check_allowed(handle, token)?;
 
         let password = Password::new(text);
         if !(LENGTH_MIN..=LENGTH_MAX).contains(&password.length()) {
@@ -96,7 +109,7 @@ impl NewPassword {
             return Err(Error::new(ErrorKind::Invalid, detail));
         }
 
-        let hash = service.hasher.run(Queue::Known, move || password.hash());
+        let hash = limits.hasher.run(Queue::Known, move || password.hash());
         Ok(Self(Secret::new(&hash.await?)))
     }
 

@@ -6,17 +6,17 @@
 use std::net::IpAddr;
 use std::time::Instant;
 
+use agent::handle::NodeHandle;
 use base::Duration;
 use config::Token;
 use config_reader::message;
 
 use super::attempts::Source;
 use super::hasher::{Password, Queue};
-use super::{devices, record, with_generation};
+use super::{Limits, devices, record, with_generation};
 use crate::access::people;
 use crate::access::tokens::Tokens;
 use crate::error::Error;
-use crate::state::Service;
 
 /// The browser that tries to sign in.
 #[derive(Debug)]
@@ -40,22 +40,23 @@ pub enum Refusal {
 
 /// Returns the token of the person with this name and password.
 pub async fn check(
-    service: &Service,
+    handle: &NodeHandle,
+    limits: &Limits,
     client: &Client<'_>,
     name: &str,
     password: &str,
 ) -> Result<Token, Refusal> {
     // The password may have been changed while this node was down.
-    if service.handle.is_catching_up() {
+    if handle.is_catching_up() {
         let detail = message!("the node is catching up with its peers")
             .with_advice("try again in a few seconds");
         return Err(Refusal::Unavailable(Error::unavailable(detail)));
     }
 
-    let tokens = Tokens::of(&service.handle);
+    let tokens = Tokens::of(handle);
     let issued = people::with_password(&tokens, name);
     let source = source_of(client, issued.as_ref());
-    let admitted = service.attempts.begin(&source, Instant::now());
+    let admitted = limits.attempts.begin(&source, Instant::now());
     admitted.map_err(Refusal::TooSoon)?;
 
     let stored = issued
@@ -65,12 +66,12 @@ pub async fn check(
     let password = Password::new(password);
     let verify = move || password.matches(hash.as_deref());
 
-    let outcome = match service.hasher.run(queue_of(&source), verify).await {
+    let outcome = match limits.hasher.run(queue_of(&source), verify).await {
         Ok(is_right) => Ok(issued.filter(|_| is_right).ok_or(Refusal::Wrong)?),
         Err(error) => Err(Refusal::Unavailable(error)),
     };
 
-    service.attempts.forgive(&source, Instant::now());
+    limits.attempts.forgive(&source, Instant::now());
     outcome.map(|issued| with_generation(&tokens.items, issued))
 }
 

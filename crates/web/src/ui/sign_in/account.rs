@@ -100,7 +100,7 @@ async fn change_password(
 }
 
 async fn store(viewer: &Viewer, token: &Token, text: &str) -> Result<Token, Error> {
-    let password = NewPassword::new(&viewer.app, token, text).await?;
+    let password = NewPassword::new(&viewer.app.handle, &viewer.app.passwords, token, text).await?;
     password.store(&viewer.app, token).await
 }
 

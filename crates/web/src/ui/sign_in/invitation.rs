@@ -38,7 +38,9 @@ pub(crate) async fn accept(viewer: Viewer, headers: HeaderMap, mut form: Form) -
     };
 
     // This comes first, so that a refused password does not use the invitation up.
-    let password = match NewPassword::new(&viewer.app, &link.token, form.raw(PASSWORD)).await {
+    let app = &viewer.app;
+    let hashed = NewPassword::new(&app.handle, &app.passwords, &link.token, form.raw(PASSWORD));
+    let password = match hashed.await {
         Ok(password) => password,
         Err(error) => {
             password::reject(&mut form, error);

@@ -25,7 +25,11 @@ pub(super) async fn submit(
         cookies: cookies(headers).collect(),
     };
 
-    match sign_in::check(&viewer.app, &client, form.get(USERNAME), form.raw(PASSWORD)).await {
+    let app = &viewer.app;
+    let name = form.get(USERNAME);
+    let password = form.raw(PASSWORD);
+
+    match sign_in::check(&app.handle, &app.passwords, &client, name, password).await {
         Ok(token) => start(viewer, headers, &token, Lifetime::Month, next_path(&form)),
         Err(refusal) => refused(viewer, address, form, refusal),
     }
