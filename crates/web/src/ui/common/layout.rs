@@ -63,6 +63,7 @@ impl Frame<'_> {
                     (self.bar(down))
                     @if may_read { (navigation::pages(viewer)) }
                     (banners)
+                    (banners::password_offer(viewer))
                     main { (content) }
                     p #said .unseen role="status" aria-live="polite" {}
                 }
@@ -83,12 +84,12 @@ impl Frame<'_> {
                 @if self.is_live { (stamp(viewer, down)) }
                 div.account {
                     @if let Some(session) = &viewer.caller.session {
-                        @let name = &*session.token.name;
+                        @let name = viewer.author();
                         @let role = session.token.role.name();
                         a.user href="/access/account" title={ "Role: " (role) } aria-current=[current] { span { (name) } " " b { "Account" } }
                         (viewer.form("/sign-out", &html! { button.link { "Sign out" } }))
                     } @else {
-                        a href="/sign-in" { "Sign in" }
+                        a href=(viewer.sign_in_link()) { "Sign in" }
                     }
                 }
             }
