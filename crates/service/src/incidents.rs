@@ -2,6 +2,7 @@
 
 pub mod exclusions;
 pub mod notes;
+pub mod notices;
 
 use std::sync::Arc;
 

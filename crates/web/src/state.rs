@@ -9,6 +9,7 @@ use agent::handle::NodeHandle;
 use axum::http::HeaderMap;
 use service::Service;
 use service::access::tokens::Tokens;
+use service::incidents::notices::ServicesCache;
 use service::targets::{inventory, survey};
 use tokio::sync::Semaphore;
 
@@ -33,6 +34,7 @@ pub(crate) struct AppState {
     pub(crate) submissions: submissions::Submissions,
     pub(crate) provider: provider::Provider,
     pub(crate) survey: survey::SurveyCache,
+    pub(crate) page_services: ServicesCache,
     pub(crate) inventories: inventory::InventoryCache,
     /// Limits the open event streams.
     pub(crate) streams: Arc<Semaphore>,
@@ -46,6 +48,7 @@ impl AppState {
             submissions: submissions::Submissions::default(),
             provider: provider::Provider::default(),
             survey: survey::SurveyCache::default(),
+            page_services: ServicesCache::default(),
             inventories: inventory::InventoryCache::default(),
             streams: Arc::new(Semaphore::new(streams)),
         }

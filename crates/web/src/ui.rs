@@ -53,7 +53,7 @@ pub(super) fn routes() -> Vec<Route> {
     use target::{actions, detail, editor};
 
     routes! {
-        GET    "/"                             READ    overview::show.layer(Extension(incidents::recent::Cache::default())),
+        GET    "/"                             READ    overview::show.layer(Extension(overview::changes::Cache::default())),
         POST   "/selection/pause"              OPERATE bulk::submit.layer(Extension(Action::Pause)),
         POST   "/selection/resume"             OPERATE bulk::submit.layer(Extension(Action::Resume)),
         POST   "/selection/silence"            OPERATE bulk::submit.layer(Extension(Action::Silence)),
@@ -84,6 +84,7 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/page/delete"                  ADMIN   page_settings::delete,
         GET    "/incidents"                    READ    incidents::index,
         POST   "/incidents/acknowledge"        OPERATE incidents::acknowledge::submit,
+        POST   "/incidents/unacknowledge"      OPERATE incidents::acknowledge::undo,
         GET    "/-/changes"                    OPERATE changes::show,
         POST   "/-/changes/restore"            OPERATE changes::restore,
         POST   "/-/changes/undo"               OPERATE changes::undo,
@@ -96,6 +97,7 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/notices"                      OPERATE notices::create,
         GET    "/notices/{name}"               OPERATE notices::show,
         POST   "/notices/{name}"               OPERATE notices::update,
+        POST   "/notices/{name}/resolve"       OPERATE notices::resolve::submit,
         POST   "/notices/{name}/delete"        OPERATE notices::delete,
         GET    "/notices/{name}/correct"       OPERATE notices::corrections::show,
         POST   "/notices/{name}/correct"       OPERATE notices::corrections::save,

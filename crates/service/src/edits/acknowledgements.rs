@@ -1,12 +1,14 @@
-//! Finds open alerts and acknowledges them.
+//! Finds open alerts, acknowledges them, and undoes that.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use agent::handle::{NodeHandle, NodeRequest};
-use health::alerting::{AlertKind, AlertQuery, Kind, OpenAlert, OpenAlerts, Quieting};
+use health::alerting::{
+    AlertId, AlertKind, AlertQuery, Kind, OpenAlert, OpenAlerts, Quieting, Scope, Silence,
+};
 
-use super::silences::store_all;
+use super::silences::{save, store_all};
 use crate::error::Error;
 use crate::items::submission::derived_id;
 
@@ -131,6 +133,43 @@ pub async fn acknowledge(
     }
     store_all(handle, silences).await?;
     Ok(ids)
+}
+
+/// The unexpired acknowledgements of these alerts.
+pub fn stored(handle: &NodeHandle, alerts: &BTreeSet<AlertId>) -> Vec<Arc<Silence>> {
+    let now = handle.clock().wall();
+    let names = BTreeSet::from_iter(alerts.iter().map(|id| &*id.name));
+    // Comparing the name first saves reading the scope of most silences.
+    let has_name = |silence: &Silence| {
+        let subject = silence.of.first();
+        subject.is_some_and(|matcher| names.contains(&*matcher.value))
+    };
+
+    let alert_status = handle.alert_status();
+    alert_status
+        .quiet
+        .silences
+        .values()
+        .filter(|silence| now < silence.until && has_name(silence))
+        .filter(|silence| Scope::of(silence).is_some_and(|scope| alerts.contains(&scope.alert)))
+        .cloned()
+        .collect()
+}
+
+/// Ends the acknowledgements of these alerts, so that their reminders and escalations resume.
+pub async fn undo(handle: &NodeHandle, alerts: &BTreeSet<AlertId>, by: &str) -> Result<(), Error> {
+    let now = handle.clock().wall();
+    let mut ended = Vec::new();
+    for silence in stored(handle, alerts) {
+        let id = &*silence.id;
+        tracing::info!(target: "roundsman_agent::web::api::silences", event = "silence_ended", id, by, "silence ended");
+        ended.push(Silence {
+            until: now,
+            updated: now,
+            ..Silence::clone(&silence)
+        });
+    }
+    save(handle, ended).await
 }
 
 /// Names an alert for a user, such as "shop (cannot be checked)".

@@ -205,7 +205,7 @@ pub(super) async fn store_all(
 }
 
 /// Stores silences and waits until they are visible, so that a client can read its own write.
-async fn save(handle: &NodeHandle, silences: Vec<Silence>) -> Result<(), Error> {
+pub(super) async fn save(handle: &NodeHandle, silences: Vec<Silence>) -> Result<(), Error> {
     let Some(last) = silences.last() else {
         return Ok(());
     };

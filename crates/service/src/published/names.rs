@@ -120,6 +120,11 @@ impl Names {
         }
     }
 
+    /// The present services, each with its targets.
+    pub(crate) const fn lineup(&self) -> &Lineup {
+        &self.lineup
+    }
+
     fn present(&self, name: &str) -> Option<&str> {
         self.lineup.get_key_value(name).map(|(name, _)| &**name)
     }

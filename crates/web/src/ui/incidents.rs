@@ -1,35 +1,43 @@
-//! `/incidents`: open alerts, ongoing incidents, the notices of the status pages, then past incidents.
-//! `incidents/entry.rs` shows each of them.
+//! `/incidents`: one card for each incident, the open ones first.
+//!
+//! `board.rs` gathers the parts of the cards, `card.rs` joins them, and `entry.rs` shows them.
 
 pub(super) mod acknowledge;
+mod board;
+mod card;
 mod entry;
 pub(super) mod exclusion;
 mod groups;
 pub(super) mod note;
-pub(super) mod recent;
+mod timeline;
+mod wording;
 
 use std::sync::Arc;
 
 use axum::response::Response;
 use base::Wall;
 use config::Role;
+use health::alerting::AlertQuery;
 use health::journal::{IncidentKind, Selection};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use net::text::encode_segment;
 use service::Parameters;
+use service::edits::acknowledgements::{self, parse_key};
 use service::incidents::{Part, parse_cursor, parse_kind};
 use url::form_urlencoded::Serializer;
 
-use super::common::parts;
-use super::status_page::notices;
+use super::common::{format, parts};
 use super::{Viewer, bad_request};
 use crate::extract::Query;
 use crate::problem::Problem;
+use board::{Board, Scope};
+use entry::Place;
 use groups::Page;
 
 pub(super) use entry::list;
+pub(super) use wording::failure;
 
 const PAGE: usize = 20;
 /// The parameters of the filter. `tz` is the time zone of `from` and `to`.
@@ -55,51 +63,115 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
         (Err(why), _) | (_, Err(why)) => return viewer.error(&why),
     };
 
-    let card = |id: &str, title: &str, found: &Page| {
-        html! {
-            @if !found.entries.is_empty() || found.next.is_some() {
-                section.card id=(id) aria-label=(title) {
-                    h2 { (title) }
-                    (found.show(&viewer))
-                    @if let Some(next) = &found.next {
-                        p.more { a rel="next" href=(link(&query, &[("only", id), ("after", next)])) { "Older " (id) " incidents" } }
-                    }
-                }
-            }
-        }
+    let key = query.get("key").and_then(parse_key);
+    let scope = if only.is_none() && !is_filtered(&query) {
+        Scope::EverythingOpen
+    } else {
+        Scope::IncidentsOnly
+    };
+    let board = match Board::gather(&viewer, [&ongoing, &past], scope, key).await {
+        Ok(board) => board,
+        Err(why) => return viewer.error(&why),
     };
 
-    let is_empty = ongoing.entries.is_empty() && past.entries.is_empty() && past.next.is_none();
+    // Searching all alerts takes the node's time, so the updates of the page do not repeat it.
     let is_fragment = query.get("fragment").is_some();
-    let is_front = only.is_none() && !is_filtered(&query);
-    let key = query.get("key");
-    // Updates leave the forms alone, so that no alert joins one just before it is submitted.
-    let alerts = if is_front && !is_fragment {
-        acknowledge::card(&viewer, key).await
+    let others = if scope == Scope::EverythingOpen && !is_fragment {
+        other_alerts(&viewer, &board, query.get("key")).await
     } else {
         html! {}
     };
-    let offers_sign_in =
-        key.is_none() && viewer.caller.token.is_none() && !ongoing.entries.is_empty();
 
+    let place = Place::Incidents { key };
+    let is_linked = query.get("key").is_some();
+    let is_empty = board.open.is_empty() && board.past.is_empty() && past.next.is_none();
     let content = html! {
-        header.page {
-            h1 { "Incidents" }
-            p.quiet { "Outages, gaps in the checks, and lost nodes, zones and uplinks, each with its cause and who was notified." }
-            @if viewer.may(Role::Operate) { div.buttons { a.button #new-notice href="/notices" { "Post a notice" } } }
-            @else if offers_sign_in { div.buttons { (acknowledge::sign_in_button("/incidents")) } }
-        }
-        (alerts)
-        details.folded #filter open[is_filtered(&query)] { summary { "Filter" } (filter(&query)) }
-        div data-live="incidents" {
+        (header(&viewer, is_linked || !ongoing.entries.is_empty(), key))
+        @if is_linked { (others) }
+        details.folded #filter open[is_filtered(&query)] { summary { "Filter" } (filter(&viewer, &query)) }
+        div data-live="open" {
             @if only.is_some() { p.back { a href=(link(&query, &[])) { "← Newest incidents" } } }
-            (card("ongoing", "Ongoing", &ongoing))
-            @if is_front { (notices::card(&viewer)) }
-            (card("past", "Past", &past))
+            @if !board.open.is_empty() {
+                section #ongoing aria-label="Open" {
+                    h2 { "Open" }
+                    (entry::show(&viewer, &board.open, place))
+                    (older(&query, "ongoing", &ongoing))
+                    @if board.has_more_warnings { p { a href="/?warning=true" { "All targets with a warning" } } }
+                }
+            }
+        }
+        @if !is_linked { (others) }
+        div data-live="incidents" {
+            @if !board.past.is_empty() || past.next.is_some() {
+                section #past aria-label="Past" {
+                    h2 { "Past" }
+                    (entry::show(&viewer, &board.past, place))
+                    (older(&query, "past", &past))
+                }
+            }
             @if is_empty { div.empty { (nothing(&viewer, &selection)) } }
         }
     };
     viewer.live_page("Incidents", &content, is_fragment)
+}
+
+fn header(viewer: &Viewer, has_alerts: bool, key: Option<u64>) -> Markup {
+    html! {
+        header.page {
+            h1 { "Incidents" }
+            @if viewer.may(Role::Operate) {
+                div.buttons { a.button #new-notice href="/notices" { "Post a notice" } }
+            } @else if has_alerts && viewer.caller.token.is_none() {
+                div.buttons { (acknowledge::sign_in_for(key)) }
+            }
+        }
+    }
+}
+
+/// The link to the next page of one part of the list.
+fn older(query: &Parameters, part: &str, page: &Page) -> Markup {
+    html! {
+        @if let Some(next) = &page.next {
+            p { a rel="next" href=(link(query, &[("only", part), ("after", next)])) { "Older " (part) " incidents" } }
+        }
+    }
+}
+
+/// The notified alerts that have no card on the board. With `linked`, the key in the link of a message, only those
+/// of its group.
+async fn other_alerts(viewer: &Viewer, board: &Board, linked: Option<&str>) -> Markup {
+    let content = if viewer.may(Role::Operate) {
+        let cards = cards_of_other_alerts(viewer, board, linked).await;
+        cards.unwrap_or_else(|why| html! { p { (format::sentence(why.detail())) } })
+    } else if linked.is_some() && viewer.caller.token.is_some() {
+        html! { p { "To acknowledge alerts, you need the role " code { "operate" } "." } }
+    } else {
+        html! {}
+    };
+    html! {
+        @if !content.0.is_empty() {
+            section #other-alerts aria-label="Further alerts" { h2.unseen { "Further alerts" } (content) }
+        }
+    }
+}
+
+async fn cards_of_other_alerts(
+    viewer: &Viewer,
+    board: &Board,
+    linked: Option<&str>,
+) -> Result<Markup, Problem> {
+    let handle = &viewer.app.handle;
+    let key = linked.and_then(parse_key);
+    let query = key.map_or(AlertQuery::Notified, AlertQuery::Key);
+    let found = acknowledgements::find(handle, query).await?;
+
+    let is_outdated = linked.is_some() && (key.is_none() || found.items.is_empty());
+    let cards = board.cards_of_others(viewer, found.items);
+    Ok(html! {
+        @if is_outdated { p { "No open alert has the key in this link. Its incidents have probably ended." } }
+        (entry::show(viewer, &cards, Place::Incidents { key }))
+        @if found.has_more { p.quiet { "Further alerts are listed once these are acknowledged." } }
+    })
 }
 
 fn is_filtered(query: &Parameters) -> bool {
@@ -149,7 +221,13 @@ fn link(query: &Parameters, more: &[(&str, &str)]) -> String {
     format!("/incidents?{}", text.finish())
 }
 
-fn filter(query: &Parameters) -> Markup {
+fn filter(viewer: &Viewer, query: &Parameters) -> Markup {
+    let is_chosen = |kind: IncidentKind| query.get("kind") == Some(kind.name());
+    let has_nodes = wording::has_several_nodes(viewer);
+    let kinds = IncidentKind::ALL
+        .into_iter()
+        .filter(|kind| has_nodes || kind.is_of_target() || is_chosen(*kind));
+
     let field = |name: &str, label: &str, kind: &str| {
         html! {
             div.field {
@@ -167,8 +245,8 @@ fn filter(query: &Parameters) -> Markup {
                 label for="kind" { "Kind" }
                 select #kind name="kind" {
                     option value="" { "All kinds" }
-                    @for kind in IncidentKind::ALL {
-                        option value=(kind.name()) selected[query.get("kind") == Some(kind.name())] { (entry::label(kind)) }
+                    @for kind in kinds {
+                        option value=(kind.name()) selected[is_chosen(kind)] { (wording::label(kind)) }
                     }
                 }
             }

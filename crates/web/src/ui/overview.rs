@@ -1,11 +1,13 @@
-//! `/`: counts, groups, the search, the list of targets and the wall.
+//! `/`: the counts, the open incidents, the latest changes, the search, the list of targets and the wall.
 
 pub(super) mod bulk;
+pub(super) mod changes;
 pub(super) mod first_steps;
 mod found;
-mod groups;
 mod list;
+mod open;
 mod options;
+mod sections;
 mod wall;
 
 use agent::handle::{NodeHandle, latency};
@@ -20,7 +22,6 @@ use service::targets::filter::Filter;
 use service::targets::inventory::term;
 
 use super::common::parts;
-use super::incidents::recent;
 use super::{Viewer, bad_request};
 use crate::extract::Query;
 use found::{Fleet, Found};
@@ -35,7 +36,7 @@ const GROUPS_MAX: usize = 500;
 /// `GET /`.
 pub(super) async fn show(
     viewer: Viewer,
-    Extension(cache): Extension<recent::Cache>,
+    Extension(cache): Extension<changes::Cache>,
     query: Query,
     headers: HeaderMap,
 ) -> Response {
@@ -61,8 +62,7 @@ pub(super) async fn show(
     let (shown, wall) = fleet.find(&options.filter, reads_all, read).await;
 
     let rows: Vec<&Row> = shown.rows.iter().collect();
-    let (incidents, (), (histories, _)) = tokio::join!(
-        recent::show(&viewer, &cache),
+    let ((), (histories, _)) = tokio::join!(
         latency::refresh(handle, view, &rows, latency::TIMEOUT),
         uptime::read(
             &viewer.app.handle,
@@ -89,7 +89,7 @@ pub(super) async fn show(
         (bulk::done(options.given("done")))
         (first_steps::show(&viewer, view, &headers))
         (tiles(&fleet, &options))
-        (groups::strip(&fleet.overview, &options))
+        div.happening data-live="happening" { (open::show(&viewer, &fleet)) (changes::show(&viewer, &cache)) }
         div.floor {
             section.list aria-label="Targets" {
                 @if !options.is_fragment { (search(&fleet, &options)) }
@@ -102,7 +102,6 @@ pub(super) async fn show(
             }
             (wall)
         }
-        (incidents)
     };
     viewer.live_page("", &content, options.is_fragment)
 }

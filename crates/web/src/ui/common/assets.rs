@@ -23,6 +23,7 @@ static STYLE_TEXT: LazyLock<String> = LazyLock::new(|| {
     let files = concat!(
         include_str!("../static/app.css"),
         include_str!("../static/overview.css"),
+        include_str!("../static/incidents.css"),
         include_str!("../static/access.css"),
         include_str!("../static/changes.css"),
         include_str!("../static/notifications.css"),

@@ -1,237 +1,388 @@
-//! One incident, as the list of incidents and a target's page show it.
+//! Shows one card, on the page of incidents and on a target's page. A card that has had its all-clear is compact.
 
-use api::{Incident, IncidentNotification, IncidentObservation, Time};
-use base::{Duration, Wall};
+use std::collections::BTreeSet;
+
+use api::Incident;
+use base::Wall;
 use config::Role;
+use health::Row;
+use health::alerting::AlertKind;
 use health::journal::IncidentKind;
 use maud::{Markup, html};
-use net::text::parse_rfc3339;
+use service::targets::alerts::warnings;
 use service::targets::zones::zone_title;
 
-use super::{exclusion, note};
+use super::card::{self, Card};
+use super::wording::{Subject, ending, failure, is_downtime, kind, label, wall};
+use super::{acknowledge, exclusion, note, timeline};
 use crate::ui::Viewer;
 use crate::ui::common::{format, parts};
-use crate::ui::status_page::notices;
+use crate::ui::status_page::notices::{self, resolve};
 
-/// The most lines of each kind of fact. `roundsman incidents` prints all.
-const LINES_MAX: usize = 8;
-/// A fact this soon after the start is shown without its date.
-const SAME_DAY: Duration = Duration::from_hours(12);
+/// Further incidents of a card are shown only as links.
+const DETAILED_MAX: usize = 50;
+/// The most names in a heading, and the most warnings below it.
+const NAMED_MAX: usize = 3;
 
-/// With `has_names`, each incident links to its target, or to the nodes.
+/// Where a card is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    /// The page of incidents, with the key of the alert group that a message has linked to.
+    Incidents { key: Option<u64> },
+    /// A target's page, which has the target's name and **Acknowledge** at its top.
+    Target,
+}
+
+/// The cards of these incidents. Without `has_names`, they are for the page of their target.
 pub(in crate::ui) fn list(viewer: &Viewer, incidents: &[Incident], has_names: bool) -> Markup {
-    html! { @if !incidents.is_empty() { ul.outages { (items(viewer, incidents, has_names)) } } }
-}
-
-pub(super) fn items(viewer: &Viewer, incidents: &[Incident], has_names: bool) -> Markup {
-    let now = viewer.app.handle.clock().wall();
-    html! { @for incident in incidents { (one(viewer, incident, now, has_names)) } }
-}
-
-pub(super) fn wall(at: &Time) -> Wall {
-    parse_rfc3339(at).unwrap_or(Wall(0))
-}
-
-/// The kind of an incident that this node has described.
-pub(super) fn kind(incident: &Incident) -> IncidentKind {
-    IncidentKind::from_name(&incident.kind).unwrap_or(IncidentKind::Outage)
-}
-
-pub(super) const fn label(kind: IncidentKind) -> &'static str {
-    match kind {
-        IncidentKind::Outage => "Outage",
-        IncidentKind::Gap => "Cannot be checked",
-        IncidentKind::Node => "Node lost",
-        IncidentKind::Zone => "Zone lost",
-        IncidentKind::Uplink => "Network path lost",
-    }
-}
-
-/// Marks an incident that is not an outage.
-pub(super) fn badge(kind: IncidentKind) -> Markup {
-    html! { @if kind != IncidentKind::Outage { span.badge { (label(kind)) } " " } }
-}
-
-/// A link to what the incident is about. `fragment` is a section of a target's page.
-pub(super) fn subject(it: &Incident, fragment: &str) -> (String, String) {
-    match kind(it) {
-        IncidentKind::Outage | IncidentKind::Gap => (
-            parts::target_path(&it.target) + fragment,
-            it.title.as_ref().unwrap_or(&it.target).clone(),
-        ),
-        IncidentKind::Node | IncidentKind::Uplink => {
-            ("/nodes".into(), format!("node {}", it.target))
-        }
-        IncidentKind::Zone => ("/nodes".into(), format!("zone {}", it.target)),
-    }
-}
-
-/// The links to the forms about an incident.
-fn actions(viewer: &Viewer, it: &Incident, is_on_target: bool) -> Markup {
-    let is_downtime = kind(it) == IncidentKind::Outage && it.zone.is_none();
-    html! {
-        @if viewer.may(Role::Operate) {
-            span { a.note href=(note::link(it, is_on_target)) { @if it.note.is_some() { "Edit note" } @else { "Add note" } } }
-            @if let Some(link) = notices::link_for(viewer, it).filter(|_| is_downtime) { span { a.post href=(link) { "Post a notice" } } }
-        }
-        @if viewer.may(Role::Admin) && is_downtime && it.ended_at.is_some() {
-            span { a.exclude href=(exclusion::link(it, is_on_target)) { @if it.exclusion.is_some() { "Count again" } @else { "Do not count" } } }
-        }
-    }
-}
-
-fn one(viewer: &Viewer, it: &Incident, now: Wall, has_name: bool) -> Markup {
-    let began = wall(&it.began_at);
-    let is_ongoing = it.ended_at.is_none();
-    let kind = kind(it);
-    let (href, name) = subject(it, "");
-    let path = (kind == IncidentKind::Uplink).then_some(&it.error);
-    let id = (&it.kind, &it.target, &it.zone, path, began.0);
-    let id = base::hash64(format!("{id:?}").as_bytes());
-
-    let clock = |at: &Time| {
-        if format::between(began, wall(at)) < SAME_DAY {
-            html! { time datetime=(at) data-as="clock" { (&format::moment(wall(at))[11..]) } }
-        } else {
-            parts::moment(wall(at))
-        }
+    let place = if has_names {
+        Place::Incidents { key: None }
+    } else {
+        Place::Target
     };
+    let cards = incidents.iter().map(card_of).collect();
+    show(viewer, &card::join(&viewer.app, cards), place)
+}
 
-    let later = it.observations.iter().skip(1).map(|seen| {
-        html! { (clock(&seen.at)) " " span.lines { (seen.error) } @if !seen.votes.is_empty() { div.quiet { (votes(seen)) } } }
-    });
-    let zones = it.zones.iter().map(|zone| {
-        html! {
-            b { (zone_title(zone.zone.as_deref().unwrap_or_default())) } " from " (clock(&zone.began_at))
-            @if let Some(at) = &zone.ended_at { " to " (clock(at)) }
-            @for (at, seen) in zone.observations.iter().take(LINES_MAX).enumerate() {
-                @if at == 0 { ": " } @else { ", then " } (seen.error)
-            }
-            // The zone may have been an incident of its own at first.
-            @if let Some(note) = &zone.note { div.lines { "Note: " (note.text) } }
-        }
-    });
-    let notified = by_sink(&it.notifications).into_iter().map(|all| {
-        let (ends, alerts): (Vec<_>, Vec<_>) = all.iter().copied().partition(|it| it.recovery);
-        html! {
-            b { (all[0].sink) }
-            @if let Some(first) = alerts.first() { " at " (clock(&first.at)) }
-            @if let [_, .., last] = &alerts[..] {
-                ", " (format::count(alerts.len() - 1, "reminder")) " until " (clock(&last.at))
-            }
-            @if let Some(end) = ends.last() { @if !alerts.is_empty() { ", and" } " at " (clock(&end.at)) " (resolved)" }
-        }
-    });
-    let acknowledged = it.acknowledgements.iter().map(|ack| {
-        html! {
-            @if !ack.by.is_empty() { "by " b { (ack.by) } " " } "at " (clock(&ack.at))
-            @if !ack.comment.is_empty() { ": " (ack.comment) }
-        }
-    });
+fn card_of(incident: &Incident) -> Card {
+    Card::of_incidents(vec![incident.clone()])
+}
 
-    let is_cluster = viewer.app.handle.view().cluster_view().is_some();
-    let first = it.observations.first();
+pub(super) fn show(viewer: &Viewer, cards: &[Card], place: Place) -> Markup {
     html! {
-        li.outage .ongoing[is_ongoing] .zonal[it.zone.is_some()] .gap[kind == IncidentKind::Gap] id=(format!("i{id:x}")) data-key=(format!("i{id:x}")) {
-            div.when {
-                @if has_name { a href=(href) data-row { (name) } }
-                (parts::moment(began))
-                span {
-                    @if let Some(at) = &it.ended_at {
-                        b { (notify::length::text(it.duration_ms)) }
-                        ", " (ending(kind, it.ending.as_deref())) " " (clock(at))
-                    } @else { b.down { "Ongoing for " (parts::ago(began, now)) } }
-                }
-                (actions(viewer, it, !has_name))
+        @if !cards.is_empty() {
+            ul.incidents { @for card in cards { (Entry::new(viewer, card, place).show()) } }
+        }
+    }
+}
+
+/// A card, with what is needed to show it.
+struct Entry<'a> {
+    viewer: &'a Viewer,
+    card: &'a Card,
+    place: Place,
+    subjects: BTreeSet<Subject>,
+    /// Whether it is one of the incidents within another card, which has the buttons for all of them.
+    is_nested: bool,
+}
+
+impl<'a> Entry<'a> {
+    fn new(viewer: &'a Viewer, card: &'a Card, place: Place) -> Self {
+        let mut subjects = BTreeSet::new();
+        for incident in &card.incidents {
+            subjects.insert(Subject::of_incident(viewer, incident));
+        }
+        for alert in &card.alerts {
+            subjects.insert(Subject::of_alert(viewer, alert));
+        }
+        for row in &card.warned {
+            subjects.insert(Subject::target(row.name(), row.title()));
+        }
+
+        Self {
+            viewer,
+            card,
+            place,
+            subjects,
+            is_nested: false,
+        }
+    }
+
+    fn show(&self) -> Markup {
+        let id = self.id();
+        let is_compact = self.is_nested || !self.card.is_open();
+        let story = self.story();
+        html! {
+            li class={ "incident " (self.look()) @if is_compact { " brief" } } id=(id) {
+                header { (self.title()) " " (self.status()) }
+                (self.cause())
+                (self.offers())
+                div.buttons { (self.acknowledge()) (self.customers()) (self.corrections()) }
+                (self.remarks())
+                @if is_compact { details.folded id={ (id) "-timeline" } { summary { "Timeline" } (story) } }
+                @else { (story) }
+                (self.members(&id))
             }
-            div.what {
+        }
+    }
+
+    /// The ID stays the same while the card changes, so that an update keeps what is unfolded.
+    fn id(&self) -> String {
+        let card = self.card;
+        let of_incident = card.incidents.last().map(|oldest| oldest.id.as_str());
+        let of_notice = card.notices.first().map(|linked| &*linked.notice.id);
+        let of_subject = self.subjects.first().map(|subject| subject.name.as_str());
+        let source = of_incident.or(of_notice).or(of_subject).unwrap_or_default();
+        let prefix = if self.is_nested { "part" } else { "i" };
+        format!("{prefix}{:x}", base::hash64(source.as_bytes()))
+    }
+
+    /// The class that colours the card's edge.
+    fn look(&self) -> &'static str {
+        let is_severe =
+            |incident: &Incident| incident.zone.is_none() && kind(incident) != IncidentKind::Gap;
+        if self.card.ongoing().any(is_severe) {
+            "severe"
+        } else if self.card.is_open() {
+            "pending"
+        } else {
+            "closed"
+        }
+    }
+
+    fn only_incident(&self) -> Option<&Incident> {
+        match self.card.incidents.as_slice() {
+            [incident] => Some(incident),
+            _ => None,
+        }
+    }
+
+    /// When the card's first incident began, or else its notice.
+    fn start(&self) -> Option<Wall> {
+        let notices = self.card.notices.iter();
+        let of_notice = notices.map(|linked| linked.notice.started()).min();
+        self.card.began().or(of_notice)
+    }
+
+    fn title(&self) -> Markup {
+        if self.place == Place::Target {
+            return html! {};
+        }
+
+        let names = self.subjects.iter().map(|subject| subject.name.as_str());
+        let are_targets = self.subjects.iter().all(|subject| subject.is_target);
+        let noun = if are_targets { "target" } else { "incident" };
+        html! {
+            h3 {
+                @if self.subjects.len() > 1 {
+                    (format::count(self.subjects.len(), noun)) ": " (format::list(names, NAMED_MAX))
+                } @else if let Some(subject) = self.subjects.first() {
+                    a href=(subject.path) data-row[!self.is_nested] { (subject.name) }
+                } @else if let Some(linked) = self.card.notices.first() {
+                    a href=(notices::link(self.viewer, &linked.notice)) data-row { (linked.notice.title()) }
+                }
+            }
+        }
+    }
+
+    /// The duration, the start, and the state of each open notice.
+    fn status(&self) -> Markup {
+        let card = self.card;
+        let now = self.viewer.app.handle.clock().wall();
+        let ongoing = card.ongoing().count();
+        html! {
+            @if let Some(began) = card.began() {
+                @if let Some(last) = card.last_to_end() {
+                    @let ended = last.ended_at.as_ref().map_or(now, wall);
+                    span { b { (notify::length::text(ended.0.abs_diff(began.0))) } ", " (ending(last).to_lowercase()) }
+                } @else {
+                    span {
+                        b.down { "Ongoing for " (parts::ago(began, now)) }
+                        @if ongoing < card.incidents.len() { " (" (ongoing) " of " (card.incidents.len()) ")" }
+                    }
+                }
+                " "
+            }
+            @if let Some(start) = self.start() { span.quiet { (parts::moment(start)) } " " }
+            @for linked in card.open_notices() {
+                span.badge.active id={ "notice-" (&*linked.notice.id) } { "Notice: " (notices::label(linked.notice.latest().progress)) } " "
+                @for page in linked.notice.pages() { span.badge { (page) } " " }
+            }
+        }
+    }
+
+    /// The cause of the first incident, and the first warnings.
+    fn cause(&self) -> Markup {
+        let card = self.card;
+        let is_described = !card.incidents.is_empty() || !card.warned.is_empty();
+        html! {
+            @if let Some(oldest) = card.incidents.last() {
                 p.cause.lines {
-                    (badge(kind))
-                    @if let Some(zone) = &it.zone { span.badge { "only from " (zone_title(zone)) } " " }
-                    (it.error)
+                    @if kind(oldest) != IncidentKind::Outage { span.badge { (label(kind(oldest))) } " " }
+                    @if let Some(zone) = &oldest.zone { span.badge { "only from " (zone_title(zone)) } " " }
+                    (failure(&oldest.error))
+                    @if card.incidents.iter().any(|other| other.error != oldest.error) { span.quiet { " and other causes" } }
                 }
-                @if let Some(excerpt) = &it.excerpt { pre.excerpt tabindex="0" { (excerpt) } }
-                dl {
-                    @if let Some(seen) = first.filter(|seen| !seen.votes.is_empty()) {
-                        dt { "Votes" } dd { (votes(seen)) }
-                    } @else if let Some(node) = first.and_then(|it| it.node.as_ref()).filter(|_| is_cluster && it.zones.is_empty()) {
-                        dt { @if kind == IncidentKind::Outage { "Checked by" } @else { "Seen by" } } dd { (node) }
-                    }
-                    (facts("Zones", zones))
-                    (facts("Later", later))
-                    (facts("Notified", notified))
-                    // The outage of one zone is notified as a warning, which the journal does not record.
-                    // Nor did it record the notifications of an incident that is known only from a status.
-                    @if it.notifications.is_empty() && it.zone.is_none() && it.observations.iter().any(|seen| seen.node.is_some()) {
-                        dt { "Notified" } dd { @if is_ongoing { "Nobody so far" } @else { "Nobody" } }
-                    }
-                    (facts("Acknowledged", acknowledged))
-                    @if let Some(exclusion) = &it.exclusion {
-                        dt { "Not counted" }
-                        dd { (exclusion.reason) div.quiet { "by " (exclusion.by) " at " (clock(&exclusion.at)) } }
-                    }
-                    @if let Some(note) = &it.note {
-                        dt { "Note" }
-                        dd { div.lines { (note.text) } div.quiet { "by " (note.by) " at " (clock(&note.at)) } }
-                    }
+            }
+            @for row in card.warned.iter().take(NAMED_MAX) { (self.warnings(row)) }
+            @if let Some(alert) = card.alerts.first().filter(|_| !is_described) {
+                p.cause { (alert_cause(alert.id.kind)) }
+            }
+        }
+    }
+
+    fn warnings(&self, row: &Row) -> Markup {
+        let handle = &self.viewer.app.handle;
+        html! {
+            @for warning in warnings(handle, &row.open(), self.viewer.audience()) {
+                p.cause {
+                    span.badge { "Warning" } " "
+                    @if self.subjects.len() > 1 { (row.title()) ": " }
+                    (parts::with_moments(&warning.text))
                 }
             }
         }
     }
-}
 
-/// The notifications of each sink, in the order in which the sinks were first notified.
-fn by_sink(all: &[IncidentNotification]) -> Vec<Vec<&IncidentNotification>> {
-    let mut sinks: Vec<Vec<&IncidentNotification>> = Vec::new();
-    for sent in all {
-        match sinks.iter_mut().find(|it| it[0].sink == sent.sink) {
-            Some(earlier) => earlier.push(sent),
-            None => sinks.push(vec![sent]),
-        }
-    }
-    sinks
-}
-
-fn ending(kind: IncidentKind, ending: Option<&str>) -> &'static str {
-    match ending {
-        Some("recovered") if kind == IncidentKind::Gap => "checked again at",
-        Some("recovered") if !kind.is_of_target() => "back at",
-        Some("deleted") if !kind.is_of_target() => "removed at",
-        Some("down") => "down from",
-        Some("recovered") => "recovered at",
-        Some("paused") => "paused at",
-        Some("deleted") => "deleted at",
-        _ => "state unknown from",
-    }
-}
-
-fn facts(title: &str, lines: impl ExactSizeIterator<Item = Markup>) -> Markup {
-    let count = lines.len();
-    html! {
-        @if count > 0 {
-            dt { (title) }
-            dd {
-                @for line in lines.take(LINES_MAX) { div { (line) } }
-                @if count > LINES_MAX {
-                    div.quiet { "and " (count - LINES_MAX) " more, which " code { "roundsman incidents" } " lists" }
+    /// The offers to resolve the notices whose targets have all recovered.
+    fn offers(&self) -> Markup {
+        let view = self.viewer.app.handle.view();
+        let oldest = self.card.incidents.last();
+        let target = oldest.filter(|_| self.place == Place::Target);
+        let target = target.map(|incident| incident.target.as_str());
+        html! {
+            @for linked in self.card.open_notices().filter(|_| self.viewer.may(Role::Operate)) {
+                @if let Some(recovery) = linked.recovery(&view) {
+                    (resolve::offer(self.viewer, linked, &recovery, target))
                 }
             }
         }
     }
-}
 
-fn votes(seen: &IncidentObservation) -> Markup {
-    html! {
-        @for (at, vote) in seen.votes.iter().enumerate() {
-            @if at > 0 { " · " }
-            b { (vote.node) }
-            @if let Some(zone) = &vote.zone { " (" (zone) ")" }
-            ": "
-            @match vote.passed {
-                Some(true) => "passed",
-                Some(false) => (vote.error.as_deref().unwrap_or("failed")),
-                None => "no vote",
+    fn acknowledge(&self) -> Markup {
+        match self.place {
+            Place::Incidents { key } => acknowledge::buttons(self.viewer, &self.card.alerts, key),
+            Place::Target => html! {},
+        }
+    }
+
+    /// The buttons that lead to the form of a notice.
+    fn customers(&self) -> Markup {
+        let card = self.card;
+        if self.is_nested || !self.viewer.may(Role::Operate) {
+            return html! {};
+        }
+
+        // An outage that has outlasted its notice needs a new one.
+        let mut current = Vec::from_iter(card.open_notices());
+        if current.is_empty() && !card.is_ongoing() {
+            current.extend(card.notices.first());
+        }
+        if current.is_empty() {
+            return self.new_notice();
+        }
+
+        html! {
+            @for linked in &current {
+                a.button.update href=(notices::link(self.viewer, &linked.notice)) {
+                    "Update customers" @if current.len() > 1 { ": " (linked.notice.title()) }
+                }
             }
         }
+    }
+
+    fn new_notice(&self) -> Markup {
+        let is_ongoing = self.card.is_ongoing();
+        let outages: Vec<&Incident> = self
+            .card
+            .incidents
+            .iter()
+            .filter(|incident| is_downtime(incident))
+            .filter(|incident| !is_ongoing || incident.ended_at.is_none())
+            .collect();
+        html! {
+            @if let Some(link) = notices::link_for(self.viewer, &outages) {
+                a.button.post href=(link) { @if is_ongoing { "Tell customers" } @else { "Post a notice" } }
+            }
+        }
+    }
+
+    /// The buttons that add a note to an incident, or exclude it from the uptime.
+    fn corrections(&self) -> Markup {
+        let Some(incident) = self.only_incident() else {
+            return html! {};
+        };
+        let is_on_target = self.place == Place::Target;
+        let can_be_excluded = is_downtime(incident) && incident.ended_at.is_some();
+        html! {
+            @if self.viewer.may(Role::Operate) {
+                a class="button note" href=(note::link(incident, is_on_target)) {
+                    @if incident.note.is_some() { "Edit note" } @else { "Add note" }
+                }
+            }
+            @if self.viewer.may(Role::Admin) && can_be_excluded {
+                a.button.exclude href=(exclusion::link(incident, is_on_target)) {
+                    @if incident.exclusion.is_some() { "Count again" } @else { "Do not count" }
+                }
+            }
+        }
+    }
+
+    /// The note and the exclusion, which stay visible in the compact form.
+    fn remarks(&self) -> Markup {
+        let Some(incident) = self.only_incident() else {
+            return html! {};
+        };
+        html! {
+            @if let Some(note) = &incident.note {
+                p.remark {
+                    b { "Note: " } span.lines { (note.text) } " "
+                    span.quiet { "by " (note.by) " at " (parts::time(wall(&note.at))) }
+                }
+            }
+            @if let Some(exclusion) = &incident.exclusion {
+                p.remark {
+                    b { "Not counted: " } (exclusion.reason) " "
+                    span.quiet { "by " (exclusion.by) " at " (parts::time(wall(&exclusion.at))) }
+                }
+            }
+        }
+    }
+
+    /// The timeline, and the start of the failing response.
+    fn story(&self) -> Markup {
+        let incident = self.only_incident();
+        let excerpt = incident.and_then(|incident| incident.excerpt.as_ref());
+        html! {
+            @if let Some(start) = self.start() { (timeline::show(self.viewer, self.card, start)) }
+            @if let Some(excerpt) = excerpt { pre.excerpt tabindex="0" { (excerpt) } }
+        }
+    }
+
+    /// The single incidents and targets of a card that has several.
+    fn members(&self, id: &str) -> Markup {
+        let incidents = &self.card.incidents;
+        let count = incidents.len().max(self.subjects.len());
+        if count < 2 {
+            return html! {};
+        }
+
+        let detailed = match incidents.as_slice() {
+            [_] => &[],
+            all => &all[..all.len().min(DETAILED_MAX)],
+        };
+        let described: BTreeSet<Subject> = detailed
+            .iter()
+            .map(|incident| Subject::of_incident(self.viewer, incident))
+            .collect();
+        let others = Vec::from_iter(self.subjects.difference(&described));
+
+        html! {
+            details.folded id={ (id) "-members" } {
+                summary { "Show all " (count) }
+                @if !detailed.is_empty() { ul.incidents { @for incident in detailed { (self.nested(incident)) } } }
+                @if !others.is_empty() {
+                    ul.names { @for subject in others { li { a href=(subject.path) { (subject.name) } } } }
+                }
+            }
+        }
+    }
+
+    fn nested(&self, incident: &Incident) -> Markup {
+        let card = card_of(incident);
+        let mut entry = Entry::new(self.viewer, &card, self.place);
+        entry.is_nested = true;
+        entry.show()
+    }
+}
+
+/// Describes an alert of which the card has neither the incident nor the warning.
+fn alert_cause(kind: AlertKind) -> String {
+    match kind {
+        AlertKind::Outage => label(IncidentKind::Outage).to_owned(),
+        AlertKind::Gap => label(IncidentKind::Gap).to_owned(),
+        AlertKind::Node => label(IncidentKind::Node).to_owned(),
+        AlertKind::Zone => label(IncidentKind::Zone).to_owned(),
+        AlertKind::Warning(_) => format!("Warning: {}", kind.name()),
     }
 }

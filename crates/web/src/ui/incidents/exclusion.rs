@@ -5,8 +5,8 @@ use axum::response::Response;
 use maud::html;
 use service::incidents::notes::incident;
 
-use super::entry::{subject, wall};
 use super::note::{TARGET, back, form_link};
+use super::wording::{Subject, failure, wall};
 use crate::extract::{Name, Query};
 use crate::ui::common::form::Field;
 use crate::ui::common::parts;
@@ -63,7 +63,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, Name(id): Name, form: Form) -> R
 fn page(viewer: &Viewer, it: &Incident, form: &Form) -> Response {
     let fields = html! {
         (form.alert())
-        p { (parts::moment(wall(&it.began_at))) ", for " (notify::length::text(it.duration_ms)) ": " (it.error) }
+        p { (parts::moment(wall(&it.began_at))) ", for " (notify::length::text(it.duration_ms)) ": " (failure(&it.error)) }
         p.quiet {
             "The outage then counts like maintenance in which the target was up, on every page, badge and report. "
             "Reports list it, and also show the uptime as it was measured."
@@ -76,7 +76,10 @@ fn page(viewer: &Viewer, it: &Incident, form: &Form) -> Response {
             a.button href=(back(form)) { "Cancel" }
         }
     };
-    let title = format!("Do not count this outage of {}", subject(it, "").1);
+    let title = format!(
+        "Do not count this outage of {}",
+        Subject::of_incident(viewer, it).name
+    );
     viewer.page(
         form.status(),
         &title,

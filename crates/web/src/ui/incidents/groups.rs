@@ -1,20 +1,17 @@
-//! Shows the incidents that were notified under one key, or that began together in one group of targets, as one entry.
+//! Reads one page of incidents. Those that were notified under one key, or that began together in one group of
+//! targets, count as one entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Incident, Incidents};
 use health::View;
 use health::journal::{IncidentKind, Selection};
-use maud::{Markup, html};
 use service::incidents::{LIMIT_MAX, Part, find};
 
-use super::entry::{self, kind, subject, wall};
+use super::wording::{kind, wall};
 use crate::problem::Problem;
 use crate::ui::Viewer;
-use crate::ui::common::{format, parts};
 
-/// Further incidents of a group are shown only as links.
-const DETAILED_MAX: usize = 50;
 /// The outages of a group form a burst if each begins within this many milliseconds of the next.
 const BURST_GAP_MS: u64 = 120_000;
 /// Fewer targets are easier to read as separate entries.
@@ -84,20 +81,6 @@ impl Page {
             next: found.next,
         }
     }
-
-    pub(super) fn show(&self, viewer: &Viewer) -> Markup {
-        html! {
-            ul.outages {
-                @for incidents in &self.entries {
-                    @if incidents.iter().all(|it| it.target == incidents[0].target) {
-                        (entry::items(viewer, incidents, true))
-                    } @else {
-                        (group(viewer, incidents))
-                    }
-                }
-            }
-        }
-    }
 }
 
 /// Maps the ID of each outage in a burst to that of the burst's newest outage. `incidents` are newest first.
@@ -127,54 +110,6 @@ fn keys(incident: &Incident) -> impl Iterator<Item = &str> {
         .notifications
         .iter()
         .filter_map(|it| it.key.as_deref())
-}
-
-fn group(viewer: &Viewer, incidents: &[Incident]) -> Markup {
-    let oldest = &incidents[incidents.len() - 1];
-    let names: BTreeSet<_> = incidents.iter().map(|it| subject(it, "").1).collect();
-    let noun = if incidents.iter().all(|it| kind(it).is_of_target()) {
-        "target"
-    } else {
-        "incident"
-    };
-    let ended = incidents
-        .iter()
-        .filter_map(|it| it.ended_at.as_ref())
-        .map(wall)
-        .max();
-    let began = wall(&oldest.began_at);
-    let (detailed, others) = incidents.split_at(incidents.len().min(DETAILED_MAX));
-
-    // The ID keeps an entry expanded during updates. A group that is recovering is in both lists.
-    let part = if ended.is_some() { "past" } else { "ongoing" };
-    let unnotified = format!("{:x}", base::hash64(oldest.id.as_bytes()));
-    let id = format!("{part}-{}", keys(oldest).next().unwrap_or(&unnotified));
-
-    html! {
-        li.outage.together .ongoing[ended.is_none()] id=(id) {
-            details {
-                summary {
-                    b { (format::count(names.len(), noun)) ": " }
-                    (format::list(names.iter().map(String::as_str), 3))
-                    span.quiet {
-                        (parts::moment(began)) ", "
-                        @match ended {
-                            Some(at) => { "for " (notify::length::text(at.0.abs_diff(began.0))) }
-                            None => { b.down { "ongoing for " (parts::ago(began, viewer.app.handle.clock().wall())) } }
-                        }
-                        @if incidents.iter().all(|it| !it.acknowledgements.is_empty()) { ", acknowledged" }
-                    }
-                    @if incidents.iter().all(|it| it.error == oldest.error) {
-                        span { (entry::badge(kind(oldest))) (oldest.error.lines().next().unwrap_or_default()) }
-                    }
-                }
-                (entry::list(viewer, detailed, true))
-                @if !others.is_empty() {
-                    ul.names { @for (href, name) in others.iter().map(|it| subject(it, "#incidents")) { li { a href=(href) { (name) } } } }
-                }
-            }
-        }
-    }
 }
 
 #[cfg(test)]

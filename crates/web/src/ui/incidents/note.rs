@@ -6,7 +6,7 @@ use maud::html;
 use net::text::encode_segment;
 use service::incidents::notes;
 
-use super::entry::{kind, label, subject, wall};
+use super::wording::{Subject, kind, label, wall};
 use crate::extract::{Name, Query};
 use crate::problem::Problem;
 use crate::ui::common::form::Field;
@@ -95,7 +95,7 @@ fn page(viewer: &Viewer, it: &Incident, form: &Form) -> Response {
         (form.textarea(TEXT, 6))
         p.buttons { button.primary #save { "Save" } a.button href=(back(form)) { "Cancel" } }
     };
-    let title = format!("Internal note on {}", subject(it, "").1);
+    let title = format!("Internal note on {}", Subject::of_incident(viewer, it).name);
     viewer.page(
         form.status(),
         &title,

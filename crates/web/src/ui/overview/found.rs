@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use agent::handle::latency::last_known;
 use base::Duration;
-use health::{Flags, Overview, Push, Row, State, View};
+use health::{Flags, Group, Overview, Push, Row, State, View};
 use service::state::overview::Freshness;
 use service::targets::filter::Filter;
 use service::targets::inventory::Inventory;
@@ -20,6 +20,9 @@ const UP: usize = 3;
 /// The most targets that are sorted without regard to case. A longer list is read from the view's indexes, in
 /// which capitals come first, so that a page of a large fleet needs no sort.
 pub(super) const CASELESS_MAX: usize = 10_000;
+
+/// In a fleet beyond [`CASELESS_MAX`], the largest group that is still sorted by title.
+const SORTED_GROUP_MAX: usize = 200;
 
 /// Worst first: outages, unknown, stale, up and paused.
 pub(super) const fn rank(flags: Flags) -> usize {
@@ -86,7 +89,7 @@ impl Fleet {
     }
 }
 
-type Rows<'a, 'b> = Box<dyn Iterator<Item = (&'a Row, Flags)> + 'b>;
+pub(super) type Rows<'a, 'b> = Box<dyn Iterator<Item = (&'a Row, Flags)> + 'b>;
 
 #[derive(Debug)]
 pub(super) struct Found<'a> {
@@ -122,6 +125,10 @@ impl<'a> Found<'a> {
     pub(super) fn count(&self) -> usize {
         let by_flags = || (self.fleet.overview).count(&|flags| self.filter.admits(flags));
         self.listed.as_ref().map_or_else(by_flags, Vec::len)
+    }
+
+    pub(super) fn is_unfiltered(&self) -> bool {
+        *self.filter == Filter::default()
     }
 
     pub(super) fn by_name(&self) -> Rows<'a, '_> {
@@ -170,17 +177,58 @@ impl<'a> Found<'a> {
 
     /// By [`rank`]. Of the targets that are up, those whose last check failed come first, then those with a warning.
     fn worst_first(&self) -> Rows<'a, '_> {
+        let rest = (UP..RANKS).flat_map(|rank| self.with_rank(Some(rank)));
+        let rest = rest.filter(|(row, flags)| !self.is_lifted(row, *flags));
+        Box::new(self.not_up().chain(self.lifted()).chain(rest))
+    }
+
+    /// The targets that are down, unknown or stale, in this order.
+    pub(super) fn not_up(&self) -> Rows<'a, '_> {
+        Box::new((0..UP).flat_map(|rank| self.with_rank(Some(rank))))
+    }
+
+    /// The length of [`Self::not_up`] without a filter.
+    pub(super) fn count_not_up(&self) -> usize {
+        self.fleet.overview.count(&|flags| rank(flags) < UP)
+    }
+
+    /// Whether a target is up, but precedes the others because its last check failed or it has a warning.
+    fn is_lifted(&self, row: &Row, flags: Flags) -> bool {
+        let inventory = &self.fleet.inventory;
+        rank(flags) == UP
+            && (inventory.failing.contains(row.name()) || inventory.warned.contains(row.name()))
+    }
+
+    /// The targets of a group that are neither in [`Self::not_up`] nor in [`Self::lifted`], without a filter.
+    pub(super) fn healthy_in(&self, group: &'a Group) -> Rows<'a, '_> {
+        let overview = &self.fleet.overview;
+        let name = group.name.as_deref();
+        let rows = overview
+            .view
+            .candidates(None, name, &[])
+            .filter(move |row| row.group() == name)
+            // The index lacks the targets without a group, so the search for those must stop at the last one.
+            .take(group.counts.total())
+            .map(|row| (row, overview.flags(row)))
+            .filter(|(row, flags)| rank(*flags) >= UP && !self.is_lifted(row, *flags));
+
+        if overview.view.len() <= CASELESS_MAX || group.counts.total() <= SORTED_GROUP_MAX {
+            Box::new(by_title(&overview.view, rows).into_iter())
+        } else {
+            Box::new(rows)
+        }
+    }
+
+    /// The targets that are up although their last check failed, then those with a warning.
+    pub(super) fn lifted(&self) -> Vec<(&'a Row, Flags)> {
         let overview = &self.fleet.overview;
         let inventory = &self.fleet.inventory;
-        let is_lifted = move |row: &Row| {
-            inventory.failing.contains(row.name()) || inventory.warned.contains(row.name())
-        };
 
         let mut lifted = match &self.listed {
             Some(rows) => Vec::from_iter(
                 rows.iter()
                     .copied()
-                    .filter(|it| rank(it.1) == UP && is_lifted(it.0)),
+                    .filter(|(row, flags)| self.is_lifted(row, *flags)),
             ),
             None => {
                 let names = inventory.failing.union(&inventory.warned);
@@ -193,10 +241,7 @@ impl<'a> Found<'a> {
             }
         };
         lifted.sort_by_key(|it| !inventory.failing.contains(it.0.name()));
-
-        let ranks = |ranks: Range<usize>| ranks.flat_map(|rank| self.with_rank(Some(rank)));
-        let rest = ranks(UP..RANKS).filter(move |it| rank(it.1) != UP || !is_lifted(it.0));
-        Box::new(ranks(0..UP).chain(lifted).chain(rest))
+        lifted
     }
 
     fn with_rank(&self, wanted: Option<usize>) -> Rows<'a, '_> {

@@ -1,6 +1,7 @@
 //! The table of targets, a hundred to a page.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use agent::handle::NodeHandle;
 use agent::handle::latency::{last_known, recent};
@@ -22,11 +23,14 @@ use service::targets::zones::zone_title;
 use super::bulk;
 use super::found::{self, Found};
 use super::options::{Column, ListOptions, Order};
+use super::sections::{self, Sections};
 use crate::ui::Viewer;
 use crate::ui::common::{format, parts};
+use crate::ui::incidents::failure;
 
 const ROWS: usize = 100;
 const LABELS_SHOWN: usize = 3;
+const COLUMNS_BEFORE_LATENCY: usize = 4;
 
 /// The window of each row's uptime.
 pub(super) const WINDOW: Duration = Duration::from_hours(24);
@@ -34,6 +38,7 @@ pub(super) const WINDOW: Duration = Duration::from_hours(24);
 #[derive(Debug)]
 pub(super) struct Shown {
     pub(super) rows: Vec<Row>,
+    sections: Sections,
     found: usize,
     page: usize,
     pages: usize,
@@ -44,8 +49,21 @@ impl Shown {
         let found = matches.count();
         let pages = found.div_ceil(ROWS).max(1);
         let page = page.min(pages);
+        let range = (page - 1) * ROWS..found.min(page * ROWS);
+
+        // A folded section must not hide the result of a search, nor a heading interrupt another order.
+        let has_sections = order == Order::default()
+            && matches.is_unfiltered()
+            && sections::has_groups(&matches.fleet.overview);
+        let (rows, sections) = if has_sections {
+            sections::page(matches, range)
+        } else {
+            (matches.page(order, range), Sections::default())
+        };
+
         Self {
-            rows: matches.page(order, (page - 1) * ROWS..found.min(page * ROWS)),
+            rows,
+            sections,
             found,
             page,
             pages,
@@ -64,6 +82,17 @@ pub(super) fn show(
     let times = (handle.clock().now(), handle.clock().wall());
     let may_select = viewer.may(Role::Operate);
     let routing = Routing::of(handle);
+    let lines = |range: Range<usize>| {
+        let rows = shown.rows[range.clone()].iter().zip(&histories[range]);
+        html! { @for (row, history) in rows {
+            (line(handle, &row.open(), &history.own, &routing, times, may_select, viewer.audience()))
+        } }
+    };
+
+    let sections = &shown.sections;
+    let first_section = sections.shown.first();
+    let ungrouped = first_section.map_or(shown.rows.len(), |section| section.rows.start);
+    let columns = COLUMNS_BEFORE_LATENCY + usize::from(may_select);
     html! {
         @if shown.found == 0 {
             section.empty {
@@ -77,14 +106,14 @@ pub(super) fn show(
                     @if may_select { td.pick { (bulk::all_checkbox(shown.found, options)) } }
                     (heading(Column::State, "state-cell", "State", options))
                     (heading(Column::Name, "name", "Target", options))
-                    (heading(Column::Since, "since", "For", options))
+                    (heading(Column::Since, "since", "Duration", options))
                     th.beats scope="col" { "Recent checks" }
                     (heading(Column::Latency, "latency", "Latency", options))
                     th.error scope="col" { "Problem" }
                 } }
-                tbody { @for (row, history) in shown.rows.iter().zip(histories) {
-                    (line(handle, &row.open(), &history.own, &routing, times, may_select, viewer.audience()))
-                } }
+                tbody { (lines(0..ungrouped)) }
+                @for section in &sections.shown { (section.show(columns, &lines(section.rows.clone()))) }
+                (sections.others(columns, options))
             }
             (paging(options, shown))
             @if may_select { (bulk::bar(viewer, shown.found, options)) }
@@ -166,7 +195,7 @@ fn line(
             }
             td.latency { @if let Some(latency) = found::latency(handle, row).filter(|_| has_checks) { (text::latency(latency)) } }
             td.error {
-                @if let Some(error) = error_of(row, &reading, audience) { (error) " " }
+                @if let Some(error) = error_of(row, &reading, audience) { (failure(&error)) " " }
                 @else if let Some(inconclusive) = inconclusive { span.doubt { "inconclusive: " (inconclusive) } " " }
                 @for text in warnings(handle, row, wall) { span.badge.warning { (parts::shape("warning")) (text) } " " }
                 @if routing.leaves_out(&row.definition) { span.badge.nobody title="No notification applies to its outages" { "notifies nobody" } }
@@ -176,7 +205,7 @@ fn line(
 }
 
 /// Short forms of a target's warnings.
-fn warnings(handle: &NodeHandle, row: &Row, now: Wall) -> Vec<String> {
+pub(super) fn warnings(handle: &NodeHandle, row: &Row, now: Wall) -> Vec<String> {
     let text = |warning: &Warning| match *warning {
         Warning::Expiry(ends, ..) if ends.at <= now => format!("{} has expired", ends.of.noun()),
         Warning::Expiry(ends, ..) => {

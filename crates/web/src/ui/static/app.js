@@ -8,6 +8,7 @@
 const DEBOUNCE = 250; // ms from an event to the fetch that it causes
 const REFRESH = 5000; // ms between fetches when nothing happens; in a hidden tab, browsers may wait a minute
 const LATE = 15000; // ms after which the page is marked stale
+const UNSEEN = 1000; // ms for which a reader may not have noticed a change
 
 const pulse = document.getElementById("pulse");
 const said = document.getElementById("said");
@@ -66,6 +67,34 @@ function apply(fresh) {
 function markTitle(mark) {
   document.title = mark + document.title.replace(/^\((\d+ down|offline)\) /, "");
 }
+
+// ---- Forms within live regions ----
+
+// An offer to resolve a notice disappears if a target fails again. It comes back with what was typed.
+const drafts = new Map();
+document.addEventListener("input", ({ target }) => {
+  if (target.matches("[data-draft]")) drafts.set(target.id, target.value);
+});
+document.addEventListener("refreshed", () => {
+  for (const [id, text] of drafts) {
+    const field = document.getElementById(id);
+    if (field && field.value !== text) field.value = text;
+  }
+});
+
+// An alert that joins a card just before a click on Acknowledge has not been seen, so the form leaves it out.
+let listedSince = new Map();
+const alertsOf = (parent) => [...parent.querySelectorAll("[name^='alert:'], [name^='dependent:']")].map((input) => input.name);
+function noteAlerts(now) {
+  listedSince = new Map(alertsOf(document).map((name) => [name, listedSince.get(name) ?? now]));
+}
+noteAlerts(-Infinity);
+document.addEventListener("refreshed", () => noteAlerts(performance.now()));
+document.addEventListener("formdata", ({ target, formData }) => {
+  const listed = alertsOf(target);
+  const unseen = listed.filter((name) => performance.now() - listedSince.get(name) < UNSEEN);
+  if (unseen.length < listed.length) for (const name of unseen) formData.delete(name);
+});
 
 // ---- Fetching ----
 

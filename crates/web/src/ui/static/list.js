@@ -47,7 +47,7 @@
 
   // Each action returns whether it has used the key.
   const step = (by) => {
-    const rows = [...document.querySelectorAll("[data-row]")];
+    const rows = [...document.querySelectorAll("[data-row]")].filter((row) => row.offsetParent);
     const at = rows.indexOf(document.activeElement.closest("tr")?.querySelector("[data-row]") ?? document.activeElement);
     const next = at < 0 ? rows.at(by > 0 ? 0 : -1) : (rows[at + by] ?? rows[at]);
     next?.focus();
@@ -100,4 +100,18 @@
       history.back();
     }
   });
+
+  // A folded section stays folded after a search and on the next visit, for as long as the tab is open.
+  const restoreFolds = () => {
+    for (const fold of document.querySelectorAll("details[data-remember]")) fold.open = !sessionStorage.getItem(fold.id);
+  };
+  document.addEventListener("click", (event) => {
+    const fold = event.target.closest("details[data-remember]");
+    if (!fold) return;
+    // The click has not toggled the section yet.
+    if (fold.open) sessionStorage.setItem(fold.id, "folded");
+    else sessionStorage.removeItem(fold.id);
+  });
+  document.addEventListener("refreshed", restoreFolds);
+  restoreFolds();
 }

@@ -1,6 +1,8 @@
 //! `/notices`: the pages for posting, updating, resolving and deleting incident notices.
 
 pub(in crate::ui) mod corrections;
+mod prefill;
+pub(in crate::ui) mod resolve;
 mod times;
 
 use std::collections::BTreeSet;
@@ -9,12 +11,11 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use axum::response::Response;
 use config::Role;
-use config::status_page::{DEFAULT, StatusPage};
+use config::status_page::StatusPage;
 use config_reader::{Message, Term};
 use health::Row;
 use health::notice::{Impact, Notice, Progress, Update};
 use maud::{Markup, html};
-use net::text::{encode_segment, parse_rfc3339};
 use serde_json::json;
 use service::edits::notices;
 use service::published::names::Names;
@@ -27,9 +28,9 @@ use crate::ui::common::form::Field;
 use crate::ui::common::parts;
 use crate::ui::{Form, Viewer};
 
+pub(in crate::ui) use prefill::link_for;
+
 const PATH: &str = "/notices";
-/// The most resolved notices among the incidents.
-const RESOLVED_SHOWN: usize = 3;
 /// The prefix of each service's checkbox.
 const SERVICE: &str = "service:";
 const PAGE: &str = "page:";
@@ -70,7 +71,7 @@ const SERVICES: Field = Field {
     example: "",
 };
 
-const fn label(progress: Progress) -> &'static str {
+pub(in crate::ui) const fn label(progress: Progress) -> &'static str {
     match progress {
         Progress::Investigating => "Investigating",
         Progress::Identified => "Identified",
@@ -88,88 +89,15 @@ pub(in crate::ui) const fn impact_label(impact: Impact) -> &'static str {
     }
 }
 
-/// The link to a new notice about an outage, if a page shows its target.
-pub(in crate::ui) fn link_for(viewer: &Viewer, outage: &api::Incident) -> Option<String> {
-    let handle = &*viewer.app.handle;
-    let is_public = !places(handle, handle.view().get(&outage.target)?).is_empty();
-    let [target, started] = [outage.target.as_str(), &outage.began_at].map(encode_segment);
-    let ended = outage
-        .ended_at
-        .as_ref()
-        .map(|at| format!("&ended={}", encode_segment(at)));
-    is_public.then(|| {
-        format!(
-            "{PATH}?target={target}&started={started}{}",
-            ended.unwrap_or_default()
-        )
-    })
-}
-
 /// `GET /notices`, with `page`, or with `target` and the times of its outage, to prefill the form.
 pub(in crate::ui) async fn index(viewer: Viewer, query: Query) -> Response {
-    let mut form = Form::default();
-    let handle = &*viewer.app.handle;
-    let view = viewer.app.handle.view();
-    let target = query.get("target").and_then(|name| view.resolve(name));
-    let places = target.map(|row| places(handle, row)).unwrap_or_default();
-
-    let ongoing = target.filter(|row| row.is_outage()).map(Row::since);
-    let started = query.get("started").and_then(parse_rfc3339).or(ongoing);
-    let ended = query.get("ended").and_then(parse_rfc3339);
-    times::fill(&mut form, times::STARTED, started);
-    times::fill(&mut form, times::ENDED, ended);
-    if ended.is_some() {
-        form.set(STATE.name, Progress::Resolved.name());
-    }
-    form.set(
-        IMPACT.name,
-        target.map_or(Impact::Degraded, |_| Impact::Outage).name(),
-    );
-
-    for (page, service) in &places {
-        form.set(&format!("{PAGE}{page}"), "on");
-        form.set(&format!("{SERVICE}{service}"), "on");
-    }
-    match places.first() {
-        None => form.set(
-            &format!("{PAGE}{}", query.get("page").unwrap_or(DEFAULT)),
-            "on",
-        ),
-        // The title must not reveal what another page calls the target.
-        Some((_, service)) if places.iter().all(|it| it.1 == *service) => {
-            form.set(
-                TITLE.name,
-                format!("{service} {} unavailable", ended.map_or("is", |_| "was")),
-            );
-            form.focus(TEXT.name);
-        }
-        Some(_) => {}
-    }
-
-    index_page(&viewer, &form)
+    index_page(&viewer, &prefill::form(&viewer, &query))
 }
 
 /// The pages that show a target, each with the target's public name there.
 pub(in crate::ui) fn places(handle: &NodeHandle, row: &Row) -> Vec<(String, String)> {
     let place = |page: &Arc<StatusPage>| Some((page.id().into(), public_name(page, row)?.into()));
     handle.pages().iter().filter_map(place).collect()
-}
-
-/// The open notices and the last resolved ones, as a section of the incidents.
-pub(in crate::ui) fn card(viewer: &Viewer) -> Markup {
-    let all = &viewer.app.handle.view().notices;
-    let shown = all
-        .len()
-        .min(all.partition_point(Notice::is_open) + RESOLVED_SHOWN);
-    html! {
-        @if shown > 0 {
-            section.card #notices aria-label="Notices" {
-                h2 { "Notices on status pages" }
-                (list(viewer, &all[..shown]))
-                @if shown < all.len() && viewer.may(Role::Operate) { p.more { a href=(PATH) { "All notices" } } }
-            }
-        }
-    }
 }
 
 fn index_page(viewer: &Viewer, form: &Form) -> Response {
@@ -192,20 +120,23 @@ fn index_page(viewer: &Viewer, form: &Form) -> Response {
     viewer.page(form.status(), "Notices", &content)
 }
 
-/// Links each notice to its editor, or to the public page for those who cannot edit it.
-fn list(viewer: &Viewer, notices: &[Notice]) -> Markup {
-    let now = viewer.app.handle.clock().wall();
-    let link = |notice: &Notice| match links(viewer, notice).first() {
+/// The path of a notice's editor, or of its public page for those who cannot edit it.
+pub(in crate::ui) fn link(viewer: &Viewer, notice: &Notice) -> String {
+    match links(viewer, notice).first() {
         Some((url, _)) if !viewer.may(Role::Operate) => url.clone(),
         _ => format!("{PATH}/{}", notice.id),
-    };
+    }
+}
+
+fn list(viewer: &Viewer, notices: &[Notice]) -> Markup {
+    let now = viewer.app.handle.clock().wall();
     html! {
         @if !notices.is_empty() {
             ul.rows.notices {
                 @for notice in notices {
                     li data-key=(&*notice.id) {
                         div.title {
-                            a href=(link(notice)) { (notice.title()) }
+                            a href=(link(viewer, notice)) { (notice.title()) }
                             span.badge.active[notice.is_open()] { (label(notice.latest().progress)) }
                             @for page in notice.pages() { span.badge { (page) } }
                         }
@@ -345,7 +276,8 @@ fn notice_page(viewer: &Viewer, notice: &Notice, form: &Form) -> Response {
         (updates(notice))
         p {
             @for (url, label) in links(viewer, notice) { a href=(url) { (label) } " · " }
-            a href=(PATH) { "All notices" }
+            a href=(PATH) { "All notices" } " · "
+            a href="/incidents" { "Back to the incidents" }
         }
         h2 { "New update" }
         (editor(viewer, Some(notice), form))

@@ -28,10 +28,29 @@ pub(super) fn show(form: &Form, fields: &[Field], hint: &str) -> Markup {
         @if !fields.is_empty() {
             div data-local-times {
                 input type="hidden" name=(ZONE) value=(form.get(ZONE));
-                div.fields { @for field in fields { (form.typed(*field, "datetime-local", None)) } }
+                div.fields.moments { @for field in fields { (form.typed(*field, "datetime-local", None)) } }
                 p.hint { (hint) " Times are in " span.zone { (zone.unwrap_or("UTC")) } "." }
             }
         }
+    }
+}
+
+/// The end alone, for a page that may have several such fields. Updates of the page keep what the script and the
+/// user have entered, as long as `id` stays the same.
+pub(super) fn end(id: &str, at: Wall) -> Markup {
+    html! {
+        div.field id={ (id) "-field" } data-local-times data-keep {
+            input type="hidden" name=(ZONE) value="";
+            label for=(id) { (ENDED.label) " (" span.zone { "UTC" } ")" }
+            input id=(id) name=(ENDED.name) type="datetime-local" step="any" value=(&rfc3339(at)[..19]);
+        }
+    }
+}
+
+/// Copies the end and its time zone to another form.
+pub(super) fn copy_end(from: &Form, to: &mut Form) {
+    for name in [ENDED.name, ZONE] {
+        to.set(name, from.get(name));
     }
 }
 
