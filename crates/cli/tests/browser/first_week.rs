@@ -87,7 +87,7 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
     browser.until("document.title.includes('1 down')");
     is_up.store(true, Relaxed);
     second.wait("the recovery is notified", || hook.outages("shop").1 > 0);
-    browser.until_text("#recent-incidents", "503");
+    browser.until_text("#latest-changes", "503");
 
     browser.go_to("/maintenance");
     browser.follow("#new-window");

@@ -4,6 +4,7 @@ mod containers;
 mod first_week;
 mod import;
 mod list;
+mod outage;
 mod reports;
 mod sso;
 mod status_pages;

@@ -173,7 +173,7 @@ fn a_group_is_acknowledged_at_once_and_listed_as_one_entry() {
     let (_webhook, hook) = Webhook::start();
     (0..3).for_each(|at| targets.set(at, Mode::Status503));
     let node = Node::start(&with_hook(&targets, 3, hook));
-    node.wait_shows("/incidents", "<summary><b>3 targets");
+    node.wait_shows("/incidents", "<h3>3 targets");
 
     let output = node.cli(&["ack", "t0"]).success();
     assert!(output.contains("but not acknowledged: t1, t2;"), "{output}");

@@ -161,6 +161,47 @@ fn an_incident_survives_its_owner_a_restart_and_a_restore() {
 }
 
 #[test]
+fn a_card_keeps_its_recovered_targets_until_the_notice_is_resolved() {
+    let targets = Targets::start();
+    let config = targets.config(2, "interval: 500ms, timeout: 500ms, fall: 1, rise: 1");
+    let node = Node::start(&format!("status_page: {{ targets: [t0, t1] }}\n{config}"));
+    (0..2).for_each(|nth| targets.set(nth, Mode::Status503));
+    node.wait("both are down", || node.count("down") == 2);
+    let notice = json!({ "title": "Orders fail", "text": "Sorry.", "services": ["t0", "t1"] });
+    assert_eq!(node.post_json("/v1/notices", &notice).unwrap().status, 201);
+
+    targets.set(0, Mode::Up);
+    node.wait_shows("/incidents", "(1 of 2)");
+    assert!(!node.shows("/incidents", "Resolve the notice?"));
+
+    targets.set(1, Mode::Up);
+    node.wait_shows("/incidents", "t0, t1 have recovered. Resolve the notice?");
+    node.wait_shows("/incidents", "<h3>2 targets: t0, t1");
+    assert!(!node.shows("/incidents", "<h2>Past"));
+}
+
+#[test]
+fn the_card_of_a_dependency_also_acknowledges_its_dependents() {
+    let (server, is_up) = shop(BODY);
+    let (_webhook, hook) = Webhook::start();
+    is_up.store(false, Relaxed);
+    let node = Node::start(&format!(
+        "alerts: [{{ name: pager, webhook: 'http://{hook}/' }}]\n\
+         defaults: {{ interval: 1s, timeout: 1s, fall: 1 }}\n\
+         targets: [{{ name: db, http: 'http://{0}/' }}, {{ name: shop, http: 'http://{0}/', depends_on: [db] }}]\n",
+        server.address
+    ));
+    node.wait_shows(
+        "/incidents",
+        r#"name="dependent:outage/shop" value="outage/db""#,
+    );
+    assert_has(
+        &node.text("/incidents"),
+        &["<h3>2 targets: db, shop", "Acknowledge all 2"],
+    );
+}
+
+#[test]
 fn the_reminders_to_a_sink_share_one_line() {
     let ((server, is_up), (_webhook, hook)) = (shop(BODY), Webhook::start());
     is_up.store(false, Relaxed);
@@ -175,7 +216,7 @@ fn the_reminders_to_a_sink_share_one_line() {
     });
     let page = visible(&node.text("/incidents?kind=outage"));
     assert_has(&page, &[" reminders until "]);
-    assert_eq!(page.matches("pager at ").count(), 1, "{page}");
+    assert_eq!(page.matches("Notified pager").count(), 1, "{page}");
 }
 
 #[test]
@@ -227,11 +268,11 @@ fn an_incident_names_the_zones_that_saw_it() {
     assert_has(
         &page,
         &[
-            "ap from ",
-            "eu from ",
+            "from ap until ",
+            "from eu until ",
             errors[0],
             errors[1],
-            "NotifiedNobody",
+            "Nobody was notified",
             "Nobody would be notified",
         ],
     );
@@ -428,9 +469,7 @@ fn the_detail_of_a_gap_is_private() {
     for path in ["/v1/incidents", "/incidents", "/targets/plugin"] {
         assert_has(&node.text(path), &["zq-secret"]);
         let text = node.visit(path).expect("the node responds").text;
-        assert!(
-            text.contains("gap") && !text.contains("zq-secret"),
-            "{text}"
-        );
+        let has_gap = text.contains("gap") || text.contains("Cannot be checked");
+        assert!(has_gap && !text.contains("zq-secret"), "{text}");
     }
 }

@@ -33,8 +33,8 @@ pub(crate) fn browser() -> Option<Browser> {
     Browser::installed()
 }
 
-const ROWS: &str = "document.querySelectorAll('tbody tr').length";
-const FIRST: &str = "document.querySelector('tbody tr').dataset.key";
+const ROWS: &str = "document.querySelectorAll('tr[data-key]').length";
+const FIRST: &str = "document.querySelector('tr[data-key]').dataset.key";
 const FOCUSED: &str = "document.activeElement.textContent";
 
 #[test]
@@ -251,8 +251,8 @@ fn the_first_outage_is_visible_on_a_phone_without_scrolling() {
     browser.fill("#token", "ada-token");
     browser.follow("main button");
     browser.screenshot(&artifacts().join("page-phone.png"));
-    let bottom =
-        browser.eval("document.querySelector('tr.down').getBoundingClientRect().bottom + scrollY");
+    let bottom = browser
+        .eval("document.querySelector('#open-now li').getBoundingClientRect().bottom + scrollY");
     assert!(
         bottom
             .as_f64()

@@ -131,11 +131,31 @@ pub(crate) fn node() -> Arc<NodeHandle> {
         _ => None,
     });
     assert!(handle.history().note(notes).is_ok());
+    log_changes(&handle);
     publish(&handle, page());
     post_notices(&handle, now);
     announce_maintenance(&handle, now);
     add_sink(&handle);
     handle
+}
+
+/// Fills the log of events, from which the overview takes the latest changes.
+fn log_changes(handle: &NodeHandle) {
+    let mut events = Vec::new();
+    for row in handle.view().rows(None) {
+        events.extend(row.status().recent.iter().map(|transition| health::Event {
+            target: row.shared_name(),
+            transition: *transition,
+            detail: None,
+            seen_only_by: None,
+        }));
+    }
+
+    events.sort_by_key(|event| event.transition.at);
+    for (seq, mut event) in (1..).zip(events) {
+        event.transition.seq = seq;
+        handle.events().push(event);
+    }
 }
 
 fn outages(index: usize, now: i64) -> Vec<Span> {

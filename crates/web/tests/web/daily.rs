@@ -111,27 +111,6 @@ async fn fifty_failures_in_one_group_are_one_entry_without_any_notification() {
 }
 
 #[tokio::test]
-async fn only_healthy_groups_beyond_one_row_are_folded() {
-    for (failing, folded) in [(0, "4 more groups"), (8, "2 more groups")] {
-        let handle = fake::handle((20..30).map(|n| fake::row(n, &format!("t{n}"))).collect());
-        for n in 20..30 {
-            let name = format!("t{n}");
-            fake::redefine(&handle, &name, |it| it.group = Some(name.as_str().into()));
-            fake::check(&handle, &fake::row(n, &name));
-            if n >= 30 - failing {
-                fake::change(&handle, &name, State::Down, Reason::Refused);
-            }
-        }
-        let page = get(&roundsman_web::router(handle), "/").await.text;
-        assert_text(
-            between(&page, "id=\"more-groups\"", "</details>"),
-            &[folded],
-            &["down"],
-        );
-    }
-}
-
-#[tokio::test]
 async fn one_download_has_the_setup_without_its_secrets() {
     let ada = User::sign_in(&node(|_| {}).1, "ada-token").await;
     assert_text(&ada.get("/access").await.text, &[], &["as YAML"]);

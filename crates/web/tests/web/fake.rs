@@ -274,7 +274,9 @@ fn replace(handle: &NodeHandle, seq: u64, row: OpenRow) {
         origin: ORIGIN,
         seq,
     };
-    handle.publish_view(Arc::new(View::of(version, rows)));
+    let mut next = View::of(version, rows);
+    next.notices = Arc::clone(&view.notices);
+    handle.publish_view(Arc::new(next));
 }
 
 #[derive(Debug)]

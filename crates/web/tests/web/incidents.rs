@@ -44,7 +44,7 @@ async fn a_down_target_offers_acknowledge_first_and_a_notice_if_it_is_public() {
     assert_eq!(notices["items"][0]["services"], json!(["Sign-in"]));
     let page = ada.get("/incidents").await.text;
     assert_text(
-        between(&page, "id=\"notices\"", "</section>"),
+        between(&page, "id=\"ongoing\"", "</section>"),
         &["Sign-in is unavailable", "href=\"/notices/"],
         &[],
     );
@@ -55,7 +55,7 @@ async fn a_note_is_shown_only_to_signed_in_users_and_is_not_overwritten_unseen()
     let router = node(|_| {}).1;
     let otto = User::sign_in(&router, "otto-token").await;
     let page = otto.get(DOWN).await.text;
-    let link = between(&page, "class=\"note\" href=\"", "\"");
+    let link = between(&page, "class=\"button note\" href=\"", "\"");
     let reply = submit(&otto, link, &[("text", "<b>disk full")]).await;
     assert!(reply.header("location").starts_with(DOWN));
     for path in [DOWN, "/incidents"] {

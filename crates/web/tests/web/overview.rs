@@ -201,7 +201,6 @@ async fn search_terms_are_combined_and_phrases_still_match() {
     for term in ["team=infra", "kind:tcp", "group:web", "state:warning"] {
         assert!(terms.contains(&format!("\"{term}\"")), "{term}");
     }
-    assert!(page.contains("href=\"/?q=group%3A%22%22\"><span class=\"name\">no group"));
 }
 
 #[tokio::test]
@@ -211,7 +210,8 @@ async fn every_order_holds_across_pages() {
     let sorted = async |sort: &str| {
         let mut names = Vec::new();
         for page in 1..=3 {
-            let path = format!("/?sort={sort}&page={page}");
+            // A filter that admits every target turns the sections off.
+            let path = format!("/?sort={sort}&page={page}&state=down,unknown,up,paused");
             names.extend(rows(&get(&router, &path).await.text));
         }
         Vec::from_iter(names.iter().filter_map(|name| view.get(name)))
@@ -352,10 +352,7 @@ async fn a_failing_target_precedes_the_healthy_ones_and_an_unheard_heartbeat_is_
     );
     for path in ["/", "/?q=eu"] {
         let page = get(&router, path).await.text;
-        assert_eq!(
-            rows(&page)[..3],
-            ["login-eu-0001", "shop-eu-0000", "cart-eu-0003"]
-        );
+        assert_eq!(rows(&page)[..2], ["login-eu-0001", "shop-eu-0000"]);
         assert_text(row(&page, "shop-eu-0000"), &[">failing<"], &[]);
     }
     crate::schema::call(&router, "PUT", "/v1/targets/job", r#"{"push": "1h"}"#).await;

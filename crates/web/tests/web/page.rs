@@ -58,11 +58,11 @@ async fn the_worst_come_first() {
     let rank = |class: &str| match class {
         "down" => 0,
         "unknown" => 1,
-        "up" => 2,
-        _ => 4,
+        // A paused target is in the section of its group, among those that are up.
+        _ => 2,
     };
     let ranks: Vec<u8> = body
-        .split("<tr ")
+        .split("<tr data-key")
         .skip(1)
         .map(|row| {
             let class = &row[row.find("class=\"").unwrap() + 7..];
@@ -109,7 +109,7 @@ async fn the_pages_of_a_filter_list_the_same_targets_as_the_api_also_after_chang
     for (name, to) in [("shop-eu-0000", State::Down), ("login-eu-0001", State::Up)] {
         fake::change(&handle, name, to, Reason::None);
         for filter in [
-            "",
+            "state=down,unknown,up,paused",
             "state=down,paused",
             "state=unknown",
             "state=up",

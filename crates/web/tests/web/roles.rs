@@ -33,7 +33,7 @@ fn expected(method: &str, path: &str) -> Option<Role> {
         _ if is_under(&["/notices", "/maintenance/", "/-/changes", "/v1/changes"]) => {
             Some(Role::Operate)
         }
-        (_, "note") => Some(Role::Operate),
+        (_, "note" | "unacknowledge") => Some(Role::Operate),
         ("GET", _) | (_, "probe" | "sign-out") => Some(Role::Read),
         (_, "ack" | "acknowledge" | "silence" | "end-silence" | "pause" | "resume") => {
             Some(Role::Operate)

@@ -241,7 +241,7 @@ fn no_time_is_shown_in_utc() {
     );
     for path in ["/incidents", DOWN] {
         browser.open(&format!("http://{address}{path}"));
-        browser.until("document.querySelector('.outage')");
+        browser.until("document.querySelector('.incident')");
         let texts = "document.querySelector('main').innerText + [...document.querySelectorAll('main [title]')].map((it) => it.title)";
         browser.until(&format!("!/UTC|\\dT\\d/.test({texts})"));
     }

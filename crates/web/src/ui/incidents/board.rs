@@ -1,9 +1,11 @@
 //! Gathers the cards of the page of incidents, from the journal, the alerts, the warnings and the notices.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::Incident;
+use base::Wall;
 use config::Role;
 use health::alerting::{AlertQuery, OpenAlert, OpenAlerts};
 use health::journal::{IncidentKind, Selection};
@@ -14,12 +16,14 @@ use service::incidents::{LIMIT_MAX, Part, find};
 
 use super::card::{self, Card, Period};
 use super::groups::Page;
-use super::wording::kind;
+use super::wording::{kind, wall};
 use crate::problem::Problem;
 use crate::ui::Viewer;
 
 /// The most cards that have only warnings or alerts.
 const WARNINGS_SHOWN: usize = 20;
+/// The most resolved notices that are shown even if they belong to no incident on the page.
+const RESOLVED_SHOWN: usize = 3;
 
 /// Which cards a page has besides those of its incidents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +57,7 @@ impl Board {
         let mut has_more_warnings = false;
         if scope == Scope::EverythingOpen {
             add_open_notices(viewer, &mut cards).await?;
+            add_resolved_notices(viewer, &mut cards);
             has_more_warnings = add_warnings(viewer, &mut cards).await;
         }
         // A visitor must not be able to keep the node busy with searches for alerts.
@@ -65,6 +70,7 @@ impl Board {
         let mut past = card::join(&viewer.app, cards);
         let mut open = Vec::from_iter(past.extract_if(.., |card| card.is_open()));
         open.sort_by_cached_key(|card| urgency(card, linked));
+        past.sort_by_cached_key(|card| Reverse(latest_start(card)));
 
         let others = open
             .iter()
@@ -128,6 +134,12 @@ fn urgency(card: &Card, linked: Option<u64>) -> Urgency {
     }
 }
 
+/// When the newest incident of a card began, or else its notice.
+fn latest_start(card: &Card) -> Option<Wall> {
+    let of_incident = card.incidents.first().map(|newest| wall(&newest.began_at));
+    of_incident.or(card.notices.first().map(|linked| linked.notice.started()))
+}
+
 /// One card for an entry of a page, unless the entry only has repeated outages of one target.
 fn cards_of(entry: &[Incident]) -> Vec<Card> {
     let has_one_target = entry.iter().all(|other| other.target == entry[0].target);
@@ -170,6 +182,16 @@ async fn add_open_notices(viewer: &Viewer, cards: &mut Vec<Card>) -> Result<(), 
     }
     cards.extend(open.into_iter().map(Card::of_notice));
     Ok(())
+}
+
+fn add_resolved_notices(viewer: &Viewer, cards: &mut Vec<Card>) {
+    let app = &viewer.app;
+    let view = app.handle.view();
+    let resolved = view.notices.iter().skip_while(|notice| notice.is_open());
+    for notice in resolved.take(RESOLVED_SHOWN) {
+        let linked = app.page_services.link(&app.handle, notice);
+        cards.push(Card::of_notice(Arc::new(linked)));
+    }
 }
 
 fn is_about(linked: &LinkedNotice, outage: &Incident, view: &View) -> bool {

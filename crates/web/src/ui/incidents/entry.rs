@@ -183,6 +183,7 @@ impl<'a> Entry<'a> {
                 }
                 " "
             }
+            @if card.incidents.is_empty() && !card.is_open() { span { "Resolved notice" } " " }
             @if let Some(start) = self.start() { span.quiet { (parts::moment(start)) } " " }
             @for linked in card.open_notices() {
                 span.badge.active id={ "notice-" (&*linked.notice.id) } { "Notice: " (notices::label(linked.notice.latest().progress)) } " "

@@ -5,6 +5,7 @@
 use std::cmp::Reverse;
 
 use base::Slot;
+use config::Role;
 use health::notice::Notice;
 use health::{Flags, Overview, Row};
 use maud::{Markup, html};
@@ -105,10 +106,11 @@ fn incident_line(viewer: &Viewer, row: &Row, notice: Option<&Notice>) -> Markup 
 fn notice_line(viewer: &Viewer, linked: &LinkedNotice, overview: &Overview) -> Markup {
     let notice = &linked.notice;
     let now = viewer.app.handle.clock().wall();
+    let may_resolve = viewer.may(Role::Operate);
     html! {
         li {
             (parts::shape("open"))
-            @if let Some(recovery) = linked.recovery(&overview.view) {
+            @if let Some(recovery) = linked.recovery(&overview.view).filter(|_| may_resolve) {
                 a.question href=(card_link(notice)) { (resolve::question(&recovery)) }
             } @else {
                 a href=(card_link(notice)) { (notice.title()) } " "
