@@ -10,12 +10,14 @@ use std::ops::Range;
 use health::{Group, Overview, Row, State};
 use maud::{Markup, html};
 
-use super::found::{CASELESS_MAX, Found};
+use super::found::Found;
 use super::options::ListOptions;
 use crate::ui::common::format;
 
 /// The most groups that are listed although their section is not on the page. The search finds the others.
 const ELSEWHERE_MAX: usize = 24;
+/// The most groups that are sorted without regard to case. More keep the order of the census, which needs no sort.
+const CASELESS_MAX: usize = 1_000;
 /// The search for the targets without a group.
 const NO_GROUP: &str = "group:\"\"";
 
