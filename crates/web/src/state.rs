@@ -10,6 +10,7 @@ use axum::http::HeaderMap;
 use service::Service;
 use service::access::passwords;
 use service::access::tokens::Tokens;
+use service::incidents::notices::ServicesCache;
 use service::targets::{inventory, survey};
 use tokio::sync::Semaphore;
 
@@ -35,6 +36,7 @@ pub(crate) struct AppState {
     pub(crate) submissions: submissions::Submissions,
     pub(crate) provider: provider::Provider,
     pub(crate) survey: survey::SurveyCache,
+    pub(crate) page_services: ServicesCache,
     pub(crate) inventories: inventory::InventoryCache,
     /// Limits the open event streams.
     pub(crate) streams: Arc<Semaphore>,
@@ -49,6 +51,7 @@ impl AppState {
             submissions: submissions::Submissions::default(),
             provider: provider::Provider::default(),
             survey: survey::SurveyCache::default(),
+            page_services: ServicesCache::default(),
             inventories: inventory::InventoryCache::default(),
             streams: Arc::new(Semaphore::new(streams)),
         }
