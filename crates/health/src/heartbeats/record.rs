@@ -239,11 +239,10 @@ impl Record {
                 w.field(tag, |w| message.put(w));
             }
         }
-        for run in &self.earlier_runs {
-            w.field(17, |w| run.put(w));
-        }
 
-        w.finish()
+        let mut bytes = w.finish();
+        bytes.extend(self.encode_runs(bytes.len()));
+        bytes
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {

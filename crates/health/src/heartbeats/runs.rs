@@ -5,6 +5,9 @@
 //!
 //! In a record, the time of a run is the logical timestamp of its heartbeat, which also identifies the run.
 
+use std::cmp::Reverse;
+
+use base::wire::Writer;
 use base::{Duration, Wall};
 
 use super::{Job, Now, Record};
@@ -16,6 +19,10 @@ const EARLIER_MAX: usize = JobRun::KEPT - 1;
 /// The bytes that are kept from the start and the end of a long summary. The end has the exit status.
 const HEAD_BYTES: usize = 60;
 const TAIL_BYTES: usize = 20;
+/// The size of the store's datagrams. Peers must fetch a larger record over a stream, which takes longer.
+const DATAGRAM_BYTES: usize = 1_200;
+/// The size of a record that leaves room in a datagram for its key and the headers.
+const PUSHED_BYTES: usize = 1_000;
 
 impl Record {
     fn last_run(&self) -> Option<JobRun> {
@@ -39,6 +46,30 @@ impl Record {
     pub(super) fn add_earlier_run(&mut self, run: JobRun) {
         self.earlier_runs.push(run);
         keep_latest(&mut self.earlier_runs);
+    }
+
+    /// Encodes the earlier runs, for a record whose other fields take `other_bytes`.
+    ///
+    /// The summaries must not delay a heartbeat by making its record too large for a datagram. They are dropped
+    /// as needed, those of successful and of older runs first.
+    pub(super) fn encode_runs(&self, other_bytes: usize) -> Vec<u8> {
+        let mut runs = self.earlier_runs.clone();
+        let mut bytes = encode(&runs);
+        if other_bytes + bytes.len() <= PUSHED_BYTES || other_bytes > DATAGRAM_BYTES {
+            return bytes;
+        }
+
+        let mut indexes = Vec::from_iter(0..runs.len());
+        indexes.sort_by_key(|index| !runs[*index].is_success);
+
+        for index in indexes {
+            runs[index].summary = "".into();
+            bytes = encode(&runs);
+            if other_bytes + bytes.len() <= PUSHED_BYTES {
+                break;
+            }
+        }
+        bytes
     }
 
     /// Merges the runs of a record whose rank is not higher.
@@ -72,9 +103,21 @@ impl Job {
     }
 }
 
-/// Sorts the runs, and drops duplicates and the oldest ones.
+/// Encodes runs as fields of a record.
+fn encode(runs: &[JobRun]) -> Vec<u8> {
+    let mut w = Writer::new();
+    for run in runs {
+        w.field(17, |w| run.put(w));
+    }
+    w.finish()
+}
+
+/// Sorts the runs, and drops duplicates and the oldest ones. A copy with a summary beats one without.
 fn keep_latest(runs: &mut Vec<JobRun>) {
-    runs.sort_by_key(|run| (run.at, run.is_success));
+    runs.sort_by_key(|run| {
+        let length = run.summary.for_node().len();
+        (run.at, run.is_success, Reverse(length))
+    });
     runs.dedup_by_key(|run| run.at);
     runs.drain(..runs.len().saturating_sub(EARLIER_MAX));
     runs.shrink_to_fit();
@@ -142,6 +185,48 @@ mod tests {
         let merged = deleted.of_namesake(Wall(5)).merge(deleted);
 
         assert!(merged.runs_before_next().is_empty());
+    }
+
+    /// The record after twelve runs with messages of `length` bytes, of which only the fourth failed.
+    fn after_long_messages(length: usize) -> Record {
+        let mut record = Record::expecting(Wall(0));
+        for number in 1..=12 {
+            let heartbeat = Heartbeat {
+                is_well: number != 4,
+                took: Some(Duration::from_secs(3)),
+                words: "x".repeat(length).into(),
+            };
+            record = Record::after(Some(&record), heartbeat, Wall(1_760_000_000_000 + number));
+            record.settle_failure();
+        }
+        record
+    }
+
+    #[test]
+    fn summaries_do_not_make_a_record_too_large_for_a_datagram() {
+        let bytes = after_long_messages(500).encode();
+        let stored = Record::decode(&bytes).unwrap();
+        let kept = Vec::from_iter(summaries(&stored).iter().map(|text| !text.is_empty()));
+
+        assert!(bytes.len() <= PUSHED_BYTES, "{} bytes", bytes.len());
+        assert_eq!(kept.len(), EARLIER_MAX);
+        assert!(!kept[0] && kept[1] && !kept[2] && kept[8], "{kept:?}");
+    }
+
+    #[test]
+    fn a_record_that_is_too_large_for_a_datagram_anyway_keeps_its_summaries() {
+        let record = after_long_messages(DATAGRAM_BYTES);
+
+        assert_eq!(Record::decode(&record.encode()), Ok(record));
+    }
+
+    #[test]
+    fn a_merge_keeps_the_summaries_that_one_copy_has_dropped() {
+        let record = after_long_messages(500);
+        let stored = Record::decode(&record.encode()).unwrap();
+
+        assert_eq!(stored.clone().merge(record.clone()), record);
+        assert_eq!(record.clone().merge(stored), record);
     }
 
     #[test]
