@@ -19,10 +19,11 @@ const EARLIER_MAX: usize = JobRun::KEPT - 1;
 /// The bytes that are kept from the start and the end of a long summary. The end has the exit status.
 const HEAD_BYTES: usize = 60;
 const TAIL_BYTES: usize = 20;
-/// The size of the store's datagrams. Peers must fetch a larger record over a stream, which takes longer.
-const DATAGRAM_BYTES: usize = 1_200;
-/// The size of a record that leaves room in a datagram for its key and the headers.
-const PUSHED_BYTES: usize = 1_000;
+/// The sizes above which the store replicates a record more slowly. It repeats the push of a record only if that
+/// fills at most half a datagram, and peers must fetch one that exceeds a datagram over a stream.
+const SIZE_CLASSES: [usize; 2] = [560, 1_200];
+/// The room that a record must leave for its key and the headers.
+const OVERHEAD_BYTES: usize = 100;
 
 impl Record {
     fn last_run(&self) -> Option<JobRun> {
@@ -50,24 +51,25 @@ impl Record {
 
     /// Encodes the earlier runs, for a record whose other fields take `other_bytes`.
     ///
-    /// The summaries must not delay a heartbeat by making its record too large for a datagram. They are dropped
-    /// as needed, those of successful and of older runs first.
+    /// The summaries must not delay a heartbeat by moving its record into a larger one of the [`SIZE_CLASSES`].
+    /// They are dropped as needed, those of successful and of older runs first.
     pub(super) fn encode_runs(&self, other_bytes: usize) -> Vec<u8> {
         let mut runs = self.earlier_runs.clone();
         let mut bytes = encode(&runs);
-        if other_bytes + bytes.len() <= PUSHED_BYTES || other_bytes > DATAGRAM_BYTES {
+        let Some(size_class) = SIZE_CLASSES.into_iter().find(|size| other_bytes <= *size) else {
             return bytes;
-        }
+        };
+        let bytes_max = size_class.saturating_sub(other_bytes + OVERHEAD_BYTES);
 
         let mut indexes = Vec::from_iter(0..runs.len());
         indexes.sort_by_key(|index| !runs[*index].is_success);
 
         for index in indexes {
-            runs[index].summary = "".into();
-            bytes = encode(&runs);
-            if other_bytes + bytes.len() <= PUSHED_BYTES {
+            if bytes.len() <= bytes_max {
                 break;
             }
+            runs[index].summary = "".into();
+            bytes = encode(&runs);
         }
         bytes
     }
@@ -204,25 +206,32 @@ mod tests {
 
     #[test]
     fn summaries_do_not_make_a_record_too_large_for_a_datagram() {
-        let bytes = after_long_messages(500).encode();
+        let bytes = after_long_messages(600).encode();
         let stored = Record::decode(&bytes).unwrap();
         let kept = Vec::from_iter(summaries(&stored).iter().map(|text| !text.is_empty()));
 
-        assert!(bytes.len() <= PUSHED_BYTES, "{} bytes", bytes.len());
+        assert!(bytes.len() <= 1_100, "{} bytes", bytes.len());
         assert_eq!(kept.len(), EARLIER_MAX);
         assert!(!kept[0] && kept[1] && !kept[2] && kept[8], "{kept:?}");
     }
 
     #[test]
+    fn summaries_do_not_make_a_small_record_fill_half_a_datagram() {
+        let bytes = after_long_messages(60).encode();
+
+        assert!(bytes.len() <= 460, "{} bytes", bytes.len());
+    }
+
+    #[test]
     fn a_record_that_is_too_large_for_a_datagram_anyway_keeps_its_summaries() {
-        let record = after_long_messages(DATAGRAM_BYTES);
+        let record = after_long_messages(1_200);
 
         assert_eq!(Record::decode(&record.encode()), Ok(record));
     }
 
     #[test]
     fn a_merge_keeps_the_summaries_that_one_copy_has_dropped() {
-        let record = after_long_messages(500);
+        let record = after_long_messages(600);
         let stored = Record::decode(&record.encode()).unwrap();
 
         assert_eq!(stored.clone().merge(record.clone()), record);
