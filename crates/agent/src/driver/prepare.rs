@@ -61,12 +61,11 @@ impl Driver {
     pub(super) fn define(&mut self, slot: Slot, definition: &Definition, source: Source) {
         // Keep the statistics only if the slot still has the same target with the same probe.
         let previous = self.defined.remove(slot);
-        let is_same_probe = previous.as_ref().is_some_and(|previous| {
-            let old = previous.definition();
-            old.name == definition.name && old.probe == definition.probe
-        });
-        if !is_same_probe {
-            self.handle.statistics().clear(slot);
+        let statistics = self.handle.statistics();
+        match previous.as_ref().map(|previous| previous.definition()) {
+            Some(old) if old.name == definition.name && old.probe == definition.probe => {}
+            Some(old) if old.name == definition.name => statistics.clear_results(slot),
+            Some(_) | None => statistics.clear(slot),
         }
 
         // Have the workers close the connection that they have kept for the previous definition.

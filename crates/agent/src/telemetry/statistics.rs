@@ -91,6 +91,24 @@ impl Statistics {
         pages[slot.index() / PAGE][slot.index() % PAGE].store(Some(Arc::default()));
     }
 
+    /// Discards the results of a target whose probe has changed.
+    ///
+    /// The times of its last check and its last pass remain. The target keeps its state, which would
+    /// otherwise be stale until a check of the new probe passes.
+    pub fn clear_results(&self, slot: Slot) {
+        let kept = self.with(slot, |old| Entry {
+            checked_at: old.checked_at.load(Relaxed).into(),
+            passed_at: old.passed_at.load(Relaxed).into(),
+            ..Entry::default()
+        });
+        let Some(kept) = kept else {
+            return self.clear(slot);
+        };
+
+        let pages = self.pages.load();
+        pages[slot.index() / PAGE][slot.index() % PAGE].store(Some(Arc::new(kept)));
+    }
+
     /// Discards the statistics of a slot that is no longer checked here.
     pub fn forget(&self, slot: Slot) {
         if let Some(page) = self.pages.load().get(slot.index() / PAGE) {

@@ -19,6 +19,7 @@ mod crash;
 mod diff;
 mod discover;
 mod domains;
+mod edited_probe;
 mod effects;
 mod excerpts;
 mod export;

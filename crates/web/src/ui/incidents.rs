@@ -36,7 +36,7 @@ use board::{Board, Scope};
 use entry::Place;
 use groups::Page;
 
-pub(super) use entry::list;
+pub(super) use entry::{list, needs_attention};
 pub(super) use wording::failure;
 
 const PAGE: usize = 20;

@@ -171,10 +171,11 @@ fn an_operator_previews_publishes_corrects_and_removes_an_update() {
     let handle = public::handle([("Shop", State::Down)]);
     configure(&handle, |_| {});
     let address = serve(std::sync::Arc::clone(&handle));
-    browser.open(&format!("http://{address}/sign-in?next=/targets/t0"));
+    browser.open(&format!(
+        "http://{address}/sign-in?next=/notices%3Ftarget%3Dt0"
+    ));
     browser.fill("#token", "otto-token");
     browser.follow("#use-token");
-    browser.follow("#new-notice");
     browser.fill("#text", "**Crads** fail <i>\n\n- Visa");
     browser.follow("[name=preview]");
     assert_eq!(browser.text("#preview strong"), "Crads");

@@ -27,13 +27,14 @@ async fn a_down_target_offers_acknowledge_first_and_a_notice_if_it_is_public() {
         &[">Clone</a>"],
         &[],
     );
-    assert_text(actions, &[], &["Post a notice"]);
+    assert_text(&page, &[], &["Tell customers"]);
 
     fake::label(&handle, "login-eu-0001", "status_page", "Sign-in");
     fake::label(&handle, "shop-eu-0000", "status_page", "Shop");
     let link = "/notices?target=login-eu-0001";
-    ada.assert_sees(DOWN, &format!("{link}\">Post a notice"))
-        .await;
+    let page = ada.get(DOWN).await.text;
+    let above_chart = between(&page, "aria-label=\"Actions\"", "id=\"response\"");
+    assert_text(above_chart, &[link, ">Tell customers<"], &[]);
     submit(
         &ada,
         link,

@@ -44,6 +44,12 @@ pub(in crate::ui) fn list(viewer: &Viewer, incidents: &[Incident], has_names: bo
     show(viewer, &card::join(&viewer.app, cards), place)
 }
 
+/// Whether an incident is ongoing, or its notice is not resolved yet.
+pub(in crate::ui) fn needs_attention(viewer: &Viewer, incident: &Incident) -> bool {
+    let cards = card::join(&viewer.app, vec![card_of(incident)]);
+    cards.iter().any(Card::is_open)
+}
+
 fn card_of(incident: &Incident) -> Card {
     Card::of_incidents(vec![incident.clone()])
 }

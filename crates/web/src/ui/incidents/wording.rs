@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use net::text::parse_rfc3339;
 
 use crate::ui::Viewer;
+use crate::ui::common::failure::reword;
 use crate::ui::common::parts;
 
 /// What an incident or an alert is about.
@@ -75,7 +76,7 @@ pub(super) fn has_several_nodes(viewer: &Viewer) -> bool {
 
 /// The text of a failure. The cards and the overview show every failure through this function.
 pub(in crate::ui) fn failure(text: &str) -> Markup {
-    html! { (text) }
+    html! { (reword(text)) }
 }
 
 pub(super) fn wall(at: &Time) -> Wall {

@@ -401,7 +401,13 @@ async fn apply(
     if form.get("action") != "test" {
         if edited.is_some() && sink.sink.matches_none {
             let ticks = Ticks::of(handle, &name).await;
-            if let Err(question) = review::confirm(form, ticks.review(&name)) {
+            let mut review = ticks.review(&name);
+            if coverage::is_combined(form) {
+                review
+                    .warnings
+                    .extend(filter::lost_last_tick(handle, &name));
+            }
+            if let Err(question) = review::confirm(form, review) {
                 return Ok(Applied::Unconfirmed(question));
             }
 

@@ -39,3 +39,14 @@ pub(super) async fn review(handle: &NodeHandle, config: &SinkConfig) -> Review {
     }
     review
 }
+
+/// A warning if the saved sink `name` has a filter. Someone who removes its last tick may expect the alerts to stop.
+pub(super) fn lost_last_tick(handle: &NodeHandle, name: &str) -> Option<String> {
+    let routing = Routing::of(handle);
+    let saved = routing.sinks().iter().find(|saved| *saved.name == *name)?;
+    let had_ticks = !saved.matches_none && !saved.of.is_empty();
+
+    let warning = "the notification keeps its present targets, because nothing is ticked; \
+        to remove a target, untick the notification under Notify in that target's form";
+    had_ticks.then(|| warning.to_owned())
+}

@@ -95,7 +95,7 @@ pub(in crate::ui) async fn index(viewer: Viewer, query: Query) -> Response {
 }
 
 /// The pages that show a target, each with the target's public name there.
-pub(in crate::ui) fn places(handle: &NodeHandle, row: &Row) -> Vec<(String, String)> {
+fn places(handle: &NodeHandle, row: &Row) -> Vec<(String, String)> {
     let place = |page: &Arc<StatusPage>| Some((page.id().into(), public_name(page, row)?.into()));
     handle.pages().iter().filter_map(place).collect()
 }

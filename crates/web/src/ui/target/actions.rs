@@ -21,7 +21,6 @@ use crate::ui::common::document::with_unit;
 use crate::ui::common::form::Field;
 use crate::ui::common::parts::target_path;
 use crate::ui::incidents::acknowledge as forms;
-use crate::ui::status_page::notices;
 use crate::ui::{Form, Viewer, sign_in};
 
 const SILENCE_FOR: Field = Field {
@@ -62,12 +61,7 @@ pub(super) async fn show(viewer: &Viewer, row: &OpenRow, incidents: &[Incident])
     html! {
         section.actions aria-label="Actions" {
             @if viewer.may(Role::Operate) {
-                div data-live="outage" {
-                    (acknowledge)
-                    @if row.is_outage() && !notices::places(&viewer.app.handle, row).is_empty() {
-                        a.button #new-notice href={ "/notices?target=" (name) } { "Post a notice" }
-                    }
-                }
+                div data-live="outage" { (acknowledge) }
                 (quiet_menu(viewer, row))
                 div data-live="actions" {
                     @if let Some(why) = pauses::obstacle(row, viewer.caller.role()) {

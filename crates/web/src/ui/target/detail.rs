@@ -120,6 +120,16 @@ pub(in crate::ui) async fn show(
     let push = details.row.definition.probe.push();
     let is_fragment = query.get("fragment").is_some();
 
+    // An open incident comes before the chart, so that its buttons are within reach on a phone.
+    let latest = found.items.first();
+    let is_incident_open = latest.is_some_and(|latest| incidents::needs_attention(&viewer, latest));
+    let incidents_and_last_check = html! {
+        div.columns {
+            (incident_card(&viewer, details, &found))
+            @if push.is_none() && !shown.details.row.is_overall() { (checks::card(shown.details)) }
+        }
+    };
+
     let content = html! {
         div data-live="head" {
             p.back { a href="/" data-back { "← All targets" } }
@@ -139,6 +149,7 @@ pub(in crate::ui) async fn show(
             @if row.awaits_first_heartbeat() { (address) (runs) } @else { (runs) (address) }
         }
         div data-live="target" {
+            @if is_incident_open { (incidents_and_last_check) }
             @if has_zones {
                 (zones::card(handle, &history.zones, zone, Uptime::WINDOWS[window.index], details.wall, details.audience))
             }
@@ -147,10 +158,7 @@ pub(in crate::ui) async fn show(
                 @let plot = Plot::new(shown, drawn, &window, &found.items, &maintenance);
                 (uptime::card(shown, drawn, &window, &plot))
             }
-            div.columns {
-                (incident_card(&viewer, details, &found))
-                @if push.is_none() && !shown.details.row.is_overall() { (checks::card(shown.details)) }
-            }
+            @if !is_incident_open { (incidents_and_last_check) }
         }
         (more::card(handle, &details.row, shown, &window))
         link rel="stylesheet" href=(assets::CHART_STYLE.path());

@@ -76,6 +76,21 @@ async fn only_without_a_tick_keeps_the_targets_of_a_sink_and_is_refused_for_a_wi
 }
 
 #[tokio::test]
+async fn removing_the_last_tick_of_a_sink_says_that_it_keeps_its_targets() {
+    let (handle, user) = admin().await;
+    let target = json!({ "tcp": "127.0.0.1:9" });
+    put(&user.router, "/v1/targets/wiki", &target).await;
+
+    let filter = json!({ "target": "wiki" });
+    let mut form = edit_sink(&user, "match", &filter).await;
+    form.values.remove("target:wiki");
+
+    let review = form.send(&user).await;
+    assert_text(&review.text, &["keeps its present targets"], &[]);
+    assert_eq!(stored(&handle, "alerts", "chat")["match"], filter);
+}
+
+#[tokio::test]
 async fn lists_that_have_no_target_in_common_need_a_confirmation() {
     let (handle, user) = admin().await;
     fake::redefine(&handle, "shop-eu-0000", |target| {
