@@ -89,7 +89,8 @@ pub(crate) fn parse_name(text: &str) -> Result<String, Error> {
 
     let is_valid = name.chars().count() <= NAME_MAX
         && name.chars().any(char::is_alphanumeric)
-        && name.chars().all(is_allowed);
+        && name.chars().all(is_allowed)
+        && !name.chars().any(is_invisible);
     if !is_valid {
         let detail = format!(
             "a name must have 1 to {NAME_MAX} characters: letters, digits, spaces and - _ . , ' @ +"
@@ -97,6 +98,19 @@ pub(crate) fn parse_name(text: &str) -> Result<String, Error> {
         return Err(Error::new(ErrorKind::Invalid, detail));
     }
     Ok(name)
+}
+
+/// Whether `c` is one of the letters and marks that Unicode calls "default ignorable". They are not
+/// displayed, so two different names would look the same.
+const fn is_invisible(c: char) -> bool {
+    let is_filler = matches!(c, '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}');
+    let is_mark = matches!(c, '\u{34f}' | '\u{17b4}' | '\u{17b5}');
+    let is_variation_selector = matches!(
+        c,
+        '\u{180b}'..='\u{180f}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}'
+    );
+
+    is_filler || is_mark || is_variation_selector
 }
 
 /// Whether `name` is reserved, or could be mistaken for the name of a token or a person.

@@ -127,3 +127,12 @@ async fn the_name_is_in_the_header_and_is_an_author_that_nobody_else_can_claim()
     let silences = read(&router, "/api/v2/silences").await;
     assert_eq!(silences[0]["createdBy"], "admin (Anna Müller)");
 }
+
+#[tokio::test]
+async fn a_name_with_an_invisible_character_is_refused() {
+    let (_, router) = node(private);
+
+    for name in ["Ben\u{34f}", "Ben\u{fe0f}", "\u{3164}"] {
+        assert_eq!(invite(&router, name).await.status, 422, "{name:?}");
+    }
+}
