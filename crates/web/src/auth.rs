@@ -213,10 +213,13 @@ async fn check_form(
         Problem::new(StatusCode::FORBIDDEN, detail)
     });
     let text = restored.unwrap_or(text);
-    match refused.or(outdated) {
-        Some(problem) => Err(Box::new(kept::page(viewer, &problem, &parts, &text))),
-        None => Ok(Request::from_parts(parts, Body::from(text))),
-    }
+    let Some(problem) = refused.or(outdated) else {
+        return Ok(Request::from_parts(parts, Body::from(text)));
+    };
+
+    let earlier = once::earlier_reply(viewer, &parts.uri, text.as_bytes()).await;
+    let page = earlier.unwrap_or_else(|| kept::page(viewer, &problem, &parts, &text));
+    Err(Box::new(page))
 }
 
 fn refusal(

@@ -65,10 +65,29 @@ pub(super) async fn run(viewer: Viewer, size: BodySize, request: Request, next: 
     }
 }
 
+/// The response to the same form with a password, if this node is handling it or has just done so.
+///
+/// A change of password ends the session that has submitted it, so the second click of a double-click is no
+/// longer authorized. It proves itself by repeating the form token, the form's ID and the new password.
+pub(super) async fn earlier_reply(viewer: &Viewer, uri: &Uri, body: &[u8]) -> Option<Response> {
+    if !has_password(uri, body) {
+        return None;
+    }
+
+    let submission = identify(viewer.author(), uri, body);
+    let outcome = viewer.app.submissions.find(submission)?;
+    Some(wait_for_reply(outcome).await)
+}
+
+fn has_password(uri: &Uri, body: &[u8]) -> bool {
+    let mut fields = form_urlencoded::parse(body);
+    password::is_posted_to(uri.path()) && fields.any(|(name, _)| name == PASSWORD)
+}
+
 /// Identifies a form. A person's password is set apart, so that no stored ID is derived from it.
 fn identify(author: &str, uri: &Uri, body: &[u8]) -> Submission {
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    if !password::is_posted_to(uri.path()) {
+    if !has_password(uri, body) {
         return Submission::of(author, path, body);
     }
 
@@ -82,7 +101,8 @@ fn identify(author: &str, uri: &Uri, body: &[u8]) -> Submission {
         }
     }
 
-    Submission::of(author, path, other_fields.finish().as_bytes()).with_password(&password)
+    // The author is left out, because a duplicate has none once the password has ended its session.
+    Submission::of("", path, other_fields.finish().as_bytes()).with_password(&password)
 }
 
 async fn read_body(body: Body, size: BodySize) -> Result<Bytes, Problem> {

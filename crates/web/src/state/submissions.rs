@@ -35,6 +35,18 @@ struct State {
     kept: VecDeque<Kept>,
 }
 
+impl State {
+    fn find(&mut self, submission: Submission) -> Option<watch::Receiver<Option<Reply>>> {
+        let now = Instant::now();
+        self.kept.retain(|kept| kept.until > now);
+
+        match self.kept.iter().find(|kept| kept.submission == submission) {
+            Some(kept) => Some(watch::channel(Some(kept.reply.clone())).1),
+            None => self.running.get(&submission).cloned(),
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Kept {
     submission: Submission,
@@ -110,19 +122,19 @@ impl Submissions {
     /// Returns `None` if too many submissions are running.
     pub(crate) fn begin(&self, submission: Submission) -> Option<Turn> {
         let mut state = self.state();
-        let now = Instant::now();
-        state.kept.retain(|kept| kept.until > now);
-        if let Some(kept) = state.kept.iter().find(|kept| kept.submission == submission) {
-            return Some(Turn::Duplicate(watch::channel(Some(kept.reply.clone())).1));
-        }
-        if let Some(outcome) = state.running.get(&submission) {
-            return Some(Turn::Duplicate(outcome.clone()));
+        if let Some(outcome) = state.find(submission) {
+            return Some(Turn::Duplicate(outcome));
         }
         (state.running.len() < RUNNING_MAX).then(|| {
             let (sender, outcome) = watch::channel(None);
             state.running.insert(submission, outcome);
             Turn::First(sender)
         })
+    }
+
+    /// The outcome of a submission that is running or has taken effect.
+    pub(crate) fn find(&self, submission: Submission) -> Option<watch::Receiver<Option<Reply>>> {
+        self.state().find(submission)
     }
 
     pub(crate) fn end(&self, submission: Submission, reply: &Reply, effect: Effect) {

@@ -284,6 +284,26 @@ async fn the_first_password_ends_nothing_and_a_change_ends_all_else_on_every_nod
 }
 
 #[tokio::test]
+async fn a_double_click_on_change_password_leaves_the_browser_signed_in() {
+    let open_reads: fn(&mut Settings) = |_| {};
+    for settings in [private, open_reads] {
+        let (_, router) = node(settings);
+        let mut anna = join(&router, ANNA).await;
+        let fields = [("form_id", "1"), ("password", SECOND)];
+
+        // The browser discards the first response, which has the new session.
+        anna.post(ACCOUNT, &fields).await;
+        let other_password = [("form_id", "1"), ("password", FIRST)];
+        let refused = anna.post(ACCOUNT, &other_password).await;
+        assert!(!refused.headers.contains_key("set-cookie"));
+
+        let second = anna.post(ACCOUNT, &fields).await;
+        follow(&mut anna, second).await;
+        assert!(is_signed_in(&anna).await);
+    }
+}
+
+#[tokio::test]
 async fn a_change_through_a_new_invitation_ends_sessions_and_their_event_streams() {
     let (handle, router) = node(private);
     let stolen = join(&router, ANNA).await;

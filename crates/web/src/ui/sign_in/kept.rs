@@ -67,7 +67,7 @@ pub(crate) fn page(viewer: &Viewer, problem: &Problem, request: &Parts, body: &s
 
 /// The page for a refused form with a person's password, which is never kept.
 ///
-/// The second click of a double-click may end here, because the first has replaced the session.
+/// The second click of a double-click ends here if it reaches another node than the first.
 fn without_password(viewer: &Viewer, problem: &Problem) -> Response {
     let mut form = Form::default();
     form.set("next", "/access/account");
