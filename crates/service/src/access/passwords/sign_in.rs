@@ -4,14 +4,12 @@
 //! response nor its duration reveals who has an account.
 
 use std::net::IpAddr;
-use std::time::Instant;
 
 use agent::handle::NodeHandle;
-use base::Duration;
 use config::Token;
 use config_reader::message;
 
-use super::attempts::Source;
+use super::attempts::{QueueFull, Source};
 use super::hasher::{Password, Queue};
 use super::{Limits, devices, record, with_generation};
 use crate::access::people;
@@ -32,8 +30,8 @@ pub struct Client<'a> {
 pub enum Refusal {
     /// The name or the password is wrong.
     Wrong,
-    /// The client has failed too often, and must wait this long. The password was not checked.
-    TooSoon(Duration),
+    /// Too many attempts are waiting for their turn. The password was not checked.
+    TooManyAttempts,
     /// The node cannot check a password at the moment.
     Unavailable(Error),
 }
@@ -53,12 +51,13 @@ pub async fn check(
         return Err(Refusal::Unavailable(Error::unavailable(detail)));
     }
 
+    let source = source_of(handle, client, name);
+    let turn = limits.attempts.wait_for_turn(&source).await;
+    turn.map_err(|QueueFull| Refusal::TooManyAttempts)?;
+
+    // This comes after the wait, during which the password may have changed.
     let tokens = Tokens::of(handle);
     let issued = people::with_password(&tokens, name);
-    let source = source_of(client, issued.as_ref());
-    let admitted = limits.attempts.begin(&source, Instant::now());
-    admitted.map_err(Refusal::TooSoon)?;
-
     let stored = issued
         .as_ref()
         .and_then(|token| record(&tokens.items, token));
@@ -66,17 +65,20 @@ pub async fn check(
     let password = Password::new(password);
     let verify = move || password.matches(hash.as_deref());
 
-    let outcome = match limits.hasher.run(queue_of(&source), verify).await {
-        Ok(is_right) => Ok(issued.filter(|_| is_right).ok_or(Refusal::Wrong)?),
-        Err(error) => Err(Refusal::Unavailable(error)),
-    };
+    let checked = limits.hasher.run(queue_of(&source), verify).await;
+    let is_wrong = matches!(checked, Ok(false));
+    if !is_wrong {
+        limits.attempts.forgive(&source);
+    }
 
-    limits.attempts.forgive(&source, Instant::now());
-    outcome.map(|issued| with_generation(&tokens.items, issued))
+    let is_right = checked.map_err(Refusal::Unavailable)?;
+    let issued = issued.filter(|_| is_right).ok_or(Refusal::Wrong)?;
+    Ok(with_generation(&tokens.items, issued))
 }
 
-fn source_of(client: &Client<'_>, issued: Option<&Token>) -> Source {
-    match issued.and_then(|token| devices::recognize(token, &client.cookies)) {
+fn source_of(handle: &NodeHandle, client: &Client<'_>, name: &str) -> Source {
+    let issued = people::with_password(&Tokens::of(handle), name);
+    match issued.and_then(|token| devices::recognize(&token, &client.cookies)) {
         Some(id) => Source::Device(id),
         None => Source::of_address(client.address),
     }

@@ -36,7 +36,7 @@ pub(super) async fn submit(
 }
 
 fn refused(viewer: &Viewer, address: IpAddr, mut form: Form, refusal: Refusal) -> Response {
-    let mut retry_after = None;
+    let may_retry = !matches!(refusal, Refusal::Wrong);
 
     match refusal {
         Refusal::Wrong => {
@@ -44,19 +44,13 @@ fn refused(viewer: &Viewer, address: IpAddr, mut form: Form, refusal: Refusal) -
             tracing::info!(target: "roundsman_agent::web::ui::sign_in", event = "sign_in_failed", %address, "sign-in with a wrong name or password");
             form.fail("", "the name or the password is wrong");
         }
-        Refusal::TooSoon(wait) => {
-            let seconds = wait.as_millis().div_ceil(1_000).max(1);
-            let unit = if seconds == 1 { "second" } else { "seconds" };
-            let detail = format!("too many attempts have failed; try again in {seconds} {unit}");
+        Refusal::TooManyAttempts => {
+            let detail = "too many attempts to sign in are waiting; try again in a few seconds, or use a sign-in link";
             form.reject("", Problem::new(StatusCode::TOO_MANY_REQUESTS, detail));
-            retry_after = Some(seconds);
         }
-        Refusal::Unavailable(error) => {
-            form.reject("", error);
-            retry_after = Some(1);
-        }
+        Refusal::Unavailable(error) => form.reject("", error),
     }
 
-    let header = retry_after.map(|seconds| (header::RETRY_AFTER, seconds.to_string()));
+    let header = may_retry.then_some((header::RETRY_AFTER, "2"));
     (AppendHeaders(header), page(viewer, form.status(), &form)).into_response()
 }

@@ -1,5 +1,4 @@
-//! Repeated failures are slowed down, and a stranger's failures never refuse the right password from another
-//! address or from a browser that has signed in before.
+//! Repeated failures are slowed down, and a stranger's failures do not lock anyone out.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
@@ -9,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use axum::Extension;
 use axum::extract::ConnectInfo;
-use service::access::passwords::attempts::{Attempts, Source};
+use service::access::passwords::attempts::{Attempts, QueueFull, Source};
 use service::access::passwords::hasher::{Hasher, Queue};
 use tokio::task::JoinSet;
 
-use super::{ANNA, FIRST, SECOND, at, join, set_password};
+use super::{ANNA, FIRST, SECOND, accepts, at, join, set_password};
 use crate::schema::Reply;
 use crate::user::{User, node, private};
 
@@ -41,68 +40,86 @@ fn start_guesses(
     guesses
 }
 
-/// Makes eight parallel guesses, and returns how many of them were checked.
-async fn checked_guesses(user: &User, name: &'static str, hops: impl Fn(u8) -> String) -> usize {
-    let replies = start_guesses(user, name, (1..=8).map(hops))
-        .join_all()
-        .await;
-    for refused in replies.iter().filter(|reply| reply.status != 422) {
-        refused.assert_is(429, "try again in");
-        assert!(["1", "2"].contains(&refused.header("retry-after")));
+/// Waits until one of `guesses` is refused. Returns `false` if all were checked.
+async fn is_any_refused(guesses: &mut JoinSet<Reply>) -> bool {
+    while let Some(reply) = guesses.join_next().await {
+        let reply = reply.expect("a response");
+        if reply.status != 422 {
+            reply.assert_is(429, "attempts to sign in are waiting");
+            assert_eq!(reply.header("retry-after"), "2");
+            return true;
+        }
     }
-    replies.iter().filter(|reply| reply.status == 422).count()
+    false
+}
+
+/// Whether 30 parallel guesses fill a queue, as they do if they all count for one source.
+async fn fills_a_queue(user: &User, name: &'static str, hops: impl Fn(u8) -> String) -> bool {
+    let mut guesses = start_guesses(user, name, (1..=30).map(hops));
+    is_any_refused(&mut guesses).await
 }
 
 #[tokio::test]
-async fn parallel_guesses_are_slowed_after_five_whether_or_not_the_name_exists() {
+async fn parallel_guesses_are_slowed_whether_or_not_the_name_exists() {
     for name in [ANNA, "nobody"] {
         let (_, router) = node(private);
         join(&router, ANNA).await;
+
         let stranger = User::anonymous(&router);
-        assert_eq!(
-            checked_guesses(&stranger, name, |_| STRANGER.into()).await,
-            5
-        );
+        assert!(fills_a_queue(&stranger, name, |_| STRANGER.into()).await);
     }
 }
 
+/// No request has `X-Forwarded-For`, so they all count for the address of the proxy.
 #[tokio::test]
-async fn a_strangers_failures_refuse_neither_another_address_nor_a_known_browser() {
+async fn a_stranger_who_keeps_failing_behind_the_same_proxy_does_not_lock_out_a_new_browser() {
+    let (_, router) = node(private);
+    join(&router, ANNA).await;
+    for _ in 0..5 {
+        assert!(!accepts(&router, ANNA, "a wrong guess").await);
+    }
+
+    let stranger = User::anonymous(&router);
+    let guessing = tokio::spawn(async move {
+        let fields = [("username", ANNA), ("password", "a wrong guess")];
+        loop {
+            stranger.post("/sign-in", &fields).await;
+            tokio::task::yield_now().await;
+        }
+    });
+    tokio::task::yield_now().await;
+
+    assert!(accepts(&router, ANNA, FIRST).await);
+    guessing.abort();
+}
+
+#[tokio::test]
+async fn a_full_queue_refuses_neither_another_address_nor_a_known_browser() {
     let (_, router) = node(private);
     let phone = join(&router, ANNA).await;
-    let bens_laptop = join(&router, "Ben").await;
     // The phone stays known although this ends its session.
     let mut laptop = super::sign_in(&router, ANNA, FIRST).await;
     set_password(&mut laptop, SECOND).await;
 
     let new_browser = User::anonymous(&router);
-    let mut forged = phone.clone();
-    forged.cookie = forged.cookie.replace('=', "=x");
-    let guesses = start_guesses(&new_browser, ANNA, (0..5).map(|_| STRANGER.to_owned()));
-    tokio::task::yield_now().await;
+    assert!(fills_a_queue(&new_browser, ANNA, |_| STRANGER.into()).await);
 
-    for unknown in [&new_browser, &bens_laptop, &forged] {
-        assert_eq!(attempt(unknown, STRANGER, ANNA, SECOND).await.status, 429);
-    }
     assert_eq!(attempt(&phone, STRANGER, ANNA, SECOND).await.status, 303);
     assert_eq!(attempt(&new_browser, OTHER, ANNA, SECOND).await.status, 303);
-    guesses.join_all().await;
 }
 
 #[tokio::test]
-async fn a_known_browser_has_a_count_of_its_own() {
+async fn only_a_browser_that_is_known_under_the_name_has_a_count_of_its_own() {
     let (_, router) = node(private);
     let phone = join(&router, ANNA).await;
+    let bens_laptop = join(&router, "Ben").await;
+    let mut forged = phone.clone();
+    forged.cookie = forged.cookie.replace('=', "=x");
 
-    assert_eq!(
-        checked_guesses(&phone, ANNA, |n| format!("203.0.113.{n}")).await,
-        5
-    );
-    let new_browser = User::anonymous(&router);
-    assert_eq!(
-        attempt(&new_browser, STRANGER, ANNA, FIRST).await.status,
-        303
-    );
+    let varying = |number| format!("203.0.113.{number}");
+    assert!(fills_a_queue(&phone, ANNA, varying).await);
+    assert!(!fills_a_queue(&bens_laptop, ANNA, varying).await);
+    assert!(!fills_a_queue(&forged, ANNA, varying).await);
 }
 
 #[tokio::test]
@@ -116,59 +133,61 @@ async fn a_client_cannot_choose_the_address_that_is_counted() {
         )
     };
     let proxy = [10, 0, 0, 1];
-    let varying = |n| format!("203.0.113.{n}");
-    let earlier_hop = |n| format!("203.0.113.{n}, 198.51.100.1:{n}");
-    let one_network = |n| format!("2001:db8::{n}");
+    let varying = |number| format!("203.0.113.{number}");
+    let earlier_hop = |number| format!("203.0.113.{number}, 198.51.100.1:{number}");
+    let one_network = |number| format!("2001:db8::{number}");
 
-    assert_eq!(checked_guesses(&from(proxy), ANNA, varying).await, 8);
-    assert_eq!(
-        checked_guesses(&from([198, 51, 100, 1]), ANNA, varying).await,
-        5
-    );
-    assert_eq!(checked_guesses(&from(proxy), ANNA, earlier_hop).await, 5);
-    assert_eq!(checked_guesses(&from(proxy), ANNA, one_network).await, 5);
+    assert!(!fills_a_queue(&from(proxy), ANNA, varying).await);
+    assert!(fills_a_queue(&from([198, 51, 100, 1]), ANNA, varying).await);
+    assert!(fills_a_queue(&from(proxy), ANNA, earlier_hop).await);
+    assert!(fills_a_queue(&from(proxy), ANNA, one_network).await);
 }
 
-/// The name is unknown, so the queue fills only if such a name is hashed too.
 #[tokio::test]
-async fn strangers_who_fill_their_queue_do_not_refuse_a_known_browser() {
+async fn guesses_from_ever_new_addresses_share_a_queue_that_a_known_browser_skips() {
     let (_, router) = node(private);
     let phone = join(&router, ANNA).await;
-    let addresses = (1..=60).map(|n| format!("203.0.113.{n}"));
+    let addresses = (1..=100).map(|number| format!("203.0.113.{number}"));
     let mut guesses = start_guesses(&User::anonymous(&router), "nobody", addresses);
 
-    loop {
-        let reply = guesses.join_next().await.expect("a refusal").unwrap();
-        if reply.status != 422 {
-            reply.assert_is(503, "too many passwords");
-            break;
-        }
-    }
+    assert!(is_any_refused(&mut guesses).await);
     assert_eq!(attempt(&phone, STRANGER, ANNA, FIRST).await.status, 303);
 }
 
+/// The assertion is a lower bound, so a slow machine cannot fail it.
+#[tokio::test]
+async fn attempts_from_ever_new_addresses_are_spaced_out() {
+    let attempts = Attempts::default();
+    let start = Instant::now();
+
+    for number in 1..=3 {
+        let source = Source::of_address(IpAddr::from([203, 0, 113, number]));
+        attempts.wait_for_turn(&source).await.unwrap();
+    }
+    assert!(start.elapsed() >= 2 * Attempts::STRANGER_SPACING);
+}
+
 #[test]
-fn the_wait_doubles_up_to_a_minute_and_a_success_does_not_reset_it() {
+fn after_five_failures_attempts_take_turns_and_a_success_does_not_reset_the_count() {
     let attempts = Attempts::default();
     let source = Source::of_address(IpAddr::from([203, 0, 113, 1]));
+    let wait_at = |now| attempts.reserve(&source, now).map(|wait| wait.as_secs());
     let mut now = Instant::now();
-    let mut waits = Vec::new();
 
-    for _ in 0..12 {
-        if let Err(wait) = attempts.begin(&source, now) {
-            waits.push(wait.as_secs());
-            now += wait;
-
-            // The guesser signs in to an account of its own, and guesses again.
-            attempts.begin(&source, now).unwrap();
-            attempts.forgive(&source, now);
-            attempts.begin(&source, now).unwrap();
-        }
+    for expected in [0; 5].into_iter().chain((2..=30).step_by(2)) {
+        assert_eq!(wait_at(now), Ok(expected));
     }
-    assert_eq!(waits, [2, 4, 8, 16, 32, 60, 60]);
+    assert_eq!(wait_at(now), Err(QueueFull));
+
+    // The guesser signs in to an account of its own, and guesses again.
+    now += Duration::from_mins(1);
+    assert_eq!(wait_at(now), Ok(0));
+    attempts.forgive(&source);
+    assert_eq!(wait_at(now), Ok(2));
+    assert_eq!(wait_at(now), Ok(4));
 
     now += Duration::from_mins(16);
-    assert!((0..5).all(|_| attempts.begin(&source, now).is_ok()));
+    assert!((0..5).all(|_| wait_at(now) == Ok(0)));
 }
 
 #[test]
@@ -179,10 +198,10 @@ fn a_full_table_forgets_the_oldest_source_and_refuses_nobody() {
 
     for n in 0..=Attempts::SOURCES_MAX {
         let now = start + Duration::from_micros(n as u64);
-        assert!((0..5).all(|_| attempts.begin(&source(n), now).is_ok()));
+        assert!((0..5).all(|_| attempts.reserve(&source(n), now).is_ok()));
     }
-    assert!(attempts.begin(&source(1), start).is_err());
-    assert!(attempts.begin(&source(0), start).is_ok());
+    assert_ne!(attempts.reserve(&source(1), start), Ok(Duration::ZERO));
+    assert_eq!(attempts.reserve(&source(0), start), Ok(Duration::ZERO));
 }
 
 /// The runtime has one thread, so work on the event loop would block this test.
