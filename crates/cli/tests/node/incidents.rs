@@ -407,6 +407,8 @@ fn a_lost_zone_is_listed_with_its_node_and_its_gap_but_counts_in_no_report() {
         &[gap, "node eu1", "Zone lost no node", "pager"],
     );
     assert_has(&visible(&node.text("/targets/eu1")), &[gap]);
+    let lost = ["zone eu is unreachable", "node eu1 is unreachable"];
+    assert_has(&visible(&node.text("/")), &lost);
     assert_has(
         &node.cli(&["incidents"]).success(),
         &["gap", "node", "zone", "pager"],
@@ -472,4 +474,8 @@ fn the_detail_of_a_gap_is_private() {
         let has_gap = text.contains("gap") || text.contains("Cannot be checked");
         assert!(has_gap && !text.contains("zq-secret"), "{text}");
     }
+
+    node.wait_shows("/", r#"<span class="what">cannot be checked"#);
+    let overview = node.visit("/").expect("the node responds").text;
+    assert!(!overview.contains("zq-secret"), "{overview}");
 }

@@ -147,7 +147,7 @@ impl LinkedNotice {
     }
 
     /// The recovery of the notice's targets. Returns `None` if the notice is resolved, if one of its targets
-    /// is still down, or if none has been down since the notice's start.
+    /// may still be down, or if none has been down since the notice's start.
     pub fn recovery(&self, view: &View) -> Option<Recovery> {
         let names = self.pages.iter().flat_map(AffectedPage::targets);
         let names = Vec::from_iter(names.take(TARGETS_MAX + 1));
@@ -159,20 +159,14 @@ impl LinkedNotice {
         let mut titles = BTreeSet::new();
         let mut last = None;
         for row in names.into_iter().filter_map(|name| view.get(name)) {
-            if row.is_outage() {
+            if may_still_fail(row, view) {
                 return None;
             }
-            let Some(ended) = end_of_outage(row, started) else {
-                continue;
-            };
-            match row.state() {
-                State::Up => {
-                    titles.insert(row.title().to_owned());
-                    last = last.max(Some(ended));
-                }
-                State::Paused => {}
-                // The outage has ended without a check that passed.
-                State::Unknown | State::Down => return None,
+            if row.state() == State::Up
+                && let Some(ended) = end_of_outage(row, started)
+            {
+                titles.insert(row.title().to_owned());
+                last = last.max(Some(ended));
             }
         }
 
@@ -183,6 +177,25 @@ impl LinkedNotice {
     }
 }
 
+/// Whether a target is down, even from one zone only, or has passed no check since its last outage.
+fn may_still_fail(row: &Row, view: &View) -> bool {
+    if row.is_outage() || view.zone_rows(row).any(|(_, check)| check.is_outage()) {
+        return true;
+    }
+    if row.state() == State::Up {
+        return false;
+    }
+
+    let changes = row.status().recent;
+    let last_failure = changes.iter().rposition(is_failure);
+    let last_pass = changes.iter().rposition(|change| change.to == State::Up);
+    last_failure > last_pass
+}
+
+fn is_failure(change: &Transition) -> bool {
+    change.to == State::Down || change.reason == Reason::Unconfirmed
+}
+
 /// When the last outage of a target ended, unless that was before `earliest`.
 fn end_of_outage(row: &Row, earliest: Wall) -> Option<Wall> {
     // This saves decoding the status of most targets.
@@ -190,8 +203,6 @@ fn end_of_outage(row: &Row, earliest: Wall) -> Option<Wall> {
         return None;
     }
 
-    let is_failure =
-        |change: &Transition| change.to == State::Down || change.reason == Reason::Unconfirmed;
     let changes = row.status().recent;
     let failure = changes.iter().rposition(is_failure)?;
     let later = &changes[failure + 1..];

@@ -32,7 +32,7 @@ use super::common::{format, parts};
 use super::{Viewer, bad_request};
 use crate::extract::Query;
 use crate::problem::Problem;
-use board::{Board, Scope};
+use board::{Board, Scope, WARNINGS_SHOWN};
 use entry::Place;
 use groups::Page;
 
@@ -166,11 +166,14 @@ async fn cards_of_other_alerts(
     let found = acknowledgements::find(handle, query).await?;
 
     let is_outdated = linked.is_some() && (key.is_none() || found.items.is_empty());
-    let cards = board.cards_of_others(viewer, found.items);
+    let mut cards = board.cards_of_others(viewer, found.items);
+    let has_more = found.has_more || cards.len() > WARNINGS_SHOWN;
+    cards.truncate(WARNINGS_SHOWN);
+
     Ok(html! {
         @if is_outdated { p { "No open alert has the key in this link. Its incidents have probably ended." } }
         (entry::show(viewer, &cards, Place::Incidents { key }))
-        @if found.has_more { p.quiet { "Further alerts are listed once these are acknowledged." } }
+        @if has_more { p.quiet { "Further alerts are listed once these are acknowledged." } }
     })
 }
 

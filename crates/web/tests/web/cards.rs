@@ -140,6 +140,85 @@ async fn a_target_that_is_paused_or_unknown_has_not_recovered() {
 }
 
 #[tokio::test]
+async fn a_target_that_was_paused_while_down_prevents_the_offer_for_the_others() {
+    let handle = shop();
+    let otto = operator(&handle).await;
+    fail(&handle, "cart");
+    fail(&handle, "pay");
+    let notice = announce(&otto, "/notices?target=cart&target=pay").await;
+    fake::change(&handle, "cart", State::Paused, Reason::None);
+    recover(&handle, "pay");
+
+    assert_text(&open_cards(&otto).await, &["Update customers"], &[OFFER]);
+    let resolve = format!("{notice}/resolve");
+    assert_eq!(otto.post(&resolve, &[("text", "Fixed.")]).await.status, 409);
+
+    recover(&handle, "cart");
+    fake::change(&handle, "cart", State::Paused, Reason::None);
+    assert_text(&open_cards(&otto).await, &[OFFER], &[]);
+}
+
+#[tokio::test]
+async fn the_overview_shows_both_notices_about_one_outage() {
+    let handle = shop();
+    let otto = operator(&handle).await;
+    fail(&handle, "pay");
+    let titles = ["Cards are declined", "Invoices are late"];
+    for title in titles {
+        let notice = json!({ "title": title, "text": "Sorry.", "services": ["Checkout"] });
+        call(&otto.router, "POST", "/v1/notices", &notice.to_string()).await;
+    }
+
+    let overview = otto.get("/").await.text;
+    let lines = between(&overview, "id=\"open-now\"", "</section>");
+    assert_text(lines, &titles, &[" more"]);
+}
+
+#[tokio::test]
+async fn the_page_says_when_alerts_have_no_card() {
+    let names = Vec::from_iter((20..65).map(|slot| (slot, format!("t{slot}"))));
+    let rows = names.iter().map(|(slot, name)| fake::row(*slot, name));
+    let handle = fake::handle(rows.collect());
+    configure(&handle, |_| {});
+    for (_, name) in &names {
+        fake::redefine(&handle, name, |target| target.group = None);
+        fail(&handle, name);
+    }
+
+    let otto = operator(&handle).await;
+    let path = format!("/incidents?key={:016x}", fake::KEY);
+    otto.assert_sees(&path, "Further alerts are listed once")
+        .await;
+}
+
+#[test]
+fn acknowledge_leaves_out_an_alert_that_has_only_just_joined_the_card() {
+    let Some(mut browser) = browser() else { return };
+    let handle = shop();
+    fail(&handle, "pay");
+    let link = "/notices?target=cart&target=pay";
+    runtime().block_on(async { announce(&operator(&handle).await, link).await });
+
+    let url = format!("http://{}", serve(Arc::clone(&handle)));
+    browser.open(&format!("{url}/sign-in"));
+    browser.fill("#token", "otto-token");
+    browser.follow("main form:has(#token) button");
+    browser.open(&format!("{url}/incidents"));
+
+    // The page's clock stands still until the test advances it.
+    browser.eval("performance.now = () => 0");
+    fail(&handle, "cart");
+    browser.until_text("#ongoing .acknowledge", "Acknowledge all 2");
+    let submitted = "[...new FormData(document.querySelector('.acknowledge').form).keys()]\
+        .filter((name) => name.startsWith('alert:')).sort().join()";
+    assert_eq!(browser.eval(submitted), "alert:outage/pay");
+
+    browser.eval("performance.now = () => 1000");
+    let both = "alert:outage/cart,alert:outage/pay";
+    assert_eq!(browser.eval(submitted), both);
+}
+
+#[tokio::test]
 async fn a_warning_and_a_notice_without_an_outage_each_have_a_card_and_a_line() {
     let handle = shop();
     let otto = operator(&handle).await;

@@ -118,6 +118,8 @@ async fn a_list_has_no_headings_without_groups_or_with_a_search_or_another_order
     for path in ["/?q=t0", "/?sort=name", "/?group=web"] {
         assert_text(&page(&handle, path).await, &["t00004"], &[heading]);
     }
+    let filtered = page(&handle, "/?group=web").await;
+    assert_text(&filtered, &["in the group <b>web"], &[]);
 }
 
 #[tokio::test]
@@ -127,6 +129,13 @@ async fn thousands_of_groups_give_a_bounded_page() {
     assert_eq!(BTreeSet::from_iter(rows(&html)).len(), 100);
     assert_eq!(html.matches("class=\"heading\"").count(), 25 + 24 + 1);
     assert_text(&html, &["and 2951 more groups"], &[]);
+}
+
+#[tokio::test]
+async fn the_targets_without_a_group_follow_thousands_of_groups() {
+    let handle = fleet(1_100, |number| (number > 0).then(|| format!("g{number}")));
+    let last_page = rows(&page(&handle, "/?page=11").await);
+    assert_eq!(last_page.last().map(String::as_str), Some("t00000"));
 }
 
 #[test]

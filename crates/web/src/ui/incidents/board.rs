@@ -21,7 +21,7 @@ use crate::problem::Problem;
 use crate::ui::Viewer;
 
 /// The most cards that have only warnings or alerts.
-const WARNINGS_SHOWN: usize = 20;
+pub(super) const WARNINGS_SHOWN: usize = 20;
 /// The most resolved notices that are shown even if they belong to no incident on the page.
 const RESOLVED_SHOWN: usize = 3;
 
@@ -56,7 +56,8 @@ impl Board {
 
         let mut has_more_warnings = false;
         if scope == Scope::EverythingOpen {
-            add_open_notices(viewer, &mut cards).await?;
+            let [_, past] = pages;
+            add_open_notices(viewer, &mut cards, past).await?;
             add_resolved_notices(viewer, &mut cards);
             has_more_warnings = add_warnings(viewer, &mut cards).await;
         }
@@ -108,7 +109,6 @@ impl Board {
         let cards = others.into_iter().map(Card::of_alert).collect();
         let mut cards = card::join(&viewer.app, cards);
         cards.retain(|card| !card.keys().any(|key| waiting_keys.contains(&key)));
-        cards.truncate(WARNINGS_SHOWN);
         cards
     }
 }
@@ -151,7 +151,11 @@ fn cards_of(entry: &[Incident]) -> Vec<Card> {
 }
 
 /// Adds the open notices, and their past outages, which may be too old for the page.
-async fn add_open_notices(viewer: &Viewer, cards: &mut Vec<Card>) -> Result<(), Problem> {
+async fn add_open_notices(
+    viewer: &Viewer,
+    cards: &mut Vec<Card>,
+    past: &Page,
+) -> Result<(), Problem> {
     let app = &viewer.app;
     let view = app.handle.view_owned();
     let open: Vec<Arc<LinkedNotice>> = view
@@ -160,13 +164,17 @@ async fn add_open_notices(viewer: &Viewer, cards: &mut Vec<Card>) -> Result<(), 
         .take_while(|notice| notice.is_open())
         .map(|notice| Arc::new(app.page_services.link(&app.handle, notice)))
         .collect();
-    if open.is_empty() {
+    cards.extend(open.iter().cloned().map(Card::of_notice));
+
+    // Another search of the journal is needed only if the page ends after the start of a notice.
+    let earliest = open.iter().map(|linked| linked.notice.started()).min();
+    if earliest.is_none_or(|earliest| past.reaches_before(earliest)) {
         return Ok(());
     }
 
     let selection = Selection {
         kind: Some(IncidentKind::Outage),
-        since: open.iter().map(|linked| linked.notice.started()).min(),
+        since: earliest,
         limit: LIMIT_MAX,
         ..Selection::default()
     };
@@ -180,7 +188,6 @@ async fn add_open_notices(viewer: &Viewer, cards: &mut Vec<Card>) -> Result<(), 
             cards.push(Card::of_incidents(vec![outage]));
         }
     }
-    cards.extend(open.into_iter().map(Card::of_notice));
     Ok(())
 }
 

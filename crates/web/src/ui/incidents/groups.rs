@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Incident, Incidents};
+use base::Wall;
 use health::View;
 use health::journal::{IncidentKind, Selection};
 use service::incidents::{LIMIT_MAX, Part, find};
@@ -45,6 +46,12 @@ impl Page {
             }
             selection.limit = LIMIT_MAX.min(selection.limit * 7);
         }
+    }
+
+    /// Whether all incidents of later pages began before `time`.
+    pub(super) fn reaches_before(&self, time: Wall) -> bool {
+        let mut incidents = self.entries.iter().flatten();
+        self.next.is_none() || incidents.any(|incident| wall(&incident.began_at) < time)
     }
 
     fn of(found: Incidents, bursts: &BTreeMap<String, String>, limit: usize) -> Self {

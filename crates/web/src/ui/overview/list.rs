@@ -272,6 +272,7 @@ fn paging(options: &ListOptions, shown: &Shown) -> Markup {
     html! {
         nav.paging aria-label="Pages" {
             span { (first) "–" (last) " of " (found) }
+            @if let Some(group) = options.query.get("group") { span { "in the group " b { (group) } } }
             @if page > 1 { a rel="prev" href=(to(page - 1)) { "← Previous" } }
             @if page < pages { a rel="next" href=(to(page + 1)) { "Next →" } }
             @if options.filter != Filter::default() { a href="/" { "Show all targets" } }

@@ -93,6 +93,9 @@ fn by_name(overview: &Overview) -> Vec<&Group> {
             let name = group.name.as_deref().map(str::to_lowercase);
             (name.is_none(), name)
         });
+    } else {
+        // The targets without a group have no index, so the first page must not have to search for them.
+        groups.sort_by_key(|group| group.name.is_none());
     }
     groups
 }
