@@ -91,6 +91,7 @@ fn an_outage_is_acknowledged_announced_and_resolved_from_one_card() {
         browser.eval("document.querySelector('#ongoing')"),
         json!(null)
     );
+    browser.until_text("#past", "Notice: Resolved");
     browser.click("#past summary");
     let ending = ["Notice posted", "Recovered", "Notice resolved"];
     assert_order(&mut browser, "#past .events", &ending);

@@ -21,7 +21,7 @@ use service::reports::uptime::{self, ResponseTimes};
 use service::targets::filter::Filter;
 use service::targets::inventory::term;
 
-use super::common::parts;
+use super::common::{banners, parts};
 use super::{Viewer, bad_request};
 use crate::extract::Query;
 use found::{Fleet, Found};
@@ -87,6 +87,7 @@ pub(super) async fn show(
             @if viewer.may(Role::Admin) { div.buttons { a #add.button.primary href="/new-target" { "Add target" } } }
         }
         (bulk::done(options.given("done")))
+        (banners::password_saved(&viewer, options.given("done")))
         (first_steps::show(&viewer, view, &headers))
         (tiles(&fleet, &options))
         div.happening data-live="happening" { (open::show(&viewer, &fleet)) (changes::show(&viewer, &cache)) }

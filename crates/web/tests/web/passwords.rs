@@ -19,7 +19,7 @@ use tower::ServiceExt as _;
 use crate::account::{follow, released_key};
 use crate::fake;
 use crate::schema::{Reply, assert_text, call, send_as};
-use crate::user::{User, configure, node, private};
+use crate::user::{User, between, configure, node, private};
 
 const ACCOUNT: &str = "/access/account";
 const OFFER: &str = "id=\"password-offer\"";
@@ -166,8 +166,16 @@ async fn after_the_first_link_the_overview_offers_a_password_until_one_is_set() 
     );
     assert_text(&owner.get("/nodes").await.text, &[], &[OFFER]);
 
-    let overview = set_password(&mut owner, FIRST).await;
-    assert_text(&overview, &["shop-eu-0000"], &[OFFER]);
+    let next = between(&overview, "name=\"next\" value=\"", "\"");
+    let reply = owner
+        .post(ACCOUNT, &[("password", FIRST), ("next", next)])
+        .await;
+    let overview = follow(&mut owner, reply).await;
+    assert_text(
+        &overview,
+        &["shop-eu-0000", "Your password is saved"],
+        &[OFFER],
+    );
     assert!(accepts(&router, "owner", FIRST).await);
 }
 

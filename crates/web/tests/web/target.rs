@@ -271,6 +271,12 @@ fn the_chart_keeps_its_zoom_and_its_cursor_when_the_data_changes() {
     let tip = "document.querySelector('.tip:not([hidden]) b').textContent";
     assert_eq!(browser.eval(tip), zoomed);
     browser.eval("document.querySelector('.zoom button + button').click()");
+    let unzoomed = touch(&mut browser);
+    assert_ne!(unzoomed, zoomed);
+
+    // The zoom keeps the tapped time in its place, also once the cursor has left the chart.
+    browser.eval("document.querySelector('.u-over').dispatchEvent(new MouseEvent('mouseleave'))");
+    browser.eval("document.querySelector('.zoom button').click()");
     assert_ne!(touch(&mut browser), zoomed);
     assert_eq!(browser.console_errors(), [""; 0]);
 }

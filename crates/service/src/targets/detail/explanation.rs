@@ -33,8 +33,8 @@ impl TargetDetails {
 
     /// Whether the target is shown as unknown only because no check has passed since its results were reset.
     ///
-    /// A restart or an edit of the probe discards the results, and with them the time of the last pass. A
-    /// target that is up is then treated as stale after a failure, although its checks are on time.
+    /// A restart discards the results, and with them the time of the last pass. A target that
+    /// is up is then treated as stale after a failure, although its checks are on time.
     pub fn awaits_first_pass(&self, handle: &NodeHandle) -> bool {
         let Some(last) = self.reading.last else {
             return false;

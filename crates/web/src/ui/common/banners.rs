@@ -19,6 +19,8 @@ use crate::ui::{Form, Viewer};
 const NAMED: usize = 3;
 const WARNINGS_MAX: usize = 50;
 
+/// The value of the overview's parameter `done` after a password was set there.
+const PASSWORD_DONE: &str = "password";
 /// The name of the button that dismisses the offer to set a password.
 pub(crate) const DISMISS: &str = "dismiss";
 /// The cookie of a browser in which the offer was dismissed.
@@ -50,6 +52,7 @@ pub(super) fn password_offer(viewer: &Viewer) -> Markup {
     let name = viewer.author();
     let fields = html! {
         (password::new(&Form::default(), name, "Password"))
+        input type="hidden" name="next" value={ "/?done=" (PASSWORD_DONE) };
         p.buttons {
             button.primary #set-password { "Set password" }
             button #dismiss name=(DISMISS) value="1" formnovalidate { "Not now" }
@@ -59,6 +62,20 @@ pub(super) fn password_offer(viewer: &Viewer) -> Markup {
         section.banner #password-offer aria-label="Set a password" {
             p { "Set a password to sign in on other devices with the name " b { (name) } "." }
             (viewer.form("/access/account", &fields))
+        }
+    }
+}
+
+/// Confirms that the offer was accepted, if `done`, a parameter of the overview, says so.
+pub(crate) fn password_saved(viewer: &Viewer, done: &str) -> Markup {
+    let session = viewer.caller.session.as_ref();
+    let is_set =
+        session.is_some_and(|session| passwords::is_set(&viewer.app.handle, &session.token));
+    html! {
+        @if done == PASSWORD_DONE && is_set {
+            p.why.up role="status" {
+                "Your password is saved. On other devices, sign in with the name " b { (viewer.author()) } "."
+            }
         }
     }
 }

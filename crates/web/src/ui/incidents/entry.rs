@@ -191,6 +191,9 @@ impl<'a> Entry<'a> {
             }
             @if card.incidents.is_empty() && !card.is_open() { span { "Resolved notice" } " " }
             @if let Some(start) = self.start() { span.quiet { (parts::moment(start)) } " " }
+            @if !card.incidents.is_empty() && !card.notices.is_empty() && card.open_notices().next().is_none() {
+                span.badge { "Notice: Resolved" } " "
+            }
             @for linked in card.open_notices() {
                 span.badge.active id={ "notice-" (&*linked.notice.id) } { "Notice: " (notices::label(linked.notice.latest().progress)) } " "
                 @for page in linked.notice.pages() { span.badge { (page) } " " }

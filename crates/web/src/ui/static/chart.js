@@ -14,6 +14,7 @@ let text = ""; // the JSON of `data`
 let data = null;
 let plot = null;
 let zoom = null; // [from, until], or null for the whole window
+let tappedAt = null; // the time that a finger has last pointed at
 
 function element(tag, className, ...children) {
   const node = Object.assign(document.createElement(tag), { className });
@@ -118,6 +119,7 @@ function touch(event) {
   if (event.pointerType === "mouse") return;
   const box = plot.over.getBoundingClientRect();
   plot.setCursor({ left: Math.max(0, Math.min(box.width, event.clientX - box.left)), top: box.height / 2 });
+  tappedAt = plot.posToVal(plot.cursor.left, "x");
 }
 
 // ---- Zoom ----
@@ -126,6 +128,8 @@ function zoomTo(from, until) {
   const length = Math.max(NARROWEST, until - from);
   const start = Math.max(data.from, Math.min(from, data.until - length));
   zoom = length < data.until - data.from ? [start, start + length] : null;
+  // The tooltip describes a time that is no longer under it.
+  plot.setCursor({ left: -1, top: -1 });
   rescale();
 }
 
@@ -144,7 +148,9 @@ function button(label, action) {
 const reset = button("Reset zoom", () => zoomTo(data.from, data.until));
 const closer = button("Zoom in", () => {
   const [from, until] = extent();
-  const centre = plot.cursor.left >= 0 ? plot.posToVal(plot.cursor.left, "x") : until;
+  // Reaching for this button moves the cursor off the chart, so a tap is remembered.
+  const isTapVisible = tappedAt !== null && from <= tappedAt && tappedAt <= until;
+  const centre = isTapVisible ? tappedAt : until;
   zoomTo(centre - (centre - from) / 2, centre + (until - centre) / 2);
 });
 
