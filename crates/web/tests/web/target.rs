@@ -87,7 +87,10 @@ async fn the_chart_shades_outages_and_past_maintenance() {
     assert_eq!(texts[0], "Maintenance in this period");
     assert_eq!(
         texts[1..],
-        ["Outage: refused: 10.0.0.1:443", "Outage: status 503"]
+        [
+            "Outage: refused: 10.0.0.1:443",
+            "Outage: 503 Service Unavailable"
+        ]
     );
     assert_eq!(shades[0]["from"], Ring::Hours.start(period).0);
 }
@@ -192,13 +195,40 @@ async fn only_an_admin_sees_the_token_in_a_heartbeat_url() {
     );
 }
 
+fn turn_into_job(handle: &NodeHandle, name: &str) {
+    let push = health::Push::every(Duration::from_hours(1));
+    fake::redefine(handle, name, |definition| {
+        definition.probe = probes::Probe::Push(push.into()).spec();
+    });
+}
+
+#[tokio::test]
+async fn the_open_incident_of_a_job_precedes_its_runs() {
+    let (handle, router) = node(|_| {});
+    turn_into_job(&handle, "login-eu-0001");
+
+    let page = get(&router, DOWN).await.text;
+    let above_runs = between(&page, "aria-label=\"Actions\"", "id=\"runs\"");
+    assert_text(above_runs, &["id=\"incidents\""], &[]);
+    assert_eq!(page.matches("id=\"incidents\"").count(), 1);
+}
+
+#[tokio::test]
+async fn a_job_without_an_owner_does_not_claim_to_have_no_runs() {
+    let handle = crate::zones::handle();
+    turn_into_job(&handle, "printer");
+    let router = roundsman_web::router(handle);
+
+    let page = get(&router, "/targets/printer").await.text;
+    let runs = between(&page, "id=\"runs\"", "</section>");
+    assert_text(runs, &["no reachable node owns"], &["No runs"]);
+}
+
 #[test]
 fn the_heartbeat_url_has_the_origin_that_the_browser_uses() {
     let Some(mut browser) = browser() else { return };
     let handle = fake::populated(1);
-    fake::redefine(&handle, "shop-eu-0000", |it| {
-        it.probe = probes::Probe::Push(health::Push::every(Duration::from_hours(1)).into()).spec();
-    });
+    turn_into_job(&handle, "shop-eu-0000");
     // Like nginx by default, this replaces the Host header.
     let node = serve(handle);
     let proxy = testkit::http::Server::start(move |request| {
@@ -415,7 +445,7 @@ fn one_menu_silences_pauses_and_starts_maintenance_and_escape_closes_it() {
     browser.open(&format!("http://{}{UP}", serve(handle)));
     browser.follow(".actions a");
     browser.fill("#token", "otto-token");
-    browser.follow("main button");
+    browser.follow("#use-token");
     assert_eq!(browser.text(".actions").trim(), "Silence or pause");
 
     browser.click("#quiet > summary");

@@ -120,7 +120,7 @@ pub(in crate::ui) async fn show(
     let push = details.row.definition.probe.push();
     let is_fragment = query.get("fragment").is_some();
 
-    // An open incident comes before the chart, so that its buttons are within reach on a phone.
+    // An open incident comes before the chart or the runs, so that its buttons are within reach on a phone.
     let latest = found.items.first();
     let is_incident_open = latest.is_some_and(|latest| incidents::needs_attention(&viewer, latest));
     let incidents_and_last_check = html! {
@@ -142,6 +142,7 @@ pub(in crate::ui) async fn show(
             @let address = html! { @if !is_fragment { (heartbeat::address(&viewer, &details.row, push, &headers)) } };
             @let runs = html! {
                 div data-live="runs" {
+                    @if is_incident_open { (incidents_and_last_check) }
                     div.columns { (runs::card(details, &found.items)) (heartbeat::last_run(details, push)) }
                 }
             };
@@ -149,7 +150,7 @@ pub(in crate::ui) async fn show(
             @if row.awaits_first_heartbeat() { (address) (runs) } @else { (runs) (address) }
         }
         div data-live="target" {
-            @if is_incident_open { (incidents_and_last_check) }
+            @if is_incident_open && push.is_none() { (incidents_and_last_check) }
             @if has_zones {
                 (zones::card(handle, &history.zones, zone, Uptime::WINDOWS[window.index], details.wall, details.audience))
             }
@@ -160,7 +161,7 @@ pub(in crate::ui) async fn show(
             }
             @if !is_incident_open { (incidents_and_last_check) }
         }
-        (more::card(handle, &details.row, shown, &window))
+        (more::card(handle, &details.row, shown, drawn, &window))
         link rel="stylesheet" href=(assets::CHART_STYLE.path());
         script type="module" src=(assets::TARGET.path()) {}
     };

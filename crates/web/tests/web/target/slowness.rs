@@ -180,6 +180,20 @@ async fn the_page_names_the_slowest_check_and_the_other_slow_hours() {
 }
 
 #[tokio::test]
+async fn more_figures_include_a_slowest_check_that_the_history_lacks() {
+    let blog = Blog::new();
+    blog.record(50, &[]);
+    blog.pass_now(3_000);
+
+    let page = get(&blog.router, PAGE).await.text;
+    let expected = [
+        "Slowest check: <b>3.0 s</b>",
+        "<dt>Slowest</dt><dd>3.0 s</dd>",
+    ];
+    assert_text(&page, &expected, &[]);
+}
+
+#[tokio::test]
 async fn a_lasting_spell_is_listed_before_slower_single_checks() {
     let blog = Blog::new();
     let spell = |hours, minutes, millis| Spell {

@@ -61,7 +61,10 @@ fn response_time(title: &str, time: Option<Duration>) -> Markup {
 fn uptime(title: &str, uptime: &Uptime) -> Markup {
     // A caveat such as "(97 % observed)" may follow the percentage.
     let label = uptime.label();
-    let (percent, caveat) = label.split_at(label.find('(').unwrap_or(label.len()));
+    let caveat_start = label.find('(').unwrap_or(label.len());
+    let percent = &label[..caveat_start];
+    let caveat = &label[caveat_start..];
+
     html! { div { dt { (title) } dd { (percent) @if !caveat.is_empty() { small { (caveat) } } } } }
 }
 

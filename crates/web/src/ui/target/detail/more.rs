@@ -18,10 +18,12 @@ use crate::ui::target::origin;
 
 const PERCENTILES: [(&str, u64); 3] = [("Median", 50), ("p95", 95), ("p99", 99)];
 
+/// `drawn` are the sources that have a line in the chart.
 pub(super) fn card(
     handle: &NodeHandle,
     row: &OpenRow,
     shown: &Source<'_>,
+    drawn: &[Source<'_>],
     window: &Window,
 ) -> Markup {
     let is_job = row.definition.probe.is_push();
@@ -36,7 +38,7 @@ pub(super) fn card(
                 @if !is_job {
                     section {
                         h2 { "Response time, " (NAMES[window.index].to_lowercase()) }
-                        (response_times(window.uptime()))
+                        (response_times(drawn, window.uptime()))
                     }
                 }
                 section #facts {
@@ -87,10 +89,14 @@ fn unseen(uptime: &Uptime, first_record: Option<Wall>) -> String {
     }
 }
 
-fn response_times(uptime: &Uptime) -> Markup {
+fn response_times(drawn: &[Source<'_>], uptime: &Uptime) -> Markup {
     let shown = |time: Option<Duration>| time.map_or_else(|| "–".to_owned(), rounded);
-    let exact = uptime.slowest.map(|check| check.took);
-    let slowest = exact.or_else(|| uptime.latency(100));
+
+    // Use the same samples as the chart. The history alone lacks the latest checks, and has one zone per period.
+    let samples = drawn.iter().flat_map(|source| source.samples(uptime));
+    let slowest = samples.map(|sample| sample.slowest).max();
+    let slowest = slowest.or_else(|| uptime.latency(100));
+
     html! {
         dl {
             @for (name, rank) in PERCENTILES {

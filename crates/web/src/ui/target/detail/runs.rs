@@ -7,7 +7,7 @@ use base::{Duration, Wall};
 use health::{Audience, JobRun, Reason, text};
 use maud::{Markup, html};
 use net::text::parse_rfc3339;
-use service::targets::detail::TargetDetails;
+use service::targets::detail::{TargetDetails, missing};
 
 use crate::ui::common::{format, parts};
 
@@ -47,21 +47,25 @@ impl<'a> Run<'a> {
     }
 
     fn missed(at: &str, reason: &str) -> Option<Self> {
-        let (result, message) = if reason == Reason::Missed.code() {
-            ("Missed", "No heartbeat arrived in time.")
-        } else if reason == Reason::Unfinished.code() {
-            ("Not finished", "The run started, but did not end in time.")
-        } else {
-            return None;
-        };
-
-        Some(Self {
-            at: parse_rfc3339(at)?,
+        let at = parse_rfc3339(at)?;
+        let run = |result, message| Self {
+            at,
             look: "down",
             result,
             took: None,
             message,
-        })
+        };
+
+        if reason == Reason::Missed.code() {
+            Some(run("Missed", "No heartbeat arrived in time."))
+        } else if reason == Reason::Unfinished.code() {
+            Some(run(
+                "Not finished",
+                "The run started, but did not end in time.",
+            ))
+        } else {
+            None
+        }
     }
 }
 
@@ -77,7 +81,13 @@ pub(super) fn card(details: &TargetDetails, incidents: &[Incident]) -> Markup {
     html! {
         section.card #runs aria-label="Recent runs" {
             h2 { "Recent runs" }
-            @if runs.is_empty() { p.quiet { "No runs have been recorded yet." } } @else { (table(&runs)) }
+            // Only the owner has the reported runs. Without it, the list has just the missed ones.
+            @if let Err(why) = &details.by {
+                p.quiet { "The reported runs are unavailable: " (missing(why)) "." }
+            } @else if runs.is_empty() {
+                p.quiet { "No runs have been recorded yet." }
+            }
+            @if !runs.is_empty() { (table(&runs)) }
         }
     }
 }

@@ -51,7 +51,10 @@ pub(super) fn show(sources: &[Source<'_>], window: &Uptime) -> Markup {
     entries.retain(|entry| entry.is_slow(entry.sample.slowest));
     entries.sort_by_key(|entry| Reverse(entry.importance()));
     entries.truncate(LISTED_MAX);
-    let (open, folded) = entries.split_at(entries.len().min(LISTED_OPEN));
+
+    let open_count = entries.len().min(LISTED_OPEN);
+    let open = &entries[..open_count];
+    let folded = &entries[open_count..];
 
     html! {
         div #slowest {
