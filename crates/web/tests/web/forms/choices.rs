@@ -278,7 +278,7 @@ fn the_header_of_a_phone_keeps_its_layout_when_the_page_becomes_live() {
     browser.set_screen(390, 844, "light");
     browser.open(&format!("http://{}/sign-in?next=/", serve(handle)));
     browser.fill("#token", "ada-token");
-    browser.follow("form[action='/sign-in'] button");
+    browser.follow("#use-token");
     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
 
     let layout = "['.brand', '.account', '.bar nav'].map((selector) => {
