@@ -113,7 +113,7 @@ fn first_retry_during_handover() -> (usize, f64) {
     let (target, first_failure) = (0..20)
         .filter_map(|target| Some((target, first_retried_by(&run, target, 1)?)))
         .min_by_key(|(_, at)| *at)
-        .unwrap();
+        .expect("n2 has retried a target");
 
     assert!(seconds(first_failure) < 235.0, "{first_failure:?}");
     (target, seconds(first_failure))
