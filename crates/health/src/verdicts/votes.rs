@@ -47,6 +47,8 @@ const LOG_EVERY: Duration = Duration::from_secs(60);
 const PING_EVERY: Duration = Duration::from_millis(200);
 /// An owner that is outvoted this many times in a row yields the target to the next node.
 const OUTVOTED_MAX: u8 = 3;
+/// How often a round about a missed heartbeat is repeated if no voter responds.
+const UNANSWERED_MAX: u8 = 3;
 
 /// Identifies the definition that a vote is about. It omits the title and the retry interval, which
 /// mean nothing to a voter, so that releases without them compute the same sum.
@@ -210,6 +212,7 @@ impl Verdicts {
             // Each vote will report how many members its voter knows.
             reported_members: NO_REPORTED_MEMBERS,
             is_minority: panel.is_minority,
+            repeats: 0,
             stage: Stage::Requested,
         };
 
@@ -407,6 +410,13 @@ impl Verdicts {
             // Nothing is decided, so only close the round, and keep the count of lost rounds.
             self.vote_rounds.close(slot);
             self.yield_target(cx, slot, YieldReason::Outvoted);
+            return;
+        }
+
+        if decision == Decision::Unconfirmed && may_have_lost_heartbeat(cx, vote_round) {
+            // Set `failures` to the threshold, so that the next failed check requests votes again.
+            let active = &mut cx.active[slot.index()];
+            active.counters.failures = active.rule.fall;
             return;
         }
 
@@ -641,6 +651,19 @@ fn is_refuted_without_majority(vote_round: &VoteRound) -> bool {
     // One pass means that a peer has received the job's heartbeat, which has not been replicated here yet.
     let is_refuted_miss = vote_round.reason.is_missed() && vote_round.has_any_pass();
     is_refuted_timeout || is_refuted_miss
+}
+
+/// Whether a round about a missed heartbeat must be repeated, because no voter has responded
+/// although one is alive. The link that has lost the votes may have lost the heartbeat too.
+fn may_have_lost_heartbeat(cx: &Context<'_>, vote_round: &VoteRound) -> bool {
+    if !vote_round.reason.is_missed() || vote_round.repeats >= UNANSWERED_MAX {
+        return false;
+    }
+
+    let members = cx.members();
+    let is_alive = |id: &NodeId| members.living(&members.name_of(*id)) == Some(*id);
+    let is_unanswered = vote_round.voters.values().all(Option::is_none);
+    is_unanswered && vote_round.voters.keys().any(is_alive)
 }
 
 /// Implements the injected bug `SilenceAgrees`, which counts missing votes as failures.

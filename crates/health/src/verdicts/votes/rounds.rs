@@ -84,6 +84,8 @@ pub(crate) struct VoteRound {
     /// Whether at least half of the members were dead when the voters were chosen. Such a round cannot decide
     /// `Down` even if those members return, because whatever revived them may also have fixed the target.
     pub(crate) is_minority: bool,
+    /// How many overdue rounds in a row this one has replaced.
+    pub(crate) repeats: u8,
     pub(crate) stage: Stage,
 }
 
@@ -402,6 +404,7 @@ impl VoteRound {
     fn inherit_from(&mut self, old: &Self) {
         // Keep the id, so that votes still in transit match.
         self.id = old.id;
+        self.repeats = old.repeats.saturating_add(1);
         self.reported_members = old.reported_members;
 
         let is_same_failure = old.reason == self.reason;
@@ -513,6 +516,7 @@ mod tests {
             voters_wanted,
             reported_members: 0,
             is_minority: false,
+            repeats: 0,
             stage: Stage::Requested,
         }
     }
