@@ -98,13 +98,17 @@ fn url_of(first: &str, names: &[String]) -> Option<String> {
     }
 }
 
+/// The endings of files and directories that are not also top-level domains.
+const FILE_SUFFIXES: [&str; 7] = [".json", ".conf", ".cfg", ".toml", ".txt", ".bak", ".d"];
+
 /// Whether `given` looks like an address, and not like a mistyped file or the name of a target.
 fn is_address(given: &str) -> bool {
     let host = given.split('/').next().unwrap_or(given);
     let is_host = host.contains(['.', ':']) || host == "localhost";
 
     // The path of an address often ends in ".json", as in "example.org/health.json".
-    let is_config = given.ends_with(".yaml") || given.ends_with(".yml") || host.ends_with(".json");
+    let is_yaml = given.ends_with(".yaml") || given.ends_with(".yml");
+    let is_config = is_yaml || FILE_SUFFIXES.iter().any(|suffix| host.ends_with(suffix));
     let is_path = given.starts_with(['.', '~']) || Path::new(host).is_dir();
 
     is_host && !is_config && !is_path

@@ -154,6 +154,9 @@ fn check_takes_no_file_or_name_of_a_target_for_an_address() {
     for given in [
         "missing.yaml",
         "missing.json",
+        "missing.conf",
+        "config.yml.bak",
+        "conf.d/missing",
         "./missing",
         "/missing.d",
         "shop",
