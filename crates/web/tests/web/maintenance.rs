@@ -412,6 +412,7 @@ async fn silences_are_listed_until_they_are_ended() {
             "{page}"
         );
         assert!(left == 1 || page.contains("new disk") && page.contains(">acknowledged<"));
+        assert_eq!(page.contains(">Undo<"), page.contains(">acknowledged<"));
         let id = between(&page, "name=\"id\" value=\"", "\"");
         assert_eq!(
             otto.post("/maintenance/end-silence", &[("id", id)])

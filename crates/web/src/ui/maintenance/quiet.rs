@@ -49,7 +49,7 @@ pub(super) fn silences(viewer: &Viewer) -> Markup {
                         (note(&silence.by, &silence.why))
                     }
                 }
-                (button(viewer, "end-silence", ("id", &silence.id), "End"))
+                (button(viewer, "end-silence", ("id", &silence.id), if is_silence { "End" } else { "Undo" }))
             }
         }
     };

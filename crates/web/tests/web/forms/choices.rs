@@ -218,10 +218,9 @@ async fn a_test_describes_its_failure_in_plain_words() {
             ("keyword", keyword),
             ("action", "test"),
         ];
-        form.with(&fields)
-            .send(&user)
-            .await
-            .assert_is(200, expected);
+        let reply = form.with(&fields).send(&user).await;
+        reply.assert_is(200, expected);
+        assert_text(&reply.text, &["Checked once"], &["from node"]);
     }
 }
 

@@ -62,12 +62,8 @@ pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup
     started.map_err(cannot_run)?;
     let outcome = outcome.await.map_err(cannot_run)??;
 
-    Ok(show(
-        &app.handle.identity().name,
-        &outcome,
-        &labels,
-        is_shortened,
-    ))
+    let node = is_member.then(|| &*app.handle.identity().name);
+    Ok(show(node, &outcome, &labels, is_shortened))
 }
 
 fn probe(definition: &Definition, settings: &Settings) -> Result<Outcome, Problem> {
@@ -92,7 +88,8 @@ fn cannot_run(why: impl std::fmt::Display) -> Problem {
     )
 }
 
-fn show(node: &str, outcome: &Outcome, labels: &Labels, is_shortened: bool) -> Markup {
+/// `node` is `None` for a standalone node, whose name tells the reader nothing.
+fn show(node: Option<&str>, outcome: &Outcome, labels: &Labels, is_shortened: bool) -> Markup {
     let detail = outcome.detail.as_deref().map(|it| labels.advise(it));
     let is_status_named = matches!(outcome.result, CheckResult::Failed(Reason::Status(_)));
     let status = outcome.http_status.filter(|_| !is_status_named);
@@ -105,7 +102,8 @@ fn show(node: &str, outcome: &Outcome, labels: &Labels, is_shortened: bool) -> M
             }
             (chart::phases(&outcome.phases))
             p.quiet {
-                "Checked once from node " (node) @if is_shortened { ", with the timeout limited to 30 s" }
+                "Checked once" @if let Some(node) = node { " from node " (node) }
+                @if is_shortened { ", with the timeout limited to 30 s" }
                 ". Nothing has been saved."
             }
         }
