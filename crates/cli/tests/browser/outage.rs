@@ -92,6 +92,7 @@ fn an_outage_is_acknowledged_announced_and_resolved_from_one_card() {
         json!(null)
     );
     browser.until_text("#past", "Notice: Resolved");
+    assert_eq!(browser.text("#past a.button.exclude"), "Do not count");
     browser.click("#past summary");
     let ending = ["Notice posted", "Recovered", "Notice resolved"];
     assert_order(&mut browser, "#past .events", &ending);

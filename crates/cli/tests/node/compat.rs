@@ -4,7 +4,7 @@ use testkit::free_address;
 
 use crate::cluster::member;
 use crate::support::assert_has;
-use crate::support::client::TOKEN;
+use crate::support::client::{TOKEN, list};
 
 #[test]
 fn a_sink_with_hours_is_refused_until_the_older_member_is_gone() {
@@ -154,6 +154,14 @@ fn a_retry_interval_is_refused_until_the_older_member_is_upgraded() {
     new.wait("the file is accepted", || {
         new.send("POST", "/-/reload", "").status == 202
     });
+
+    // The release of a member is replicated after it has joined. An acknowledged write then shows
+    // that the release is on disk too.
+    new.wait("the releases are known", || {
+        let members = list(&new.get("/v1/members")["items"]);
+        members[0]["version"] == members[1]["version"]
+    });
+    new.create("b", r#"{"tcp": "127.0.0.1:1"}"#);
 
     // After this restart, the node only remembers the other member.
     upgraded.kill();

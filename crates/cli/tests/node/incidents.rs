@@ -15,6 +15,8 @@ use crate::support::process::roundsman;
 use crate::support::targets::{Mode, Targets, shop};
 
 const ERROR: &str = "status 503: expected 200-299";
+/// The same error as the pages show it.
+const SHOWN_ERROR: &str = "503 Service Unavailable";
 const BODY: &str = "database pool exhausted";
 const NOTE: &str = "a migration held its locks";
 const ZONES: [(&str, &str); 2] = [("ap1", "ap"), ("eu1", "eu")];
@@ -68,11 +70,8 @@ fn assert_explains(node: &Node, owner: &str) {
     assert_eq!(it["notifications"][0]["recovery"], false, "{it}");
     assert_eq!(column(&list(&it["acknowledgements"]), "by"), ["alice"]);
 
-    let vote = format!("{owner}: status 503");
     let common = [
-        ERROR,
         BODY,
-        &vote,
         "recovered",
         "pager",
         "(resolved)",
@@ -81,19 +80,24 @@ fn assert_explains(node: &Node, owner: &str) {
         NOTE,
     ];
     for path in ["/incidents", "/targets/shop"] {
-        assert_has(&visible(&node.text(path)), &common);
+        let page = visible(&node.text(path));
+        assert_has(&page, &common);
+        assert_has(&page, &[&format!("{owner}: {SHOWN_ERROR}")]);
     }
-    for path in ["/incidents", "/targets/shop", "/v1/incidents"] {
+    for (path, error) in [
+        ("/incidents", SHOWN_ERROR),
+        ("/targets/shop", SHOWN_ERROR),
+        ("/v1/incidents", ERROR),
+    ] {
         let anonymous = node.visit(path).expect("a response").text;
         assert!(
-            anonymous.contains(ERROR) && !anonymous.contains(BODY),
+            anonymous.contains(error) && !anonymous.contains(BODY),
             "{path}"
         );
     }
-    assert_has(
-        &node.cli(&["incidents", "shop", "--since", "12h"]).success(),
-        &common,
-    );
+    let printed = node.cli(&["incidents", "shop", "--since", "12h"]).success();
+    assert_has(&printed, &common);
+    assert_has(&printed, &[ERROR, &format!("{owner}: status 503")]);
     assert_has(
         &node.cli(&["incidents"]).success(),
         &["shop", "recovered", ERROR],
@@ -142,7 +146,7 @@ fn an_incident_survives_its_owner_a_restart_and_a_restore() {
     });
     assert_has(
         &visible(&survivor.text("/incidents")),
-        &["Ongoing for", ERROR],
+        &["Ongoing for", SHOWN_ERROR],
     );
     is_up.store(true, Relaxed);
     assert_explains(survivor, owner);
@@ -263,15 +267,14 @@ fn an_incident_names_the_zones_that_saw_it() {
         let all = incidents(node, "target=shop");
         all.len() == 1 && all[0]["ending"] == "recovered" && list(&all[0]["zones"]).len() == 2
     });
-    let errors = ["status 502: expected 200-299", ERROR];
     let page = visible(&node.text("/targets/shop"));
     assert_has(
         &page,
         &[
             "from ap until ",
             "from eu until ",
-            errors[0],
-            errors[1],
+            "502 Bad Gateway",
+            SHOWN_ERROR,
             "Nobody was notified",
             "Nobody would be notified",
         ],

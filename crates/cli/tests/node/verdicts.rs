@@ -46,7 +46,10 @@ fn page_status_and_api_agree() {
     assert_eq!(from_status.len(), 3);
     assert!(from_status.iter().all(|target| from_api.contains(target)));
     let page = node.text("/");
-    assert!(page.contains("t0") && page.contains("status 503"), "{page}");
+    assert!(
+        page.contains("t0") && page.contains("503 Service Unavailable"),
+        "{page}"
+    );
 }
 
 #[test]

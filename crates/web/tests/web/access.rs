@@ -101,6 +101,8 @@ async fn behind_a_proxy_every_link_leads_through_it() {
 
 #[tokio::test]
 async fn no_external_url_makes_a_public_path_reach_a_private_route() {
+    const NAVIGATION: &str = ">Reports</a>";
+
     // The path of `api.url`, and the prefix that remains of it.
     for (path, prefix) in [
         ("", ""),
@@ -129,13 +131,14 @@ async fn no_external_url_makes_a_public_path_reach_a_private_route() {
         for public in public {
             for private in ["", "/", "/v1/summary", "/metrics", "/x", "//metrics"] {
                 let response = fetch(address, &format!("{public}{private}")).await;
-                // Every private response names the node or its metrics.
-                let is_private = response.contains("alice") || response.contains("# TYPE");
+                // Every private response has the navigation, or names the node or its metrics.
+                let marks = [NAVIGATION, "alice", "# TYPE"];
+                let is_private = marks.iter().any(|mark| response.contains(mark));
                 assert!(!is_private, "{path}: {public}{private}: {response}");
             }
         }
         let overview = fetch(address, &format!("{prefix}/")).await;
-        assert!(overview.contains("alice"), "{path}: {overview}");
+        assert!(overview.contains(NAVIGATION), "{path}: {overview}");
     }
 }
 

@@ -178,10 +178,11 @@ fn only_where_ticked_ticks_the_present_targets_and_names_the_others() {
     );
     assert_eq!(groups(&node), ["shop"; 3]);
 
-    let refused = browser.submit(&review, path, &[("url", "http://127.0.0.2:9/")]);
+    let restricted = [("scope", "none"), ("url", "http://127.0.0.2:9/")];
+    let refused = browser.submit(&review, path, &restricted);
     assert!(refused.contains("restricted address") && !is_ticked("cart"));
 
-    browser.submit(&review, path, &[]);
+    browser.submit(&review, path, &[("scope", "none")]);
     assert_eq!(node.get("/v1/sinks/pager")["settings"]["match"], "none");
     assert_eq!(["cart", "till", "wiki"].map(is_ticked), [true, true, false]);
 }
@@ -222,7 +223,7 @@ fn a_sink_for_some_kinds_of_alerts_is_not_ticked() {
         &["'cart', 'till', 'wiki'. A tick would bring all alerts"],
     );
 
-    browser.submit(&review, path, &[]);
+    browser.submit(&review, path, &[("scope", "none")]);
     assert_eq!(node.get("/v1/sinks/renewals")["settings"]["match"], "none");
     assert!(!node.text("/v1/export").contains("notify"));
 }

@@ -43,7 +43,7 @@ fn an_outage_has_the_same_start_end_and_length_everywhere() {
     assert_has(&print(&node, ALL), &[&column]);
 
     let listed = format!("<b>{length}</b>");
-    let down = format!("<dt>down</dt><dd>{length}</dd>");
+    let down = format!("<td>{length}</td>");
     let longest = format!("<dt>Longest outage</dt><dd>{length}</dd>");
     assert_has(&node.text("/incidents"), &[&listed]);
     assert_has(&node.text("/targets/t0"), &[&listed, &down]);
