@@ -205,7 +205,7 @@ fn acknowledge_leaves_out_an_alert_that_has_only_just_joined_the_card() {
     browser.follow("main form:has(#token) button");
     browser.open(&format!("{url}/incidents"));
 
-    // The page's clock stands still until the test advances it.
+    // The page's clock is paused until the test advances it.
     browser.eval("performance.now = () => 0");
     fail(&handle, "cart");
     browser.until_text("#ongoing .acknowledge", "Acknowledge all 2");
