@@ -72,6 +72,12 @@ fn from_c1c009b0() {
     upgrade_and_roll_back("c1c009b0");
 }
 
+#[test]
+#[ignore = "builds the released program"]
+fn from_242475f3() {
+    upgrade_and_roll_back("242475f3");
+}
+
 fn upgrade_and_roll_back(commit: &str) {
     let (mut upgrade, recorded_by_old) = upgrade_with_alerts(commit);
     let api_sink = Webhook::default();

@@ -71,6 +71,13 @@ fn a_rolling_upgrade_from_c1c009b0_and_a_rollback_keep_exclusion_and_service() {
 
 #[test]
 #[ignore = "builds the released program"]
+fn a_rolling_upgrade_from_242475f3_and_a_rollback_keep_exclusion_and_service() {
+    let steps = SERVERS_FIRST.as_flattened();
+    upgrade("242475f3", steps, steps).unwrap();
+}
+
+#[test]
+#[ignore = "builds the released program"]
 fn members_of_ce347832_work_through_a_postgres_migration_failovers_and_a_rollback() {
     upgrade_on_postgres("ce347832").unwrap();
 }
@@ -79,6 +86,12 @@ fn members_of_ce347832_work_through_a_postgres_migration_failovers_and_a_rollbac
 #[ignore = "builds the released program"]
 fn members_of_c1c009b0_work_through_an_upgrade_postgres_failovers_and_a_rollback() {
     upgrade_on_postgres("c1c009b0").unwrap();
+}
+
+#[test]
+#[ignore = "builds the released program"]
+fn members_of_242475f3_work_through_an_upgrade_postgres_failovers_and_a_rollback() {
+    upgrade_on_postgres("242475f3").unwrap();
 }
 
 #[expect(clippy::print_stderr, reason = "the summary of a manual run")]
