@@ -233,7 +233,8 @@ pub fn document<'a>(
             "title": "roundsman",
             "version": "1",
             "description": "The health of targets as seen by one node. Errors use \
-                application/problem+json. Times are RFC 3339 in UTC. Writes require the header \
+                application/problem+json. Times are RFC 3339 in UTC, except that those of a report \
+                have the offset of its time zone. Writes require the header \
                 'Authorization: Bearer TOKEN'. Adding fields is not a breaking change.",
             "license": { "name": "MIT OR Apache-2.0", "identifier": "MIT OR Apache-2.0" },
         },

@@ -264,7 +264,7 @@ pub fn push_by_get() -> Operation {
 }
 
 pub fn get_uptime() -> Operation {
-    let text = "The uptime recorded by the owner and its standbys. Any node can be queried.";
+    let text = "The target's uptime and response times. Any node can be queried.";
     Operation::read("getUptime", "Get a target's uptime and response times")
         .of_zone()
         .windowed()
@@ -281,7 +281,7 @@ pub fn list_uptime() -> Operation {
     Operation::read("listUptime", summary)
         .windowed()
         .paged()
-        .json::<UptimeList>(200, "The uptime recorded by the owners.")
+        .json::<UptimeList>(200, "One page of targets with their uptime.")
 }
 
 pub fn badge() -> Operation {
@@ -290,7 +290,10 @@ pub fn badge() -> Operation {
         "getBadge",
         "Get a badge with a target's state, uptime or response time",
     )
-    .description("Badges of targets with the label status_page are public even if api.read is set.")
+    .description(
+        "If the default status page shows the target and has no password, the badge is public even \
+         if reads require credentials.",
+    )
     .of_target()
     .query_of("show", "The value to show. Default: state.", show)
     .windowed()

@@ -16,7 +16,8 @@ pub struct Uptime {
     pub over: String,
     #[serde(flatten)]
     pub figures: UptimePeriod,
-    /// Time that was paused, in maintenance, unowned or inconclusive. It counts as neither up nor down.
+    /// Time that was paused, in maintenance, excluded, unowned or inconclusive. It counts as neither up
+    /// nor down.
     pub unseen_ms: u64,
     /// 1 if every check passed within warn.latency (default: 500 ms). A check that took up to four times
     /// as long counts half.
@@ -38,8 +39,8 @@ pub struct Uptime {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
 #[serde(default)]
 pub struct UptimePeriod {
-    /// The start of the first period. Periods are hours for windows up to a week, days up to three
-    /// months, and weeks up to a year.
+    /// The start of the first period. Periods are five minutes for windows up to an hour, hours up to a
+    /// week, days up to 92 days, and weeks up to a year.
     pub from: Time,
     pub until: Time,
     /// The time up, as a percentage of the time up and down. Truncated, so that it is 100 only without
