@@ -30,6 +30,7 @@ const FROM_FILE: &str = "The target is defined in the config file.";
 const FULL: &str = "The node has reached its target limit.";
 const INVALID: &str = "The definition or config file is invalid.";
 const RUNNING: &str = "The node is loading or running.";
+const STALLED: &str = "The node's event loop has stalled.";
 
 fn one_of(values: &[&str]) -> Value {
     json!({ "type": "string", "enum": values })
@@ -569,7 +570,9 @@ pub fn post_probe() -> Operation {
 }
 
 pub fn liveness() -> Operation {
-    Operation::basic("getHealth", "Liveness check").text(200, RUNNING, TEXT)
+    Operation::basic("getHealth", "Liveness check")
+        .text(200, RUNNING, TEXT)
+        .error(503, STALLED)
 }
 
 pub fn exporter_liveness() -> Operation {
@@ -578,6 +581,7 @@ pub fn exporter_liveness() -> Operation {
         "Liveness check at blackbox_exporter's path",
     )
     .text(200, RUNNING, TEXT)
+    .error(503, STALLED)
 }
 
 pub fn readiness() -> Operation {
