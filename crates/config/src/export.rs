@@ -10,7 +10,7 @@ use crate::schema::Mark;
 use crate::secrets::{Place, walk};
 use crate::section_names::DISCOVER;
 
-pub use crate::secrets::UNSET;
+pub use config_reader::placeholder::UNSET;
 
 /// Warns about the variables of an export whose placeholders are in effect in the file `text`.
 pub(crate) fn warn_about_placeholders(decoder: &mut Decoder<'_>, text: &str) {
@@ -20,8 +20,8 @@ pub(crate) fn warn_about_placeholders(decoder: &mut Decoder<'_>, text: &str) {
     }
     let lines = text.lines().filter(|it| !it.trim_start().starts_with('#'));
     let references = lines.flat_map(|line| line.split("${").skip(1));
-    for (name, _) in references.filter_map(|it| it.split('}').next()?.split_once(":-")) {
-        if is_unset(name, decoder.env()) {
+    for (name, default) in references.filter_map(|it| it.split('}').next()?.split_once(":-")) {
+        if is_unset(name, Some(default), decoder.env()) {
             let message = "exported secrets are missing, so their items do not work, unless items with \
                 the same names were saved through the web UI or the API; set these variables";
             decoder.warnings.add(message, name);

@@ -20,9 +20,6 @@ use crate::schema::{self, Mark};
 use crate::section_names::{STATUS_PAGE, STATUS_PAGES};
 use crate::tree::Tree;
 
-/// The default of a variable that stands for a secret. It is public, so no node accepts it as a token or a password.
-pub const UNSET: &str = "secret-not-set.invalid";
-
 /// A position in a config. The items of a list have the place of the list.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place<'k> {

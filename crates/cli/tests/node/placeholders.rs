@@ -258,6 +258,36 @@ fn members_with_the_export_keep_the_stored_items_even_after_one_has_stopped() {
 }
 
 #[test]
+fn a_secret_that_is_written_in_place_of_the_default_puts_the_files_item_into_effect() {
+    let server = server();
+    let mut node = Node::prepare(&[], &[], "");
+    allow_loopback(&node);
+    node.boot();
+    store_items(&node, &server);
+
+    let at = server.address;
+    let file = json!({
+        "api": { "listen": node.address, "token": TOKEN },
+        "alerts": [{ "name": "chat", "slack": format!("${{ROUNDSMAN_SECRET_CHAT:-http://{at}/zq-moved}}") }],
+        "targets": [{
+            "name": "shop",
+            "http": format!("http://{at}/?key=${{ROUNDSMAN_SECRET_SHOP:-expired}}"),
+            "interval": "200ms",
+        }],
+    });
+    node.replace_config(&file.to_string());
+    node.restart();
+
+    // The stored target, whose key the server accepts, would stay up.
+    node.wait_state("shop", "down");
+    node.wait("the file's sink is notified", || {
+        let requests = server.requests();
+        requests.iter().any(|request| request.contains("zq-moved"))
+    });
+    assert!(!node.log().contains(WARNING));
+}
+
+#[test]
 fn the_same_file_is_in_effect_on_members_with_and_without_its_variable() {
     let server = server();
     let ([mut a, b], export) = cluster(&server);
@@ -304,7 +334,10 @@ fn members_confirm_an_outage_although_only_one_of_them_has_the_secret() {
         json!({ "name": "shop", "http": url, "interval": "200ms", "confirm": 1 })
     };
     a.create("shop", &shop("zq-key").to_string());
-    let file = format!("targets: [{}]", shop("${ROUNDSMAN_SECRET_KEY:-unset}"));
+    let file = format!(
+        "targets: [{}]",
+        shop("${ROUNDSMAN_SECRET_KEY:-secret-not-set.invalid}")
+    );
     a.replace_config(&a.read_config().replace("targets: []", &file));
     a.cli(&["reload"]).success();
     b.wait_log(WARNING);

@@ -85,9 +85,9 @@ impl<'e> Decoder<'e> {
     ) -> Option<String> {
         let written = self.written(key, node)?;
         for piece in Pieces(written) {
-            if let Ok(Piece::Variable { name, .. }) = piece {
+            if let Ok(Piece::Variable { name, default }) = piece {
                 self.substituted.insert((key.to_owned(), name.to_owned()));
-                self.lacks_secret |= is_unset(name, self.env);
+                self.lacks_secret |= is_unset(name, default, self.env);
             }
         }
         let result = match self

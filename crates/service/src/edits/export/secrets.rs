@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use config::export::{UNSET, is_free_text};
 use config::replicated::{ALERTS, STATUS_PAGE};
 use config_reader::escape;
-use config_reader::placeholder::VARIABLE_PREFIX;
+use config_reader::placeholder::{UNSET_HEX, VARIABLE_PREFIX};
 use config_reader::yaml;
 use health::redact::HIDDEN;
 use probes::profile::{Address, Profile};
@@ -209,7 +209,7 @@ fn is_placeholder(value: &Value) -> bool {
 /// The possible defaults for a value that is displayed as `shown`, best last.
 fn defaults(section: &str, path: &[String], shown: &str) -> Vec<String> {
     let url = format!("https://{UNSET}/unset");
-    let mut all = vec!["00".to_owned(), format!("/{UNSET}")];
+    let mut all = vec![UNSET_HEX.to_owned(), format!("/{UNSET}")];
     // A database's URL needs its own scheme and a user.
     let databases = Profile::all().into_iter();
     let databases = databases.filter(|kind| kind.address == Some(Address::UrlOrSocket));
