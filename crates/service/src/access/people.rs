@@ -44,10 +44,18 @@ pub fn of_token(items: &ApiItems, name: &str) -> Option<Person> {
 
 /// The name of the person who holds `token`, or else the token's own.
 pub fn name_of(handle: &NodeHandle, token: &Token) -> String {
+    invited_holder(handle, token).unwrap_or_else(|| token.name.to_string())
+}
+
+/// Whether `token` was created for one person. Any other token may be shared, such as by wall displays.
+pub fn is_personal(handle: &NodeHandle, token: &Token) -> bool {
+    invited_holder(handle, token).is_some()
+}
+
+fn invited_holder(handle: &NodeHandle, token: &Token) -> Option<String> {
     let tokens = Tokens::of(handle);
-    let issued = tokens.as_issued(token);
-    let person = issued.and_then(|issued| invited_as(&tokens.items, &issued.name));
-    person.unwrap_or_else(|| token.name.to_string())
+    let issued = tokens.as_issued(token)?;
+    invited_as(&tokens.items, &issued.name)
 }
 
 fn invited_as(items: &ApiItems, token_name: &str) -> Option<String> {

@@ -235,6 +235,28 @@ async fn an_invitation_asks_for_a_password_and_a_link_for_another_device_does_no
 }
 
 #[tokio::test]
+async fn further_holders_of_a_shared_token_need_no_password_and_sign_nobody_out() {
+    let (_, router) = node(private);
+    create_token(&router, "on-call").await;
+
+    let mut holders = Vec::new();
+    for password in ["", FIRST, ""] {
+        let code = invite_again(&router, "on-call").await;
+        let guest = User::anonymous(&router);
+        let page = guest.get(&format!("/invitation?code={code}")).await;
+        assert_text(&page.text, &["Password (optional)"], &[" required"]);
+
+        let fields = [("code", &*code), ("password", password)];
+        holders.push(enter(&router, "/invitation", &fields).await);
+    }
+
+    for holder in &holders {
+        assert!(is_signed_in(holder).await);
+    }
+    assert!(accepts(&router, "on-call", FIRST).await);
+}
+
+#[tokio::test]
 async fn the_password_comes_first_on_the_sign_in_page_and_replaces_new_keys() {
     let (_, router) = node(private);
     let page = User::anonymous(&router).get("/sign-in").await.text;

@@ -34,6 +34,15 @@ pub(crate) fn current(form: &Form) -> Markup {
 
 /// The field in which the person `name` chooses a password. Its value is never sent back.
 pub(crate) fn new(form: &Form, name: &str, label: &'static str) -> Markup {
+    chosen(form, name, label, true)
+}
+
+/// Like [`new`], but the field may be left empty.
+pub(crate) fn optional(form: &Form, name: &str) -> Markup {
+    chosen(form, name, "Password (optional)", false)
+}
+
+fn chosen(form: &Form, name: &str, label: &'static str, is_required: bool) -> Markup {
     let hint = "At least 8 characters.";
     let invalid = form.invalid(PASSWORD);
     html! {
@@ -41,7 +50,7 @@ pub(crate) fn new(form: &Form, name: &str, label: &'static str) -> Markup {
         input name=(USERNAME) type="text" value=(name) autocomplete="username" readonly hidden;
         div.field {
             label for=(PASSWORD) { (label) }
-            input id=(PASSWORD) name=(PASSWORD) type="password" required minlength=(LENGTH_MIN)
+            input id=(PASSWORD) name=(PASSWORD) type="password" required[is_required] minlength=(LENGTH_MIN)
                 autocomplete="new-password" aria-describedby={ (PASSWORD) "-notes" }
                 aria-invalid=[invalid] autofocus[invalid.is_some()];
             (form.notes(Field::new(PASSWORD, label, "", hint)))

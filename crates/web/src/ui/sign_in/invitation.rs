@@ -37,6 +37,11 @@ pub(crate) async fn accept(viewer: Viewer, headers: HeaderMap, mut form: Form) -
         Err(error) => return unusable(&viewer, Kind::Invitation, &code, &error.into()),
     };
 
+    let is_declined = form.raw(PASSWORD).is_empty();
+    if is_declined && !people::is_personal(&viewer.app.handle, &link.token) {
+        return redeem(&viewer, &headers, Kind::Invitation, &code).await;
+    }
+
     // This comes first, so that a refused password does not use the invitation up.
     let app = &viewer.app;
     let hashed = NewPassword::new(&app.handle, &app.passwords, &link.token, form.raw(PASSWORD));
@@ -63,11 +68,17 @@ fn page(viewer: &Viewer, token: &Token, code: &str, form: &Form) -> Response {
     let handle = &*viewer.app.handle;
     let name = people::name_of(handle, token);
     let asks_password = passwords::check_allowed(handle, token).is_ok();
+    // A new password would sign the other holders of a shared token out.
+    let needs_password = asks_password && people::is_personal(handle, token);
 
     let fields = html! {
         (form.alert())
         input type="hidden" name="code" value=(code);
-        @if asks_password { (password::new(form, &name, "Choose a password")) }
+        @if needs_password {
+            (password::new(form, &name, "Choose a password"))
+        } @else if asks_password {
+            (password::optional(form, &name))
+        }
         p.buttons { button.primary #accept { "Sign in as " (name) } }
     };
 
@@ -78,8 +89,9 @@ fn page(viewer: &Viewer, token: &Token, code: &str, form: &Form) -> Response {
         }
         @if asks_password {
             p {
+                @if !needs_password { "If others also sign in as " (name) ", leave the password empty. " }
                 "On other devices, sign in with the name " b { (name) } " and your password."
-                @if passwords::is_set(handle, token) { " The new password replaces your old one, and signs you out everywhere else." }
+                @if passwords::is_set(handle, token) { " A new password replaces the old one, and signs " (name) " out everywhere else." }
             }
         }
         @if viewer.caller.session.is_some() {
