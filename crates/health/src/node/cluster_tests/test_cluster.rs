@@ -78,6 +78,8 @@ pub(super) struct Agent {
     pub(super) local: Option<Arc<str>>,
     /// Ignores requests for owner statistics, which a real agent never does.
     pub(super) ignores_stats_requests: bool,
+    /// Never finishes the check of a heartbeat, so the node stays alive but casts no vote on a job.
+    pub(super) ignores_heartbeat_checks: bool,
     pub(super) log_events: Vec<LogEvent>,
     /// The notifications that the node has sent.
     pub(super) alerts: Vec<alerts::Message>,
@@ -349,6 +351,7 @@ impl TestCluster {
                 agent.alerts.push(*message);
                 self.reply(20 * MS, at, Reply::Alerted(id));
             }
+            Output::Heartbeat(..) if agent.ignores_heartbeat_checks => {}
             Output::Heartbeat(check, found) => {
                 let probed = Probed {
                     detail: found.detail,

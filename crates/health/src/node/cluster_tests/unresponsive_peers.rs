@@ -32,6 +32,37 @@ fn an_unresponsive_voter_is_replaced_by_another_live_node() {
     assert_eq!(cluster.state(owner, "t1").0, State::Down);
 }
 
+/// A lossy link may have lost both the heartbeat and the votes, so the owner waits, but not forever.
+#[test]
+fn a_late_job_is_reported_within_a_minute_although_its_live_voters_never_respond() {
+    let period = Duration::from_secs(200);
+    let job = changed(target("job", 2), |definition| {
+        definition.probe = (&model::Push::every(period)).into();
+    });
+    let mut cluster = TestCluster::with_file(3, vec![job]).after(12);
+    let owner = cluster.owner_host("job");
+    for (at, agent) in cluster.hosts.iter_mut().enumerate() {
+        agent.ignores_heartbeat_checks = at != owner;
+    }
+
+    let is_request = |event: &LogEvent| matches!(event, LogEvent::VotesRequested { .. });
+    let has_requested_votes =
+        |cluster: &TestCluster| cluster.hosts[owner].log_events.iter().any(is_request);
+    for _ in 0..300 {
+        if has_requested_votes(&cluster) {
+            break;
+        }
+        cluster.run(1);
+    }
+    assert!(has_requested_votes(&cluster));
+
+    cluster.run(5);
+    assert!(!cluster.row(owner, "job").is_outage());
+
+    cluster.run(55);
+    assert!(cluster.row(owner, "job").is_outage());
+}
+
 /// The owner has received a newer status from a peer, and holds it in memory, but not yet on disk.
 #[test]
 fn an_owner_with_a_slow_disk_never_overwrites_a_newer_status_that_it_has_received() {
