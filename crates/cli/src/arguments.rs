@@ -287,3 +287,18 @@ impl Command {
         )
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use clap::CommandFactory;
+
+    use super::Arguments;
+
+    #[test]
+    fn the_command_reference_is_current() {
+        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/cli.md");
+        testkit::command_reference::assert_current(Arguments::command(), &page);
+    }
+}

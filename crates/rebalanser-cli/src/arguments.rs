@@ -505,3 +505,18 @@ impl From<StrategyName> for Strategy {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use clap::CommandFactory;
+
+    use super::Arguments;
+
+    #[test]
+    fn the_command_reference_is_current() {
+        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/rebalanser/cli.md");
+        testkit::command_reference::assert_current(Arguments::command(), &page);
+    }
+}

@@ -7,6 +7,7 @@
 pub mod account;
 mod background;
 pub mod browser;
+pub mod command_reference;
 pub mod docker;
 pub mod ensemble;
 pub mod fixtures;
