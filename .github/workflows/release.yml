@@ -33,7 +33,7 @@ jobs:
           init-shell: none
           environment-name: linters
           # Keep these versions the same in ci.yml and release.yml.
-          create-args: actionlint=1.7.12 biome=2.4.10 cargo-deny=0.19.0
+          create-args: actionlint=1.7.12 biome=2.4.10 cargo-deny=0.19.0 lychee=0.23.0 mdbook=0.5.2
       # xtask installs the latest version of a linter only if it finds none on the PATH.
       - run: echo "$LINTERS/bin" >> "$GITHUB_PATH"
         env:

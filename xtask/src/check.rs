@@ -14,7 +14,7 @@ use anyhow::{Result, bail, ensure};
 use crate::process::{cargo, metadata, root, run};
 use crate::steps::Steps;
 use crate::tools::on_workspace;
-use crate::{python, tools};
+use crate::{book, python, tools};
 
 const CLIPPY: [&str; 2] = ["clippy", "--all-targets"];
 
@@ -29,6 +29,7 @@ pub(crate) fn check(strict: bool, quick: bool) -> Result<()> {
     steps.run("scripts", || scripts(strict));
     steps.run("workflows", || workflows(strict));
     steps.run("python", || python::check(strict));
+    steps.run("book", || book::check(strict));
     if !quick {
         steps.run("protoc", || {
             let has_protoc = tools::install_protoc();
@@ -49,7 +50,7 @@ fn clippy() -> Command {
     clippy
 }
 
-/// Lints the web UI's own JavaScript, without the vendored libraries.
+/// Lints the JavaScript of the web UI and the book, without the vendored libraries.
 fn scripts(strict: bool) -> Result<()> {
     let Some(biome) = tools::from_conda("biome") else {
         ensure!(
@@ -67,6 +68,7 @@ fn scripts(strict: bool) -> Result<()> {
         // The files are classic scripts, not modules, so they need the directive.
         .arg("--skip=suspicious/noRedundantUseStrict")
         .args(scripts)
+        .arg("xtask/book/ranking.js")
         .current_dir(root()))
 }
 

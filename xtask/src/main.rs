@@ -8,6 +8,7 @@
 )]
 
 mod bench;
+mod book;
 mod campaign;
 mod check;
 mod dist;
@@ -40,7 +41,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Check formatting, clippy lints, crate layering, docs and licences without modifying files
+    /// Check formatting, clippy lints, crate layering, docs, the book and licences without modifying files
     Check {
         /// Fail if a check is skipped because a tool is missing
         #[arg(long)]
@@ -54,6 +55,8 @@ enum Command {
     /// Check the layers of the crates and of `health`, and the dependencies of the pure crates
     #[command(visible_alias = "floors")]
     Layers,
+    /// Build the manual with mdBook, in target/book
+    Book(book::Options),
     /// Run the basic tests of both products, which need no other program. --all runs those of CI
     Test(test::Options),
     /// Run a representative set of tests against the packages in target/dist
@@ -123,6 +126,7 @@ fn perform(command: Command) -> anyhow::Result<()> {
         Command::Check { strict, quick } => check::check(strict, quick),
         Command::Fix => check::fix(),
         Command::Layers => check::layers::run(),
+        Command::Book(options) => book::build(&options),
         Command::Test(options) => test::run(&options),
         Command::Packaged => packaged::run_selected(),
         Command::Simulations => simulations::run_all(),

@@ -420,7 +420,9 @@ pub(crate) fn install_npm_packages() {
 }
 
 /// Finds a program that Debian lacks in `PATH`, or installs it from conda-forge under `target/tools`.
-pub(crate) fn from_conda(name: &str) -> Option<PathBuf> {
+/// `package` is the name of the program, or `NAME=VERSION`.
+pub(crate) fn from_conda(package: &str) -> Option<PathBuf> {
+    let (name, _version) = package.split_once('=').unwrap_or((package, ""));
     if works(Command::new(name).arg("--version")) {
         return Some(name.into());
     }
@@ -428,7 +430,7 @@ pub(crate) fn from_conda(name: &str) -> Option<PathBuf> {
     let program = prefix.join("bin").join(name);
     if !program.is_file() {
         let mut create = Command::new("micromamba");
-        create.args(["create", "-q", "-y", "-c", "conda-forge", name, "-p"]);
+        create.args(["create", "-q", "-y", "-c", "conda-forge", package, "-p"]);
         if let Err(error) = run(create.arg(&prefix)) {
             eprintln!("cannot install {name}: {error:#}");
         }
