@@ -8,6 +8,7 @@
 //! reachable. There, `roundsman`, `target/release/roundsman` and `cargo run … --` all run the
 //! binary under test, and other cargo commands do nothing.
 
+mod links;
 mod recipes;
 mod reference;
 mod schema;
@@ -329,7 +330,9 @@ fn inline_commands_have_valid_arguments() {
         "endpoints: [{ name: a, url: 'http://a.example', conditions: ['[STATUS] == 200'] }]";
     sandbox.write("config.yaml", gatus);
     let mut seen = BTreeSet::new();
-    for (command, at) in pages.iter().flat_map(|(page, text)| mentions(page, text)) {
+    // The generated page repeats the help texts, whose commands are not meant for this node.
+    let written = pages.iter().filter(|(page, _)| !page.ends_with("/cli.md"));
+    for (command, at) in written.flat_map(|(page, text)| mentions(page, text)) {
         if !seen.insert(command.clone()) {
             continue;
         }

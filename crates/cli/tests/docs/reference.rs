@@ -1,12 +1,11 @@
-//! Compares the reference pages with the product, and checks the links between pages.
+//! Compares the reference pages with the product.
 
 use std::collections::BTreeSet;
-use std::fs;
 
 use health::{InconclusiveReason, Reason};
 use serde_json::Value;
 
-use super::{Sandbox, WAIT_FOR_NODE, assert_success, page, pages, root};
+use super::{Sandbox, WAIT_FOR_NODE, assert_success, page};
 
 /// Starts a node and returns its response to `GET path`.
 fn get(sandbox: &Sandbox, path: &str) -> String {
@@ -89,59 +88,25 @@ fn reasons_page_lists_exactly_the_reason_codes() {
     assert_documents(path, &table_keys(tables).collect(), &codes);
 }
 
-/// Returns the destinations of a page's relative links.
-fn links(text: &str) -> impl Iterator<Item = &str> {
-    let prose = text.split("```").step_by(2);
-    let starts = prose.flat_map(|prose| prose.split("](").skip(1));
-    let links = starts.filter_map(|rest| rest.split(')').next());
-    links.filter(|link| !link.contains("://"))
-}
-
-/// Returns the anchors that GitHub derives from a page's headings.
-fn anchors(text: &str) -> impl Iterator<Item = String> {
-    let lines = text.split("```").step_by(2).flat_map(str::lines);
-    lines.filter(|line| line.starts_with('#')).map(|line| {
-        let title = line.trim_start_matches('#').trim().to_lowercase();
-        let is_kept = |c: &char| c.is_alphanumeric() || "-_ ".contains(*c);
-        let kept: String = title.chars().filter(is_kept).collect();
-        kept.replace(' ', "-")
-    })
-}
-
 #[test]
-fn links_lead_to_existing_files_and_headings() {
-    let others = ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md"];
-    let others = others.map(|path| (path.to_owned(), page(path)));
-    let mut broken = Vec::new();
-    for (path, text) in pages().into_iter().chain(others) {
-        let source = root().join(&path);
-        for link in links(&text) {
-            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-            let target = match file {
-                "" => source.clone(),
-                file => source.with_file_name(file),
-            };
-            let has_anchor = |text: String| anchors(&text).any(|found| found == anchor);
-            let is_valid = match anchor {
-                "" => target.exists(),
-                _ => fs::read_to_string(&target).is_ok_and(has_anchor),
-            };
-            if !is_valid {
-                broken.push(format!("{path}: {link}"));
-            }
-        }
-    }
-    assert!(broken.is_empty(), "broken links: {broken:#?}");
-}
+fn guarantees_page_names_every_invariant_with_a_known_failure() {
+    let known_failures = page("crates/sim/known_failures.txt");
+    let invariants: BTreeSet<&str> = known_failures
+        .lines()
+        .filter_map(|line| line.strip_prefix("scenario ")?.split_once('/'))
+        .flat_map(|(invariants, _summary)| invariants.split(','))
+        .collect();
 
-#[test]
-fn index_links_to_every_page() {
-    let (index, pages) = (page("docs/README.md"), pages());
-    let linked = links(&index).filter(|link| !link.starts_with(".."));
-    let paths = pages.iter().map(|(path, _)| path);
-    let paths = paths.filter_map(|path| path.strip_prefix("docs/"));
-    let paths = paths.filter(|path| *path != "README.md");
-    assert_documents("docs/README.md", &linked.collect(), &paths.collect());
+    let path = "docs/reference/guarantees.md";
+    let text = page(path);
+    let missing: Vec<&str> = invariants
+        .into_iter()
+        .filter(|invariant| !text.contains(&format!("`{invariant}`")))
+        .collect();
+    assert!(
+        missing.is_empty(),
+        "{path}: say what the known failures of {missing:?} mean for an operator"
+    );
 }
 
 /// The campaign runs the file, and users copy the text.
