@@ -351,11 +351,11 @@ fn inline_commands_have_valid_arguments() {
             .collect();
         let words = words.join(" ");
         // Exit status 2 is a usage error, but a page may mention a subcommand without its
-        // arguments.
+        // arguments, or without a subcommand of its own.
         let _ = writeln!(
             script,
             "timeout 5 {words} > out 2> err < /dev/null\n\
-             if [ $? = 2 ] && ! grep -q 'required arguments' err; then echo '{at}: {command}'; cat err; fi"
+             if [ $? = 2 ] && ! grep -qE 'required arguments|^Commands:' err; then echo '{at}: {command}'; cat err; fi"
         );
     }
     assert!(!seen.is_empty());
