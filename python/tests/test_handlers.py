@@ -6,7 +6,7 @@ import sys
 import time
 
 import pytest
-from conftest import Sandbox, Worker, until
+from conftest import TIMEOUT_S, Sandbox, Worker, until
 from test_leftovers import WORKER, Trial
 from test_protocol import Start, stopped
 
@@ -208,6 +208,75 @@ def test_a_lasting_task_that_only_keeps_the_work_does_not_hold_the_resource(
         await (client.run() if holder == "main" else serving)
     """
     worker = serve(trial, start, source, "b", "a")
+    until(lambda: trial.sandbox.events("kept"))
+    worker.stop()
+    assert worker.receive() == stopped()
+
+
+#: `keep` and `poll` outlast `serve`, and never use the work.
+HEALTH = """
+    class Health:
+        async def keep(self, *arguments):
+            note("kept")
+            await passed("never")
+
+        def poll(self, *arguments):
+            note("kept")
+            gate("served")
+
+    health, pool = Health(), concurrent.futures.ThreadPoolExecutor()
+
+    async def retrying(function, *arguments):
+        await function(*arguments)
+
+    async def watch():
+        await health.keep()
+
+    async def schedule(job):
+        await asyncio.get_running_loop().run_in_executor(pool, health.poll, job)
+"""
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        "rebalanser.create_shared_task(retrying(Health().keep, work))",
+        "inbox.append(watch)",
+        "pool.submit(lambda: health.poll())",
+        "pool.submit(Health().poll, work)",
+        "inbox.append(functools.partial(schedule, types.SimpleNamespace(args=(work,))))",
+    ],
+    ids=["shared task", "stored for a task", "stored for a pool", "given to a pool", "scheduled call"],
+)
+def test_a_process_per_resource_does_not_wait_for_shared_code_that_refers_to_the_work(
+    trial: Trial, start: Start, call: str
+) -> None:
+    trial.sandbox.environment.update(REBALANSER_RESOURCE="a", REBALANSER_TOKEN="7")
+    source = f"""
+    async def begin(work):
+        health.work = work
+        {call}
+    """
+    worker = start(WORKER, READER, HEALTH, source, "asyncio.run(main()); open('served', 'w').close()")
+    until(lambda: trial.sandbox.events("kept"))
+
+    worker.process.terminate()
+
+    # The grace period is much longer than this wait.
+    assert worker.process.wait(TIMEOUT_S) == 0
+    assert (trial.sandbox.folder / "served").exists()
+
+
+def test_a_call_in_a_pool_whose_object_only_stores_the_work_does_not_hold_the_resource(
+    trial: Trial, start: Start
+) -> None:
+    source = """
+    pool.submit(lambda: health.poll())
+
+    async def begin(work):
+        health.work = work
+    """
+    worker = serve(trial, start, HEALTH + source, "a")
     until(lambda: trial.sandbox.events("kept"))
     worker.stop()
     assert worker.receive() == stopped()

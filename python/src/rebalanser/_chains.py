@@ -78,8 +78,7 @@ def _held_jobs(task: asyncio.Task[Any], chain: list[list[object]]) -> set[Job]:
     # These references may last as long as the process, so waiting for their end could only get it killed. A shared task
     # may pass its work to an endless helper, and a task of one resource may use an object that stores another's work.
     doubtful = shared_tasks.get(task, set()) & _jobs_in(counted, [])
-    arguments = [value for inputs in counted for value in with_bound_inputs(inputs)]
-    given = referred_jobs(filter(is_work, arguments))
+    given = _given_jobs(counted)
     if given:
         doubtful |= referred - given
 
@@ -87,18 +86,22 @@ def _held_jobs(task: asyncio.Task[Any], chain: list[list[object]]) -> set[Job]:
 
 
 def pool_call_jobs(frame: FrameType | None) -> set[Job]:
-    """The jobs that the call in a pool's thread refers to. `frame` is the thread's innermost."""
+    """The jobs whose work the call in a pool's thread was given. `frame` is the thread's innermost."""
     stack = []
     while frame is not None:
         stack.append(frame)
         frame = frame.f_back
     call = itertools.dropwhile(lambda it: it.f_globals.get("__name__") in _POOL_MODULES, reversed(stack))
-    chain = [frame_inputs(it) for it in call]
-    return _jobs_in(chain, chain[0]) if chain else set()
+    return _given_jobs([frame_inputs(it) for it in call])
+
+
+def _given_jobs(chain: list[list[object]]) -> set[Job]:
+    """The jobs whose work is an argument or a captured variable, and not merely an attribute of one."""
+    return referred_jobs(value for inputs in chain for value in with_bound_inputs(inputs) if is_work(value))
 
 
 def _jobs_in(chain: list[list[object]], first_inputs: list[object]) -> set[Job]:
-    """Ignores the attributes of `first_inputs`, which count only when a task or call starts."""
+    """Ignores the attributes of `first_inputs`, which count only when a task starts."""
     ignored: dict[int, list[Job]] = {id(value): [] for value in with_bound_inputs(first_inputs)}
     return {job for inputs in chain for job in referred_jobs(inputs, ignored)}
 

@@ -39,7 +39,7 @@ def track_executor_calls(loop: asyncio.AbstractEventLoop) -> None:
     def run_in_executor(executor: Executor | None, func: Callable[..., _T], *args: object) -> asyncio.Future[_T]:
         starter = current_job.get()
         # No stack shows the work of a scheduler's job while the call waits for a thread.
-        users = referred_jobs(scheduled_inputs(args))
+        users = {it for it in referred_jobs(scheduled_inputs(args)) if it.shares_process}
         job = None
         others: frozenset[Job] = frozenset()
         if starter is not None:

@@ -17,10 +17,7 @@ from ._tasks import names_of
 
 
 class Users:
-    """Serves all jobs of one sweep, so that it searches the tasks and the pools at most once.
-
-    It searches neither for a work that no longer exists, which is the usual case.
-    """
+    """Serves all jobs of one sweep, so that it searches the tasks and the pools at most once."""
 
     def __init__(self) -> None:
         self._frames = sys._current_frames()
@@ -30,7 +27,7 @@ class Users:
         """Names the threads that refer to the work, and the job's tasks in their event loops."""
         # A thread outside a pool may run for as long as the process, so it counts only once it has used the work.
         names = {name for thread, name in job.threads.copy().items() if is_busy_with(self._frames.get(thread), job)}
-        if job.work() is not None:
+        if _needs_search(job):
             names |= {name for name, jobs in self._pool_calls if job in jobs}
         # A loop that is no longer run does not call the callback of a finished task.
         tasks = [task for task in job.tasks_elsewhere.copy() if not task.done() and not task.get_loop().is_closed()]
@@ -38,7 +35,7 @@ class Users:
 
     def tasks(self, job: Job) -> list[str]:
         """Names the tasks of the running loop that refer to the work."""
-        found = set() if job.work() is None else self._tasks_by_job[job]
+        found = self._tasks_by_job[job] if _needs_search(job) else set()
         return names_of(job.shared_handlers | found)
 
     @functools.cached_property
@@ -49,3 +46,8 @@ class Users:
     def _pool_calls(self) -> list[tuple[str, set[Job]]]:
         threads = [it for it in threading.enumerate() if it in thread_pools._threads_queues]
         return [(it.name, pool_call_jobs(self._frames.get(it.ident or 0))) for it in threads]
+
+
+def _needs_search(job: Job) -> bool:
+    """The exit of a process with one resource prevents a second owner anyway. Usually, the work no longer exists."""
+    return job.shares_process and job.work() is not None
