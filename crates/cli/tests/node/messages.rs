@@ -74,6 +74,7 @@ fn pagerduty_learns_of_the_dependents_of_an_outage_and_of_its_acknowledgement() 
 
     node.cli(&["ack", "t0"]).success();
     assert_eq!(event(1)["event_action"], "acknowledge");
+    assert!(event(1)["payload"]["summary"].is_string());
     targets.set(0, Mode::Up);
     assert_eq!(event(2)["event_action"], "resolve");
     assert!(

@@ -90,6 +90,12 @@ impl Service for PagerDuty {
             "routing_key": self.0.expose(),
             "event_action": "acknowledge",
             "dedup_key": dedup_key(group),
+            // PagerDuty needs this only in a trigger, but a relay may read it from every event.
+            "payload": {
+                "summary": "Acknowledged in roundsman",
+                "source": "roundsman",
+                "severity": "info",
+            },
         })))
     }
 

@@ -104,6 +104,7 @@ fn an_acknowledgement_has_the_key_of_the_trigger() {
         "routing_key": "k",
         "event_action": "acknowledge",
         "dedup_key": trigger["dedup_key"],
+        "payload": { "summary": "Acknowledged in roundsman", "source": "roundsman", "severity": "info" },
     });
     assert_eq!(sent(("pagerduty", ", key: k"), &message), expected);
 }
