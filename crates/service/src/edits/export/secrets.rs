@@ -140,7 +140,8 @@ impl Secrets {
         self.variables.push(format!(
             "{variable}: the whole value of 'webhook.url' of '{name}' in 'alerts' ({default}); add its body too"
         ));
-        *url = format!("${{{variable}:-{default}}}").into();
+        // The fragment marks the default as a placeholder, and is not sent.
+        *url = format!("${{{variable}:-{default}#{UNSET}}}").into();
     }
 
     /// Collects the path and the shown form of each value that must not or cannot be written.
