@@ -282,8 +282,6 @@ impl Container {
         let has_public_port = self.summary.ports.iter().any(|port| port.public_port != 0);
         let trial = if has_public_port || details.publishes_port() {
             TRIAL_RUN
-        } else if details.has_unnamed_image() {
-            Duration::MAX
         } else {
             LONG_RUN
         };

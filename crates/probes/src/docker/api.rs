@@ -232,12 +232,6 @@ impl Container {
         bindings.any(|binding| !binding.is_empty())
     }
 
-    /// Whether it was created from the ID of an image, as each step of a build without BuildKit is.
-    #[must_use]
-    pub fn has_unnamed_image(&self) -> bool {
-        self.config.image.starts_with("sha256:")
-    }
-
     /// The length of its current or last run.
     #[must_use]
     pub fn run_time(&self) -> Duration {
@@ -361,7 +355,6 @@ pub(super) enum Health {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Config {
-    image: String,
     tty: bool,
     open_stdin: bool,
     /// Docker closes the input when the attached client leaves.

@@ -297,8 +297,20 @@ fn a_mistyped_command_and_a_step_of_a_build_are_no_targets() {
     }
 
     assert_eq!(host.after(5), [""; 0]);
-    host.daemon.set("building", host.recorded("building"));
+}
+
+/// Terraform and Nomad start their containers from the ID of an image, as a build without BuildKit does.
+#[test]
+fn a_container_from_the_id_of_an_image_becomes_a_target_after_ten_minutes() {
+    let mut host = Host::new("docker", "docker_sd: {}");
+    let container = host.recorded("building");
+    let image = container.details["Config"]["Image"].as_str().unwrap();
+    assert!(image.starts_with("sha256:"));
+
+    host.daemon.set("worker", container.clone().aged(590));
     assert_eq!(host.after(5), [""; 0]);
+    host.daemon.set("worker", container.aged(600));
+    assert_eq!(host.after(5), ["worker"]);
 }
 
 #[test]
