@@ -277,8 +277,10 @@ fn a_removed_service_is_one_warning_whose_end_only_programs_receive() {
 fn a_service_that_exits_with_status_0_at_a_reboot_and_does_not_return_pages() {
     let daemon = Daemon::start("docker");
     let (webhook, hook) = Webhook::start();
-    let stopped = recorded("finished");
+    // A run of less than a day would count as a finished job.
+    let mut stopped = recorded("finished").aged(30 * 86_400);
     let mut running = stopped.clone();
+    stopped.details["State"]["FinishedAt"] = stopped.ago(0);
     running.summary["State"] = "running".into();
     running.details["State"]["Status"] = "running".into();
     daemon.set("cache", running);

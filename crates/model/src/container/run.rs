@@ -10,6 +10,8 @@ use crate::between;
 const DOWNTIME_MAX: Duration = Duration::from_mins(10);
 /// How long after the start of a run a busy daemon may write the event of that start.
 const START_EVENT_DELAY_MAX: Duration = Duration::from_secs(30);
+/// A run of this length is taken for that of a service, because even a large backup takes only hours.
+const SERVICE_RUN_MIN: Duration = Duration::from_hours(24);
 /// A daemon gives its time, and that of its events, in whole seconds.
 const RESOLUTION: Duration = Duration::from_secs(1);
 
@@ -231,10 +233,21 @@ impl Run {
             self.ended_id.clone_from(&ending.id);
         }
 
+        // A reboot erases the events, so a job that finished just before it looks like a service that it stopped.
+        // Only the length of the run tells them apart.
+        let is_long = self.length(found) >= SERVICE_RUN_MIN;
         let end = self.end.get_or_insert(End::Unknown);
-        if *end == End::Unknown && is_first_report && reboot == Reboot::Certain {
+        if *end == End::Unknown && is_first_report && reboot == Reboot::Certain && is_long {
             *end = End::Stopped;
         }
+    }
+
+    /// How long this run has lasted. If the daemon no longer describes it, the result is an estimate.
+    fn length(&self, found: &Inspection) -> Duration {
+        let own = found.container.as_ref().filter(|last| self.is_of(last));
+        let seen = self.seen.map_or(found.now, |seen| seen.started);
+        let ended = own.map_or(seen, |container| container.finished);
+        between(self.started, ended)
     }
 
     /// Whether somebody should hear that the container has been removed. Scaling down removes the extra replicas.

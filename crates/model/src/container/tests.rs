@@ -12,7 +12,7 @@ use host::Step::{
     ClockJump, Crash, Create, DaemonStart, DaemonStop, Exit, NodeStart, NodeStop, Pause, Remove,
     Shutdown, Start, Stop, Unpause, Verdict,
 };
-use host::{Scenario, Step, Told, exit};
+use host::{DAY, Scenario, Step, Told, exit};
 
 /// A notification, and the seconds in which it is due.
 type Expected = (Told, Range<u64>);
@@ -235,6 +235,41 @@ fn a_container_that_does_not_return_after_a_reboot_is_an_outage_whatever_its_sta
     for status in [0, 1, 143, 255] {
         let scenario = plain(&reboot(status, &[]));
         assert_always_told(&scenario, &[(exited(status), 300..310)]);
+    }
+}
+
+#[test]
+fn a_job_that_finishes_just_before_a_reboot_is_nothing_unless_it_has_run_for_a_day() {
+    let job = |age, steps: &[(u64, Step)]| Scenario {
+        age,
+        ..plain(&[&[(100, Exit(0))], &reboot(0, steps)[..]].concat())
+    };
+
+    // The last one would have run for a day by the time the host is back.
+    for age in [600, DAY / 4, DAY - 101] {
+        assert_always_told(&job(age, &[]), &[]);
+    }
+    assert_told(&job(DAY - 100, &[]), &[(exited(0), 300..310)]);
+
+    let under_rm = [(100, Remove)];
+    assert_always_told(&job(DAY / 4, &under_rm), &[]);
+    assert_told(&job(DAY, &under_rm), &[(Told::Removal, 280..290)]);
+}
+
+#[test]
+fn a_short_run_that_is_no_finished_job_is_an_outage_after_the_grace_period_of_a_boot() {
+    for (role, presence, status) in [
+        (Role::Service, Presence::Discovered, 0),
+        (Role::Other, Presence::Required, 0),
+        (Role::Other, Presence::Discovered, 143),
+    ] {
+        let young = |afterwards: &[(u64, Step)]| Scenario {
+            presence,
+            age: 600,
+            ..Scenario::new(role, &reboot(status, afterwards))
+        };
+        assert_always_told(&young(&[]), &[(exited(status), 300..310)]);
+        assert_always_told(&young(&[(270, Start)]), &[]);
     }
 }
 

@@ -33,11 +33,13 @@ def prepare() -> None:
     project = {
         "db": workload.service(DATABASE, restart="unless-stopped"),
         "app": workload.service(APPLICATION, restart="unless-stopped"),
-        "cache": workload.service(CACHE),
+        # Without a port, status 0 at a reboot is an outage only after a day's run, which the trial cannot wait for.
+        "cache": workload.service(CACHE, network_mode="bridge", ports=[f"{next(workload.PORTS)}:8080"]),
+        "backup": workload.service(CACHE),
         "migrate": workload.service("exit 0"),
     }
     workload.compose("cloud", project, "up --detach")
-    wait_until_up([target("db"), target("app"), target("cache")])
+    wait_until_up([target("db"), target("app"), target("cache"), target("backup")])
 
     tokens = {node.name: node.token for node in NODES}
     TOKENS.write_text(json.dumps(tokens))
@@ -60,7 +62,7 @@ def waiting_application_sends_nothing() -> None:
     returning = [target("db"), target("app"), Target(HOST, "docker/steady")]
     workload.wait_for_age("roundsman", BEYOND_GRACE_SECONDS)
     wait_until_up(returning)
-    send_nothing([*returning, target("migrate")], 15)
+    send_nothing([*returning, target("migrate"), target("backup")], 15)
 
     restarts = run("docker inspect --format {{.RestartCount}} cloud-app-1")
     expect(int(restarts) >= 3, f"{restarts} restarts are no crash loop, so they prove nothing")

@@ -8,7 +8,9 @@ use crate::container::{
     Presence, Role, Rules, Watch,
 };
 
-const DAY: u64 = 86_400;
+pub(super) const DAY: u64 = 86_400;
+/// The daemon's time at the second 0, in seconds.
+const BEGINNING: u64 = 2 * DAY;
 const INTERVAL: u64 = 10;
 const FALL: u32 = 3;
 const RISE: u32 = 2;
@@ -52,11 +54,13 @@ pub(super) enum Told {
     Removal,
 }
 
-/// A container that has run for a day, and what happens to it at which second.
+/// A running container, and what happens to it at which second.
 #[derive(Clone, Debug)]
 pub(super) struct Scenario {
     pub(super) role: Role,
     pub(super) presence: Presence,
+    /// For how many seconds it has run at the second 0. The default is a day.
+    pub(super) age: u64,
     pub(super) has_health_check: bool,
     pub(super) is_extra_replica: bool,
     /// A proxy may deny them.
@@ -92,6 +96,7 @@ impl Scenario {
         Self {
             role,
             presence: Presence::Discovered,
+            age: DAY,
             has_health_check: false,
             is_extra_replica: false,
             has_events: true,
@@ -135,13 +140,14 @@ impl Host {
             start_delay: Duration::from_mins(1),
             period: Duration::from_secs(90),
         };
+        let started = Wall((BEGINNING - scenario.age).cast_signed() * 1_000);
         let container = Container {
             id: "first".to_owned(),
             name: "web".to_owned(),
             role: scenario.role,
             is_extra_replica: scenario.is_extra_replica,
-            created: Wall(1_000),
-            started: Wall(1_000),
+            created: started,
+            started,
             finished: Wall(0),
             phase: Phase::Running,
             exit: exit(0),
@@ -161,7 +167,7 @@ impl Host {
     }
 
     fn wall(&self, second: u64) -> Wall {
-        Wall((DAY + self.clock_offset + second).cast_signed() * 1_000)
+        Wall((BEGINNING + self.clock_offset + second).cast_signed() * 1_000)
     }
 
     fn apply(&mut self, step: Step, now: Wall) {
