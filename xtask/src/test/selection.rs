@@ -33,12 +33,22 @@ const BASIC: &[(&str, Tests)] = &[
     ),
     (
         "rebalanser::group",
-        Tests::Except(&["blocked::", "a_hanging_handler", "work_that_hangs"]),
+        Tests::Except(&[
+            "blocked::",
+            "a_hanging_handler",
+            "work_that_hangs",
+            "only_after_ten_seconds",
+        ]),
     ),
     ("roundsman::commands", Tests::Except(&["simulate::"])),
     (
         "roundsman-web::web",
-        Tests::Except(&["random::", "sockets::", "the_log_is_bounded"]),
+        Tests::Except(&[
+            "passwords::slowing::",
+            "random::",
+            "sockets::",
+            "the_log_is_bounded",
+        ]),
     ),
     (
         "rebalanser",
