@@ -344,7 +344,9 @@ fn access(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, is_in_file: bool) 
                 term::key("password")
             ),
         ),
-        Some(password) if password.expose() == crate::export::UNSET => Some(Access::Unavailable),
+        Some(password) if password.expose() == config_reader::placeholder::UNSET => {
+            Some(Access::Unavailable)
+        }
         Some(password) => Some(Access::Password(password)),
         None => (!is_protected).then_some(Access::Open),
     }
