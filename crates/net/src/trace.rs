@@ -324,6 +324,12 @@ impl Trace {
         self.since.set(Instant::now());
     }
 
+    /// Excludes all time so far from the latency. It still counts towards the timeout.
+    pub fn restart_timing(&self) {
+        self.phases.set(Phases::default());
+        self.exclude_elapsed();
+    }
+
     /// The peer's address.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.address.get()

@@ -15,8 +15,8 @@ use crate::Prepared;
 
 /// Older connections are replaced, so that checks notice changes in DNS.
 const AGE_MAX: Duration = Duration::from_mins(2);
-/// The limit for TLS. Only a handshake reveals a replaced certificate, and the bound on the time until an
-/// alert leaves room for this delay.
+/// An older TLS connection is renewed, because only a handshake reveals a replaced certificate. The bound
+/// on the time until an alert leaves room for this delay.
 const TLS_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// The idle connections of one worker.
@@ -27,8 +27,42 @@ pub(crate) struct Idle {
 
 pub(crate) struct Connection {
     pub(crate) socket: Socket,
-    pub(crate) opened: Instant,
+    pub(crate) age: Age,
     pub(crate) peer: trace::PeerDetails,
+}
+
+impl Connection {
+    /// Whether the certificate has to be verified in a new handshake.
+    pub(crate) fn needs_renewal(&self) -> bool {
+        let is_secure = matches!(self.socket, Socket::Tls(_));
+        is_secure && self.age.handshake.elapsed() >= TLS_AGE_MAX
+    }
+}
+
+/// When a connection was opened, and when it had its latest handshake.
+#[derive(Clone, Copy)]
+pub(crate) struct Age {
+    opened: Instant,
+    handshake: Instant,
+}
+
+impl Age {
+    /// The age of a connection that has just been opened.
+    pub(crate) fn new() -> Self {
+        let now = Instant::now();
+        Self {
+            opened: now,
+            handshake: now,
+        }
+    }
+
+    /// The age after a renewal, which does not postpone the replacement at [`AGE_MAX`].
+    pub(crate) fn renewed(self) -> Self {
+        Self {
+            opened: self.opened,
+            handshake: Instant::now(),
+        }
+    }
 }
 
 impl Idle {
@@ -43,11 +77,7 @@ impl Idle {
     pub(crate) fn take(&self, slot: Slot, owner: &Arc<Prepared>) -> Option<Connection> {
         let (kept_for, mut connection) = self.connections.borrow_mut().remove(&slot)?;
         let is_own = std::ptr::eq(kept_for.as_ptr(), Arc::as_ptr(owner));
-        let age_max = match connection.socket {
-            Socket::Plain(..) => AGE_MAX,
-            Socket::Tls(_) => TLS_AGE_MAX,
-        };
-        let is_recent = connection.opened.elapsed() < age_max;
+        let is_recent = connection.age.opened.elapsed() < AGE_MAX;
         (is_own && is_recent && connection.socket.is_quiet()).then_some(connection)
     }
 
@@ -68,7 +98,8 @@ impl Idle {
     #[cfg(test)]
     pub(crate) fn age_by(&self, span: Duration) {
         for (_, connection) in self.connections.borrow_mut().values_mut() {
-            connection.opened -= span;
+            connection.age.opened -= span;
+            connection.age.handshake -= span;
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
 
 use model::{InconclusiveReason, Reason};
 use net::connect::connect;
@@ -10,7 +9,7 @@ use net::{ProbeError, Socket};
 
 use super::discard::STREAM_TIMEOUT;
 use super::expect::check_status;
-use super::idle::Connection;
+use super::idle::{Age, Connection};
 use super::prepare::PreparedHttp;
 use super::response::{Body, ReadOptions, Response, Sampling};
 use super::{excerpt, exchange, follow, http2, keep, redirect};
@@ -83,10 +82,7 @@ pub(crate) async fn over_new_connection(
     run: &Run<'_>,
     http: &PreparedHttp,
 ) -> Result<Response, ProbeError> {
-    let secure = run.options.secure.as_deref();
-    let secure = secure.filter(|_| run.options.starts_secure);
-    let no_delay = http.request.len() > PACKET_SIZE;
-    let socket = connect(run, &run.options.endpoint, secure, no_delay).await?;
+    let socket = open(run, http).await?;
     let mut response = http.response(http.read_options());
     if run.options.proxy.is_some() || http2::is_negotiated(&socket) {
         let origin = &run.options.endpoint;
@@ -99,31 +95,34 @@ pub(crate) async fn over_new_connection(
         ))
         .await?;
     } else {
-        send_and_keep(run, http, (socket, Instant::now()), &mut response).await?;
+        send_and_keep(run, http, (socket, Age::new()), &mut response).await?;
     }
     Ok(response)
+}
+
+/// Connects to the target, with a TLS handshake if its URL requires one.
+pub(crate) fn open(
+    run: &Run<'_>,
+    http: &PreparedHttp,
+) -> impl Future<Output = Result<Socket, ProbeError>> {
+    let secure = run.options.secure.as_deref();
+    let secure = secure.filter(|_| run.options.starts_secure);
+    let no_delay = http.request.len() > PACKET_SIZE;
+    connect(run, &run.options.endpoint, secure, no_delay)
 }
 
 /// Sends the request and reads the response, then keeps the connection if it can be reused.
 pub(crate) async fn send_and_keep(
     run: &Run<'_>,
     http: &PreparedHttp,
-    (mut socket, opened): (Socket, Instant),
+    (mut socket, age): (Socket, Age),
     response: &mut Response,
 ) -> Result<(), ProbeError> {
     exchange::http1(run, &mut socket, &http.request, response).await?;
     match run.idle {
         Some((idle, slot, owner)) if http.keep_alive && response.is_reusable() => {
             let peer = run.trace.peer();
-            idle.keep(
-                slot,
-                owner,
-                Connection {
-                    socket,
-                    opened,
-                    peer,
-                },
-            );
+            idle.keep(slot, owner, Connection { socket, age, peer });
         }
         _ => socket.close(run.options.close),
     }

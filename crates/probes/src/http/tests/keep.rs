@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use base::{Slot, Ticket};
-use model::{CheckResult, Phase, Reason};
+use model::{CheckResult, Outcome, Phase, Reason};
 use net::Trace;
 use testkit::fixtures::{Authority, accept_tls, ok, read_request, serve};
 
@@ -152,7 +152,7 @@ fn server_with_replaced_certificate(authority: &Authority) -> Http {
 }
 
 /// Runs one check after each of the `pauses`, which are in seconds and only simulated.
-async fn results_after(http: Http, pauses: &[u64]) -> Vec<CheckResult> {
+async fn outcomes_after(http: Http, pauses: &[u64]) -> Vec<Outcome> {
     let shared = Shared::new();
     let target = Arc::new(prepared(Probe::Http(Box::new(http)), &shared).unwrap());
     // A connection is kept only while the target has another reference.
@@ -160,15 +160,21 @@ async fn results_after(http: Http, pauses: &[u64]) -> Vec<CheckResult> {
     let idle = Idle::new(1);
     let timeout = Duration::from_secs(20);
 
-    let mut results = Vec::new();
+    let mut outcomes = Vec::new();
     for pause in pauses {
         idle.age_by(Duration::from_secs(*pause));
         let trace = Trace::start();
         let mut run = Run::new(&target.options, &shared, &trace, Instant::now(), timeout);
         run.idle = Some((&idle, Slot(1), &target));
-        results.push(trace.outcome(target.run(&run).await).result);
+        outcomes.push(trace.outcome(target.run(&run).await));
     }
-    results
+    outcomes
+}
+
+/// The results of [`outcomes_after`].
+async fn results_after(http: Http, pauses: &[u64]) -> Vec<CheckResult> {
+    let outcomes = outcomes_after(http, pauses).await;
+    outcomes.iter().map(|outcome| outcome.result).collect()
 }
 
 #[tokio::test]
@@ -179,6 +185,40 @@ async fn a_tls_connection_is_replaced_30_seconds_after_its_handshake() {
     let results = results_after(http, &[0, 15, 15, 0]).await;
     assert_eq!(results[..2], [CheckResult::Passed; 2]);
     assert_eq!(results[2..], [WRONG_HOST; 2]);
+}
+
+#[tokio::test]
+async fn a_handshake_counts_as_latency_only_every_two_minutes() {
+    let authority = Authority::default();
+    let config = authority.leaf(|_| {}).config();
+    let connections = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&connections);
+    let address = serve(move |stream| {
+        count.fetch_add(1, Ordering::SeqCst);
+        // Makes the handshake slower than `expect.latency`.
+        std::thread::sleep(Duration::from_millis(2_100));
+        let mut stream = accept_tls(&config, stream);
+        while !read_request(&mut stream).is_empty() {
+            let _ = stream.write_all(ok("hi").as_bytes());
+        }
+    });
+    let mut http = Http::get(&format!("https://{address}/"));
+    http.tls = trusting(&authority);
+    http.keep_alive = true;
+    http.expect.latency = Some(Duration::from_secs(2));
+
+    let outcomes = outcomes_after(http, &[0, 45, 0, 45, 45]).await;
+
+    let too_slow = CheckResult::Failed(Reason::Timeout(Phase::Tls));
+    let results = Vec::from_iter(outcomes.iter().map(|outcome| outcome.result));
+    assert_eq!(results[0], too_slow);
+    assert_eq!(results[1..4], [CheckResult::Passed; 3]);
+    assert_eq!(results[4], too_slow);
+    assert_eq!(connections.load(Ordering::SeqCst), 4);
+
+    // `warn.latency` and the history use the phases.
+    assert_eq!(outcomes[1].phases.get(Phase::Tls), Duration::ZERO);
+    assert!(outcomes[1].cert_expiry.is_some());
 }
 
 #[tokio::test]
