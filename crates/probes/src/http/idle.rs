@@ -13,7 +13,7 @@ use net::{Socket, trace};
 
 use crate::Prepared;
 
-/// Older connections are replaced, so that checks notice changes in DNS.
+/// Older connections are replaced, so that checks notice changes in DNS and in the time to connect.
 const AGE_MAX: Duration = Duration::from_mins(2);
 /// An older TLS connection is renewed, because only a handshake reveals a replaced certificate. The bound
 /// on the time until an alert leaves room for this delay.
@@ -39,9 +39,10 @@ impl Connection {
     }
 }
 
-/// When a connection was opened, and when it had its latest handshake.
+/// The times from which the two limits count.
 #[derive(Clone, Copy)]
 pub(crate) struct Age {
+    /// When a check last connected and counted that as latency.
     opened: Instant,
     handshake: Instant,
 }
