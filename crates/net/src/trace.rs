@@ -324,10 +324,10 @@ impl Trace {
         self.since.set(Instant::now());
     }
 
-    /// Excludes all time so far from the latency. It still counts towards the timeout.
-    pub fn restart_timing(&self) {
+    /// Starts `phase`, and excludes all time so far from the latency. That time still counts towards the timeout.
+    pub fn restart_timing(&self, phase: Phase) {
+        self.enter(phase);
         self.phases.set(Phases::default());
-        self.exclude_elapsed();
     }
 
     /// The peer's address.

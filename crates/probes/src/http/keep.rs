@@ -77,7 +77,7 @@ async fn renew(
     // A small device may serve only one connection at a time.
     drop(kept.socket);
     let socket = open(run, http).await?;
-    run.trace.restart_timing();
+    run.trace.restart_timing(Phase::Processing);
 
     let mut response = http.response(http.read_options());
     send_and_keep(run, http, (socket, kept.age.renewed()), &mut response).await?;
