@@ -138,7 +138,7 @@ fn an_outage_reaches_exactly_the_sinks_that_its_target_names_or_whose_filter_mat
     let (phone, to_phone) = Webhook::start();
     let (chat, to_chat) = Webhook::start();
     let node = Node::start(&format!(
-        "defaults: {{ notify: chat }}
+        "defaults: {{ notify: chat, fall: 1 }}
 alerts:
   - {{ name: phone, webhook: 'http://{to_phone}/', match: none, default: true }}
   - {{ name: chat, webhook: 'http://{to_chat}/', match: {{ group: db }} }}
@@ -149,10 +149,18 @@ targets:
 "
     ));
     for (name, body, status) in [
-        ("added", r#"{"push": "1d"}"#, 201),
-        ("declined", r#"{"push": "1d", "notify": []}"#, 201),
-        ("edited", r#"{"push": "1d", "notify": "chat"}"#, 201),
-        ("edited", r#"{"push": "2d"}"#, 200),
+        ("added", r#"{"fall": 1, "push": "1d"}"#, 201),
+        (
+            "declined",
+            r#"{"fall": 1, "push": "1d", "notify": []}"#,
+            201,
+        ),
+        (
+            "edited",
+            r#"{"fall": 1, "push": "1d", "notify": "chat"}"#,
+            201,
+        ),
+        ("edited", r#"{"fall": 1, "push": "2d"}"#, 200),
         ("mistyped", r#"{"push": "1d", "notify": "chta"}"#, 422),
     ] {
         let response = node.send("PUT", &format!("/v1/targets/{name}"), body);
