@@ -265,6 +265,17 @@ pub enum Reason {
 }
 
 impl Reason {
+    /// The reasons for which a server's certificate is rejected.
+    pub const CERTIFICATE_FAILURES: [Self; 7] = [
+        Self::CertExpired,
+        Self::CertNotYetValid,
+        Self::CertExpiresSoon,
+        Self::CertWrongHost,
+        Self::CertUntrusted,
+        Self::CertIncompleteChain,
+        Self::CertInvalid,
+    ];
+
     /// The reason's machine-readable code. It includes any argument, as in `status_503` or `timeout_connect`.
     #[must_use]
     pub fn code(self) -> String {

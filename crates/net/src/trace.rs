@@ -324,12 +324,6 @@ impl Trace {
         self.since.set(Instant::now());
     }
 
-    /// Starts `phase`, and excludes all time so far from the latency. That time still counts towards the timeout.
-    pub fn restart_timing(&self, phase: Phase) {
-        self.enter(phase);
-        self.phases.set(Phases::default());
-    }
-
     /// The peer's address.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.address.get()

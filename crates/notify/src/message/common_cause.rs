@@ -13,15 +13,6 @@ use crate::message::wording::{first_detail, has_reason};
 
 const REJECTIONS: [Reason; 2] = [Reason::Refused, Reason::Reset];
 const NAME_FAILURES: [Reason; 2] = [Reason::NameNotFound, Reason::NameServer];
-const CERTIFICATE_FAILURES: [Reason; 7] = [
-    Reason::CertExpired,
-    Reason::CertNotYetValid,
-    Reason::CertExpiresSoon,
-    Reason::CertWrongHost,
-    Reason::CertUntrusted,
-    Reason::CertIncompleteChain,
-    Reason::CertInvalid,
-];
 
 /// The most specific property that several targets share, such as `10.0.0.5:443 refuses connections`.
 pub(crate) fn shared(items: &[&Item]) -> Option<String> {
@@ -104,7 +95,7 @@ fn host(subjects: &[&Subject]) -> Option<String> {
 }
 
 fn certificate(subjects: &[&Subject]) -> Option<String> {
-    if !all_fail_with(subjects, &CERTIFICATE_FAILURES) {
+    if !all_fail_with(subjects, &Reason::CERTIFICATE_FAILURES) {
         return None;
     }
     let reason = common_reason(subjects)?;

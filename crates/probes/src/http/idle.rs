@@ -13,11 +13,11 @@ use net::{Socket, trace};
 
 use crate::Prepared;
 
-/// Older connections are replaced, so that checks notice changes in DNS and in the time to connect.
+/// Older connections are replaced, so that checks notice changes in DNS.
 const AGE_MAX: Duration = Duration::from_mins(2);
-/// An older TLS connection is renewed, because only a handshake reveals a replaced certificate. The bound
-/// on the time until an alert leaves room for this delay.
-const TLS_AGE_MAX: Duration = Duration::from_secs(30);
+/// How often the certificate of a server with a kept connection is verified again. The bound on the time
+/// until an alert leaves room for this delay.
+const VERIFICATION_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The idle connections of one worker.
 pub(crate) struct Idle {
@@ -31,20 +31,11 @@ pub(crate) struct Connection {
     pub(crate) peer: trace::PeerDetails,
 }
 
-impl Connection {
-    /// Whether the certificate has to be verified in a new handshake.
-    pub(crate) fn needs_renewal(&self) -> bool {
-        let is_secure = matches!(self.socket, Socket::Tls(_));
-        is_secure && self.age.handshake.elapsed() >= TLS_AGE_MAX
-    }
-}
-
-/// The times from which the two limits count.
+/// When a connection was opened, and when a check last tried to verify its server's certificate.
 #[derive(Clone, Copy)]
 pub(crate) struct Age {
-    /// When a check last connected and counted that as latency.
     opened: Instant,
-    handshake: Instant,
+    verified: Instant,
 }
 
 impl Age {
@@ -53,15 +44,7 @@ impl Age {
         let now = Instant::now();
         Self {
             opened: now,
-            handshake: now,
-        }
-    }
-
-    /// The age after a renewal, which does not postpone the replacement at [`AGE_MAX`].
-    pub(crate) fn renewed(self) -> Self {
-        Self {
-            opened: self.opened,
-            handshake: Instant::now(),
+            verified: now,
         }
     }
 }
@@ -91,6 +74,22 @@ impl Idle {
         }
     }
 
+    /// Whether `slot` has a TLS connection whose server is due for a verification. If so, the next one
+    /// is due after [`VERIFICATION_INTERVAL`].
+    pub(crate) fn begin_verification(&self, slot: Slot) -> bool {
+        let mut connections = self.connections.borrow_mut();
+        let Some((_, connection)) = connections.get_mut(&slot) else {
+            return false;
+        };
+
+        let is_secure = matches!(connection.socket, Socket::Tls(_));
+        let is_due = is_secure && connection.age.verified.elapsed() >= VERIFICATION_INTERVAL;
+        if is_due {
+            connection.age.verified = Instant::now();
+        }
+        is_due
+    }
+
     pub(crate) fn forget(&self, slot: Slot) {
         self.connections.borrow_mut().remove(&slot);
     }
@@ -100,7 +99,7 @@ impl Idle {
     pub(crate) fn age_by(&self, span: Duration) {
         for (_, connection) in self.connections.borrow_mut().values_mut() {
             connection.age.opened -= span;
-            connection.age.handshake -= span;
+            connection.age.verified -= span;
         }
     }
 }

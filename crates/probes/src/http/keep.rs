@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::idle::Connection;
 use super::prepare::PreparedHttp;
 use super::response::Response;
-use super::run::{open, over_new_connection, send_and_keep};
+use super::run::{over_new_connection, send_and_keep};
 use crate::Run;
 
 /// A check without a response also tries a new connection after its timeout divided by this.
@@ -40,9 +40,6 @@ pub(crate) async fn reuse(
     if !is_certificate_valid(run, &kept) {
         return None;
     }
-    if kept.needs_renewal() {
-        return Some(Box::pin(renew(run, http, kept)).await);
-    }
 
     run.trace.reuse_peer(kept.peer);
     let mut old = pin!(async {
@@ -63,25 +60,6 @@ pub(crate) async fn reuse(
         run.trace.set_fallback(None);
     }
     result
-}
-
-/// Sends the request after a new handshake, which verifies the server's current certificate.
-///
-/// The time to connect is left out of the latency. Otherwise, a limit that suits a reused connection
-/// would fail every check of a target with a long interval.
-async fn renew(
-    run: &Run<'_>,
-    http: &PreparedHttp,
-    kept: Connection,
-) -> Result<Response, ProbeError> {
-    // A small device may serve only one connection at a time.
-    drop(kept.socket);
-    let socket = open(run, http).await?;
-    run.trace.restart_timing(Phase::Processing);
-
-    let mut response = http.response(http.read_options());
-    send_and_keep(run, http, (socket, kept.age.renewed()), &mut response).await?;
-    Ok(response)
 }
 
 /// Sends the request on a new connection while the old one is still pending. The first response

@@ -82,7 +82,10 @@ pub(crate) async fn over_new_connection(
     run: &Run<'_>,
     http: &PreparedHttp,
 ) -> Result<Response, ProbeError> {
-    let socket = open(run, http).await?;
+    let secure = run.options.secure.as_deref();
+    let secure = secure.filter(|_| run.options.starts_secure);
+    let no_delay = http.request.len() > PACKET_SIZE;
+    let socket = connect(run, &run.options.endpoint, secure, no_delay).await?;
     let mut response = http.response(http.read_options());
     if run.options.proxy.is_some() || http2::is_negotiated(&socket) {
         let origin = &run.options.endpoint;
@@ -98,17 +101,6 @@ pub(crate) async fn over_new_connection(
         send_and_keep(run, http, (socket, Age::new()), &mut response).await?;
     }
     Ok(response)
-}
-
-/// Connects to the target, with a TLS handshake if its URL requires one.
-pub(crate) fn open(
-    run: &Run<'_>,
-    http: &PreparedHttp,
-) -> impl Future<Output = Result<Socket, ProbeError>> {
-    let secure = run.options.secure.as_deref();
-    let secure = secure.filter(|_| run.options.starts_secure);
-    let no_delay = http.request.len() > PACKET_SIZE;
-    connect(run, &run.options.endpoint, secure, no_delay)
 }
 
 /// Sends the request and reads the response, then keeps the connection if it can be reused.

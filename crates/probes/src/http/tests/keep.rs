@@ -1,6 +1,8 @@
 //! Keep-alive connections are reused, and replaced without a failure when the server closes them.
 
 use std::io::Write;
+use std::net::TcpStream;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -8,7 +10,8 @@ use std::time::{Duration, Instant};
 use base::{Slot, Ticket};
 use model::{CheckResult, Outcome, Phase, Reason};
 use net::Trace;
-use testkit::fixtures::{Authority, accept_tls, ok, read_request, serve};
+use rustls::{ServerConnection, StreamOwned};
+use testkit::fixtures::{Authority, accept_tls, ok, read_request, serve, serve_tls};
 
 use crate::http::Http;
 use crate::http::idle::Idle;
@@ -16,6 +19,7 @@ use crate::tests::servers::{get, prepared, trusting};
 use crate::tests::worker::Crew;
 use crate::{Finished, Probe, Run, Shared};
 
+const TIMEOUT: Duration = Duration::from_secs(20);
 const WRONG_HOST: CheckResult = CheckResult::Failed(Reason::CertWrongHost);
 
 /// A server that serves `most` requests per connection and counts connections.
@@ -152,13 +156,12 @@ fn server_with_replaced_certificate(authority: &Authority) -> Http {
 }
 
 /// Runs one check after each of the `pauses`, which are in seconds and only simulated.
-async fn outcomes_after(http: Http, pauses: &[u64]) -> Vec<Outcome> {
+async fn outcomes_after(http: Http, timeout: Duration, pauses: &[u64]) -> Vec<Outcome> {
     let shared = Shared::new();
     let target = Arc::new(prepared(Probe::Http(Box::new(http)), &shared).unwrap());
     // A connection is kept only while the target has another reference.
     let _defined = Arc::clone(&target);
     let idle = Idle::new(1);
-    let timeout = Duration::from_secs(20);
 
     let mut outcomes = Vec::new();
     for pause in pauses {
@@ -166,19 +169,21 @@ async fn outcomes_after(http: Http, pauses: &[u64]) -> Vec<Outcome> {
         let trace = Trace::start();
         let mut run = Run::new(&target.options, &shared, &trace, Instant::now(), timeout);
         run.idle = Some((&idle, Slot(1), &target));
-        outcomes.push(trace.outcome(target.run(&run).await));
+        let found = trace.until(run.until, pin!(target.run(&run))).await;
+        let found = found.unwrap_or_else(|| Err(trace.timed_out(timeout)));
+        outcomes.push(trace.outcome(found));
     }
     outcomes
 }
 
 /// The results of [`outcomes_after`].
 async fn results_after(http: Http, pauses: &[u64]) -> Vec<CheckResult> {
-    let outcomes = outcomes_after(http, pauses).await;
+    let outcomes = outcomes_after(http, TIMEOUT, pauses).await;
     outcomes.iter().map(|outcome| outcome.result).collect()
 }
 
 #[tokio::test]
-async fn a_tls_connection_is_replaced_30_seconds_after_its_handshake() {
+async fn a_replaced_certificate_is_noticed_30_seconds_after_the_last_handshake() {
     let authority = Authority::default();
     let http = server_with_replaced_certificate(&authority);
 
@@ -187,38 +192,77 @@ async fn a_tls_connection_is_replaced_30_seconds_after_its_handshake() {
     assert_eq!(results[2..], [WRONG_HOST; 2]);
 }
 
-#[tokio::test]
-async fn a_handshake_counts_as_latency_only_every_two_minutes() {
-    let authority = Authority::default();
+/// A server that responds only on its first connection, and passes the later ones to `later`.
+/// Also returns the number of connections.
+fn server_with_one_connection(
+    authority: &Authority,
+    later: impl Fn(StreamOwned<ServerConnection, TcpStream>) + Send + Sync + 'static,
+) -> (Http, Arc<AtomicUsize>) {
     let config = authority.leaf(|_| {}).config();
     let connections = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&connections);
-    let address = serve(move |stream| {
-        count.fetch_add(1, Ordering::SeqCst);
-        // Makes the handshake slower than `expect.latency`.
-        std::thread::sleep(Duration::from_millis(2_100));
-        let mut stream = accept_tls(&config, stream);
+    let address = serve_tls(config, move |mut stream| {
+        if count.fetch_add(1, Ordering::SeqCst) > 0 {
+            return later(stream);
+        }
         while !read_request(&mut stream).is_empty() {
             let _ = stream.write_all(ok("hi").as_bytes());
         }
     });
+
     let mut http = Http::get(&format!("https://{address}/"));
-    http.tls = trusting(&authority);
+    http.tls = trusting(authority);
     http.keep_alive = true;
-    http.expect.latency = Some(Duration::from_secs(2));
+    (http, connections)
+}
 
-    let outcomes = outcomes_after(http, &[0, 45, 0, 45, 45]).await;
+#[tokio::test]
+async fn verifying_the_certificate_again_adds_no_latency_and_no_request() {
+    let authority = Authority::default();
+    let requests = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&requests);
+    let (http, connections) = server_with_one_connection(&authority, move |mut stream| {
+        if !read_request(&mut stream).is_empty() {
+            count.fetch_add(1, Ordering::SeqCst);
+        }
+    });
 
-    let too_slow = CheckResult::Failed(Reason::Timeout(Phase::Tls));
-    let results = Vec::from_iter(outcomes.iter().map(|outcome| outcome.result));
-    assert_eq!(results[0], too_slow);
-    assert_eq!(results[1..4], [CheckResult::Passed; 3]);
-    assert_eq!(results[4], too_slow);
-    assert_eq!(connections.load(Ordering::SeqCst), 4);
+    let outcomes = outcomes_after(http, TIMEOUT, &[0, 45, 0, 45]).await;
 
-    // `warn.latency` and the history use the phases.
-    assert_eq!(outcomes[1].phases.get(Phase::Tls), Duration::ZERO);
-    assert!(outcomes[1].cert_expiry.is_some());
+    for outcome in &outcomes[1..] {
+        assert_eq!(outcome.result, CheckResult::Passed);
+        assert_eq!(outcome.phases.get(Phase::Connect), Duration::ZERO);
+        assert_eq!(outcome.phases.get(Phase::Tls), Duration::ZERO);
+    }
+    assert_eq!(connections.load(Ordering::SeqCst), 3);
+    assert_eq!(requests.load(Ordering::SeqCst), 0);
+}
+
+#[tokio::test]
+async fn a_server_that_closes_a_second_connection_stays_up() {
+    let authority = Authority::default();
+    let (http, connections) = server_with_one_connection(&authority, drop);
+
+    let results = results_after(http, &[0, 45, 45]).await;
+
+    assert_eq!(results, [CheckResult::Passed; 3]);
+    assert!(connections.load(Ordering::SeqCst) >= 3);
+}
+
+#[tokio::test]
+async fn a_server_that_ignores_a_second_connection_stays_up() {
+    let authority = Authority::default();
+    let ignore = |_stream| std::thread::sleep(Duration::from_secs(60));
+    let (http, connections) = server_with_one_connection(&authority, ignore);
+    let timeout = Duration::from_secs(4);
+
+    let outcomes = outcomes_after(http, timeout, &[0, 45, 0]).await;
+
+    for outcome in &outcomes {
+        assert_eq!(outcome.result, CheckResult::Passed);
+    }
+    assert!(outcomes[1].phases.total() < timeout / 2);
+    assert_eq!(connections.load(Ordering::SeqCst), 2);
 }
 
 #[tokio::test]
