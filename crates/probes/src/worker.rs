@@ -23,6 +23,7 @@ use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{MissedTickBehavior, interval};
 
+use crate::http::certificate::is_about_certificate;
 use crate::http::excerpt;
 use crate::http::idle::Idle;
 use crate::{Prepared, PreparedKind, Run, Shared};
@@ -295,10 +296,9 @@ impl Worker {
             pending.started,
             job.timeout,
         );
-        if job.check.ticket.is_vote() && job.prepared.options.starts_secure {
-            // The owner may have failed a handshake, which an earlier connection cannot refute.
-            self.idle.forget(job.check.slot);
-        } else {
+        // The owner may have failed a handshake, which an earlier connection cannot refute.
+        let needs_handshake = job.check.ticket.is_vote() && job.prepared.options.starts_secure;
+        if !needs_handshake {
             run.idle = Some((&self.idle, job.check.slot, &job.prepared));
         }
         run.down_with = job.down_with;
@@ -309,6 +309,9 @@ impl Worker {
             let probe = pin!(job.prepared.run(&run));
             self.within(&pending, job.timeout, probe).await
         };
+        if found.as_ref().is_err_and(is_about_certificate) {
+            self.idle.forget(job.check.slot);
+        }
         // A response that breaks off is recorded before the reason is known.
         if found.as_ref().is_err_and(|error| run.is_known(error)) {
             excerpt::forget(&run);

@@ -29,11 +29,8 @@ pub(super) async fn verify_if_due(run: &Run<'_>) -> Result<(), ProbeError> {
     let naming_period = run.trace.cert_naming_period.get();
     trace.cert_naming_period.set(naming_period);
 
-    let now = Instant::now();
-    let deadline = run.until + run.trace.untimed_total();
-    let time_left = deadline.saturating_duration_since(now);
-    let separate = Run::new(run.options, run.shared, &trace, now, time_left);
-    let attempt = timeout(time_left, connect_and_close(&separate));
+    let separate = Run::new(run.options, run.shared, &trace, Instant::now(), run.timeout);
+    let attempt = timeout(run.timeout, connect_and_close(&separate));
 
     match run.trace.untimed(attempt).await {
         Ok(Err(error)) if is_about_certificate(&error) => {
@@ -53,7 +50,8 @@ async fn connect_and_close(run: &Run<'_>) -> Result<(), ProbeError> {
     Ok(())
 }
 
-fn is_about_certificate(error: &ProbeError) -> bool {
+/// Whether the server's certificate was rejected, so that a kept connection to it must not be reused.
+pub(crate) fn is_about_certificate(error: &ProbeError) -> bool {
     let reason = error.reason().unwrap_or_default();
     Reason::CERTIFICATE_FAILURES.contains(&reason)
 }

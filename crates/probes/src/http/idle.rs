@@ -15,8 +15,8 @@ use crate::Prepared;
 
 /// Older connections are replaced, so that checks notice changes in DNS.
 const AGE_MAX: Duration = Duration::from_mins(2);
-/// How often the certificate of a server with a kept connection is verified again. The bound on the time
-/// until an alert leaves room for this delay.
+/// The shortest time between two attempts to verify the certificate of a server with a kept connection.
+/// The bound on the time until an alert leaves room for one such delay.
 const VERIFICATION_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The idle connections of one worker.

@@ -4,7 +4,7 @@
 //! CPU for each new connection, and hides the phase timings.
 
 pub mod auth;
-mod certificate;
+pub(crate) mod certificate;
 mod codec;
 pub mod config;
 pub(crate) mod content;

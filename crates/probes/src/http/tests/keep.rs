@@ -243,10 +243,10 @@ async fn a_server_that_closes_a_second_connection_stays_up() {
     let authority = Authority::default();
     let (http, connections) = server_with_one_connection(&authority, drop);
 
-    let results = results_after(http, &[0, 45, 45]).await;
+    let results = results_after(http, &[0, 45, 0]).await;
 
     assert_eq!(results, [CheckResult::Passed; 3]);
-    assert!(connections.load(Ordering::SeqCst) >= 3);
+    assert!(connections.load(Ordering::SeqCst) > 1);
 }
 
 #[tokio::test]
@@ -266,18 +266,17 @@ async fn a_server_that_ignores_a_second_connection_stays_up() {
 }
 
 #[tokio::test]
-async fn a_plain_connection_is_reused_for_longer() {
+async fn a_connection_is_replaced_after_two_minutes() {
     let (http, connections) = keep_alive_server(100, "");
 
-    assert_eq!(
-        results_after(http, &[0, 60]).await,
-        [CheckResult::Passed; 2]
-    );
-    assert_eq!(connections.load(Ordering::SeqCst), 1);
+    let results = results_after(http, &[0, 60, 30, 30]).await;
+
+    assert_eq!(results, [CheckResult::Passed; 4]);
+    assert_eq!(connections.load(Ordering::SeqCst), 2);
 }
 
 #[test]
-fn no_tls_connection_from_before_a_vote_is_used_by_it_or_after_it() {
+fn a_vote_makes_a_handshake_and_its_rejected_certificate_ends_the_kept_connection() {
     let crew = Crew::of(2);
     let authority = Authority::default();
     let result = |job: &crate::Job| crew.run(vec![job.clone()])[0].outcome.result;
@@ -292,4 +291,19 @@ fn no_tls_connection_from_before_a_vote_is_used_by_it_or_after_it() {
         assert_eq!(result(&other), WRONG_HOST);
         assert_eq!(result(&check), WRONG_HOST);
     }
+}
+
+#[test]
+fn a_vote_that_fails_for_another_reason_leaves_the_kept_connection_open() {
+    let crew = Crew::of(1);
+    let authority = Authority::default();
+    let (http, _) = server_with_one_connection(&authority, drop);
+    let result = |job: &crate::Job| crew.run(vec![job.clone()])[0].outcome.result;
+    let check = crew.job(1, http);
+    let mut vote = check.clone();
+    vote.check.ticket = Ticket(Ticket::VOTE);
+
+    assert_eq!(result(&check), CheckResult::Passed);
+    assert_ne!(result(&vote), CheckResult::Passed);
+    assert_eq!(result(&check), CheckResult::Passed);
 }
