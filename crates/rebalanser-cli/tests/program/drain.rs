@@ -50,6 +50,8 @@ fn a_drain_fails_if_a_member_that_it_depends_on_is_silent() {
     let bob = group.member("bob", &["--silence", "wait"], &SLEEP);
     group.wait("they share", || group.holds(&["ann", "bob"]) == [1, 1]);
     // Work that has not started is unserved too, so the later wait would end before ann finds bob silent.
+    // The metric alone does not rule that out, because it may still be from before bob joined.
+    group.wait_until_served(&["q1", "q2"]);
     group.wait_for_metric(&http, "group_resources_unserved", 0.0);
     bob.signal(Signal::KILL);
     let error = group.fails(&["drain", "bob"]);
