@@ -334,7 +334,8 @@ fn a_background_tab_shows_an_outage_and_an_update_keeps_the_selection() {
         browser.eval(kept),
         "target:mail,1 selected,target:mail,1d,true"
     );
-    assert_ne!(browser.eval(icon), calm);
+    // A row moves to the top at its first failed check, before the target is down.
+    browser.until(&format!("{icon} !== {calm}"));
     browser.follow("#bulk-pause");
     browser.until_text("#done", "Paused 1 target");
     browser.until(&class_of("mail", "paused"));
