@@ -11,7 +11,7 @@ use crate::tools::{self, PYTHON_VENV, RABBITMQ, TOOLS};
 
 pub(crate) const FLIT: &str = "flit_core==4.2.0";
 const PYTEST: &str = "pytest==9.2.0";
-const LINTERS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
+const LINTERS: [&str; 2] = ["ruff==0.17.9", "mypy==2.5.0"];
 /// The tests of the installation build the package with Flit, without a network. Workers are tested on uvloop and
 /// in both web servers.
 const TEST_TOOLS: [&str; 6] = [
@@ -20,11 +20,11 @@ const TEST_TOOLS: [&str; 6] = [
     FLIT,
     "uvloop==0.24.0",
     "gunicorn==27.0.1",
-    "uvicorn==0.58.0",
+    "uvicorn==0.59.1",
 ];
 /// Only the campaign's suite `consumers` needs these.
 const CONSUMER_TOOLS: [&str; 7] = [
-    "aio-pika==10.2.1",
+    "aio-pika==10.2.11",
     "APScheduler==3.11.4",
     "pika==1.5.2",
     "psycopg[binary]==3.3.11",

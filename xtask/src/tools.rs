@@ -5,7 +5,7 @@ use std::env;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::process::{cargo, root, run, works};
+use crate::process::{cargo, read, root, run, works};
 
 /// A program that some tests or benches need.
 pub(crate) struct Tool {
@@ -236,14 +236,10 @@ pub(crate) const MACHINE: [Tool; 3] = [
 ];
 
 /// A later version may need a newer Rust than this workspace has.
-const NEXTEST: &str = "cargo-nextest@0.9.143";
+const NEXTEST: &str = "cargo-nextest@0.9.155";
 
-const NPM: Tool = Tool {
-    name: "npm",
-    programs: &["npm"],
-    package: "npm",
-    variable: "ROUNDSMAN_TEST_NPM",
-};
+/// The major version of Node.js that the tests require. Debian's package is older.
+const NODE_VERSION_MIN: u32 = 26;
 
 /// A package that Debian and conda-forge lack.
 struct NpmPackage {
@@ -259,14 +255,13 @@ struct NpmPackage {
 
 const NPM_PACKAGES: [NpmPackage; 2] = [
     NpmPackage {
-        release: "axe-core@4.14.1",
+        release: "axe-core@4.14.2",
         folder: "axe",
         file: "axe-core/axe.min.js",
         variable: "ROUNDSMAN_TEST_AXE",
     },
-    // Version 9 requires Node.js 22.
     NpmPackage {
-        release: "oidc-provider@8.8.1",
+        release: "oidc-provider@9.17.0",
         folder: "oidc",
         file: "oidc-provider/lib/index.js",
         variable: "ROUNDSMAN_TEST_OIDC",
@@ -406,10 +401,23 @@ pub(crate) fn install<'a>(tools: impl IntoIterator<Item = &'a Tool>) {
     }
 }
 
-/// Installs the missing [`NPM_PACKAGES`].
+/// The major version of the Node.js in `PATH`.
+fn node_version() -> Option<u32> {
+    let version = read(Command::new("node").arg("--version")).ok()?;
+    let (major, _) = version.strip_prefix('v')?.split_once('.')?;
+    major.parse().ok()
+}
+
+/// Installs the missing [`NPM_PACKAGES`]. Without them, the tests that need them are skipped.
 pub(crate) fn install_npm_packages() {
+    if node_version() < Some(NODE_VERSION_MIN) {
+        eprintln!(
+            "cannot install the packages from npm; install Node.js {NODE_VERSION_MIN} or later"
+        );
+        return;
+    }
+
     for package in NPM_PACKAGES.iter().filter(|it| !it.path().is_file()) {
-        install(&[NPM]);
         let mut npm = Command::new("npm");
         npm.args(["install", "--silent", "--no-audit", "--ignore-scripts"]);
         npm.args([package.release, "--prefix"]);
