@@ -5,7 +5,7 @@
 # Dependencies are cached as a layer, because a cache mount would need BuildKit.
 
 # The release workflow uses the same image.
-FROM rust:1.95.0-bookworm AS toolchain
+FROM rust:1.100.1-bookworm AS toolchain
 WORKDIR /src
 
 # The workspace with empty programs and libraries. It stays the same when only our code changes.

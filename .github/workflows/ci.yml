@@ -12,7 +12,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # The tests create namespaces, and need an init process that reaps orphans.
       options: --privileged --init
     steps:
@@ -27,7 +27,7 @@ jobs:
           init-shell: none
           environment-name: linters
           # Keep these versions the same in ci.yml and release.yml.
-          create-args: actionlint=1.7.12 biome=2.4.10 cargo-deny=0.19.0 lychee=0.23.0 mdbook=0.5.2
+          create-args: actionlint=1.7.12 biome=2.4.10 cargo-deny=0.19.0 lychee=0.23.0 mdbook=0.5.2 nodejs=26
       # xtask installs the latest version of a linter only if it finds none on the PATH.
       - run: echo "$LINTERS/bin" >> "$GITHUB_PATH"
         env:

@@ -38,6 +38,7 @@ use fallback::Offer;
 pub use names::NameRule;
 use options::TlsVersion;
 pub(crate) use setup::client_config;
+pub use setup::provider;
 pub use setup::{Alpn, TlsConfig, TlsConfigs, TlsOptions, read_pem};
 pub use stream::TlsStream;
 

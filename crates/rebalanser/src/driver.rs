@@ -308,7 +308,7 @@ async fn follow_warnings(
 ) {
     let own = published.borrow().statistics.warnings.clone();
     let mut known = 0;
-    for round in 0_u64.. {
+    for round in 0..u64::MAX {
         let found = loop {
             match registry.warnings().await {
                 Ok(found) => break found,

@@ -2,7 +2,7 @@
 
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::Error;
 use service::Parameters;
 use service::format::format_percent;
@@ -70,7 +70,7 @@ fn width(text: &str) -> u32 {
     text.chars().map(wide).sum::<u32>().max(4)
 }
 
-fn draw(label: &str, text: &str, colour: &str) -> Markup {
+fn draw(label: &str, text: &str, colour: &str) -> Html {
     let left = width(label);
     let right = width(text);
     let middle = left + 12;

@@ -2,12 +2,12 @@
 
 mod urls;
 
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use pulldown_cmark::{Event, Tag, TagEnd};
 use service::status_pages::markdown::parse;
 
 /// The text as block elements. It has no character that XML cannot represent.
-pub(crate) fn html(text: &str) -> Markup {
+pub(crate) fn html(text: &str) -> Html {
     let mut out = String::new();
     let mut is_literal = false;
     for event in parse(text) {
@@ -33,7 +33,7 @@ pub(crate) fn html(text: &str) -> Markup {
         };
         out.push_str(&markup);
     }
-    PreEscaped(out)
+    Html::from_already_escaped(out)
 }
 
 const fn element(tag: TagEnd) -> [&'static str; 2] {
@@ -86,20 +86,23 @@ mod tests {
             "![a](b.png)",
             "[a](javascript:b) [c](/d) [e](data:f) [](mailto:g)",
         ] {
-            assert_eq!(html(text).0, html! { p { (text) } }.0);
+            assert_eq!(
+                html(text).into_string(),
+                html! { p { (text) } }.into_string()
+            );
             assert_eq!(plain(text), text);
         }
     }
 
     #[test]
     fn a_backslash_escapes_a_delimiter() {
-        assert_eq!(html(r"\*a\* \[b\]").0, "<p>*a* [b]</p>");
+        assert_eq!(html(r"\*a\* \[b\]").into_string(), "<p>*a* [b]</p>");
     }
 
     #[test]
     fn a_list_keeps_its_numbers() {
         assert_eq!(
-            html("24. Dezember\n25. Dezember\n31. Dezember").0,
+            html("24. Dezember\n25. Dezember\n31. Dezember").into_string(),
             "<ol start=\"24\"><li>Dezember</li><li>Dezember</li></ol>\
              <ol start=\"31\"><li>Dezember</li></ol>"
         );
@@ -111,10 +114,13 @@ mod tests {
     fn a_bare_url_keeps_its_underscores_and_can_be_bold() {
         let url = "https://a.example/__init__.py?b=_c_&d";
         let link = html! { a href=(url) rel="nofollow noopener" { (url) } };
-        assert_eq!(html(url).0, html! { p { (link) } }.0);
         assert_eq!(
-            html(&format!("**{url}**")).0,
-            html! { p { strong { (link) } } }.0
+            html(url).into_string(),
+            html! { p { (link) } }.into_string()
+        );
+        assert_eq!(
+            html(&format!("**{url}**")).into_string(),
+            html! { p { strong { (link) } } }.into_string()
         );
     }
 }

@@ -27,7 +27,7 @@ use axum::body::Body;
 use axum::handler::Handler as _;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::oidc::{CALLBACK, START};
 use crate::problem::Problem;
@@ -169,12 +169,12 @@ pub(crate) fn loading(viewer: &Viewer, progress: &str) -> Response {
 }
 
 /// Builds an HTML response with the security headers and the external path prefix.
-fn respond(handle: &NodeHandle, markup: Markup) -> Response {
+fn respond(handle: &NodeHandle, markup: Html) -> Response {
     html_response(with_base(&handle.prefix(), markup).into())
 }
 
 /// Puts `base` before every link that starts with a slash.
-fn with_base(base: &str, markup: Markup) -> String {
+fn with_base(base: &str, markup: Html) -> String {
     let mut text = markup.into_string();
     if !base.is_empty() {
         // User text cannot match these patterns, because its quotes are escaped.

@@ -15,11 +15,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Requests `/healthz` from the node at `base`, over HTTPS if it requires that.
 pub(crate) fn check(base: &str) -> Result<(), Failure> {
     // The certificate is not valid for a loopback address, and the request carries no secret.
+    let tls = TlsConfig::builder()
+        .disable_verification(true)
+        .unversioned_rustls_crypto_provider(net::tls::provider())
+        .build();
     let config = Agent::config_builder()
         .http_status_as_error(false)
         .max_redirects(0)
         .proxy(None)
-        .tls_config(TlsConfig::builder().disable_verification(true).build())
+        .tls_config(tls)
         .timeout_global(Some(TIMEOUT));
     let http = Agent::with_parts(config.build(), DefaultConnector::default(), OwnResolver);
 

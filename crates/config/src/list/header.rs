@@ -27,7 +27,7 @@ impl Header {
     /// The row that looks most like a header. A title or a target's name can contain the same words.
     pub(super) fn find(text: &str) -> Option<Self> {
         let mut candidates = Vec::new();
-        for separator in [b',', b';', b'\t'] {
+        for separator in *b",;\t" {
             let first = Vec::from_iter(records(text, separator).take(WITHIN));
             let mut hosts = 0;
             for (at, (_, cells)) in first.iter().enumerate() {

@@ -139,7 +139,7 @@ impl StatusPage {
     /// The error if this page would hide the web UI or the default page.
     #[must_use]
     pub fn displacement(&self, api_url: Option<&str>, default: &Self) -> Option<String> {
-        let default = Some(default).filter(|_| self.name.is_some());
+        let default = self.name.is_some().then_some(default);
         let urls = [
             ("api.url", api_url),
             ("status_page.url", default.and_then(|it| it.url.as_deref())),

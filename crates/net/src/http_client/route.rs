@@ -136,7 +136,7 @@ impl Route {
             Proxy::None => return None,
             Proxy::FromEnvironment if is_loopback(url) => return None,
             Proxy::FromEnvironment => Matcher::from_env(),
-            Proxy::Url(proxy) => Matcher::builder().all(proxy.expose()).build(),
+            Proxy::Url(proxy) => Matcher::builder().all(proxy.expose()).build_lossy(),
         };
         matcher.intercept(&url.as_str().parse().ok()?)
     }

@@ -9,7 +9,7 @@ use openssl::error::ErrorStack;
 use openssl::ssl::SslContext;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
-use rustls::crypto::ring;
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -139,7 +139,7 @@ impl TlsConfig {
             clippy::disallowed_methods,
             reason = "this crate builds the TLS clients"
         )]
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .dangerous()
@@ -185,6 +185,16 @@ pub(crate) fn client_config(tls: &Tls, alpn: Alpn) -> Result<Arc<ClientConfig>, 
         ..TlsOptions::new(alpn)
     };
     Ok(TlsConfig::new(&options)?.config)
+}
+
+/// The cryptography of every rustls client and server.
+#[expect(
+    deprecated,
+    reason = "`ring` has no post-quantum algorithms, but deny.toml explains why it is kept"
+)]
+#[must_use]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
 }
 
 /// Reads a file named in the config, after expanding variables in its path.

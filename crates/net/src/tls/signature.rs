@@ -10,7 +10,7 @@ use openssl::nid::Nid;
 use openssl::pkey::{PKey, Private};
 use openssl::rsa::{Padding, Rsa};
 use openssl::sign::{RsaPssSaltlen, Verifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{
     AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm,
     SubjectPublicKeyInfoDer, alg_id,
@@ -18,6 +18,7 @@ use rustls::pki_types::{
 use rustls::sign::{Signer, SigningKey};
 use rustls::{SignatureAlgorithm, SignatureScheme};
 
+use super::setup::provider;
 use super::verified::Remembering;
 
 /// The identifier of a key that is restricted to RSA-PSS, without parameters.
@@ -28,7 +29,7 @@ const RSA_PSS_KEY: AlgorithmIdentifier =
 pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
     // rustls requires static lifetimes, so the lists are leaked once per process.
     static ALL: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-        let ring = ring::default_provider().signature_verification_algorithms;
+        let ring = provider().signature_verification_algorithms;
         let extra = additional().leak().iter();
         let all = ring.all.iter().copied().chain(extra.map(|it| it as _));
         let all: &[_] = all.collect::<Vec<_>>().leak();

@@ -277,7 +277,7 @@ impl MaintenanceWindow {
 
     /// Formats a time in the window's time zone.
     pub fn format_time(&self, at: Timestamp) -> String {
-        let local = at.to_zoned(self.zone.clone());
+        let local = at.to_zoned_datetime(self.zone.clone());
         format!("{} {}", local.strftime("%a %Y-%m-%d %H:%M"), self.zone())
     }
 }

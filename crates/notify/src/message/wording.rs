@@ -538,6 +538,6 @@ pub(crate) fn line(item: &Item, now: Wall, zone: &TimeZone, width: usize) -> Str
 /// Formats a time with the zone's abbreviation, or with its offset if it has none.
 pub(crate) fn format_time(at: Wall, zone: &TimeZone) -> String {
     let at = Timestamp::from_millisecond(at.0).unwrap_or_default();
-    let local = at.to_zoned(zone.clone());
+    let local = at.to_zoned_datetime(zone.clone());
     local.strftime("%Y-%m-%d %H:%M:%S %Z").to_string()
 }

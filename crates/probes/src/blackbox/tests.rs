@@ -361,10 +361,6 @@ fn a_unix_socket_is_probed_with_and_without_tls_and_its_data_is_not_logged() {
 }
 
 #[test]
-#[expect(
-    clippy::result_large_err,
-    reason = "the callback's type is tungstenite's"
-)]
 fn a_websocket_dialogue_matches_each_message_in_turn() {
     use tungstenite::handshake::server::{Request, Response};
     let address = serve(|stream| {

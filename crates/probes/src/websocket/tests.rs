@@ -50,10 +50,6 @@ fn a_handshake_passes_and_other_messages_before_the_expected_one_are_skipped() {
 }
 
 #[test]
-#[expect(
-    clippy::result_large_err,
-    reason = "the callback's type is tungstenite's"
-)]
 fn the_handshake_carries_the_path_headers_and_credentials_and_no_outcome_shows_them() {
     let address = serve(|stream| {
         let mut seen = String::new();

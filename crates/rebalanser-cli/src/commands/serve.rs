@@ -280,6 +280,6 @@ mod tests {
             until(&http, "/metrics", "\nrebalanser_log_ready 0\n").await;
             until(&http, "/healthz", "200 OK").await;
         };
-        keep(&serve, server, checks).await;
+        assert_eq!(keep(&serve, server, checks).await, ExitCode::SUCCESS);
     }
 }

@@ -96,7 +96,7 @@ impl Disk {
 
     /// Keeps a value; it is on the disk when this returns.
     pub(super) fn keep<T: Serialize>(&self, name: &str, value: &T) -> Result<(), Failure> {
-        let bytes = postcard::to_stdvec(value)?;
+        let bytes = postcard::to_vec(value)?;
         self.write(|write| {
             write.open_table(ABOUT)?.insert(name, bytes.as_slice())?;
             Ok(())
@@ -111,15 +111,15 @@ impl Disk {
             for edit in edits {
                 match edit {
                     Edit::Append(entry) => {
-                        log.insert(entry.log_id.index, &*postcard::to_stdvec(&entry)?)?;
+                        log.insert(entry.log_id.index, &*postcard::to_vec(&entry)?)?;
                     }
                     Edit::Truncate(from) => log.retain_in(from.., |_, _| false)?,
                     Edit::Purge(upto) => {
                         log.retain_in(..=upto.index, |_, _| false)?;
-                        about.insert("purged", &*postcard::to_stdvec(&upto)?)?;
+                        about.insert("purged", &*postcard::to_vec(&upto)?)?;
                     }
                     Edit::Vote(vote) => {
-                        about.insert("vote", &*postcard::to_stdvec(&vote)?)?;
+                        about.insert("vote", &*postcard::to_vec(&vote)?)?;
                     }
                     Edit::Snapshot(encoded) => {
                         about.insert("snapshot", &*encoded)?;
@@ -164,7 +164,8 @@ impl Disk {
     ) -> Result<Vec<Entry<Types>>, Failure> {
         let table = self.database.begin_read()?.open_table(LOG)?;
         let mut entries = Vec::new();
-        for row in table.range(range)? {
+        let bounds = (range.start_bound().cloned(), range.end_bound().cloned());
+        for row in table.range(bounds)? {
             let bytes = row?.1;
             entries.push(postcard::from_bytes(bytes.value())?);
             budget = budget.saturating_sub(bytes.value().len());
@@ -193,7 +194,7 @@ fn create(path: &Path) -> Result<Database, DatabaseError> {
 /// Empties an unfinished file. The server then gets a new id, as with an empty directory.
 fn empty_if_unfinished(path: &Path) -> Result<(), DatabaseError> {
     if is_unfinished(path) {
-        let file = FileBackend::new(fs::File::options().read(true).write(true).open(path)?)?;
+        let file = FileBackend::new(fs::File::options().read(true).write(true).open(path)?);
         // Another process may be creating the file, or may have finished since.
         let is_in_use = matches!(file.try_lock_range(Unbounded, Unbounded), Ok(false));
         if !is_in_use && is_unfinished(path) {
@@ -204,7 +205,7 @@ fn empty_if_unfinished(path: &Path) -> Result<(), DatabaseError> {
     Ok(())
 }
 
-/// Whether the file's creation was interrupted. redb sizes a new file to about 1 MiB, writes its header page
+/// Whether the file's creation was interrupted. redb sizes a new file to at most about 1 MiB, writes its header page
 /// and only then its magic number, and refuses a file without one.
 fn is_unfinished(path: &Path) -> bool {
     let is_blank = |bytes: Vec<u8>| {

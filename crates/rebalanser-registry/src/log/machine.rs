@@ -69,7 +69,7 @@ impl Machine {
         let last = meta.last_log_id;
         let decoded = aside(move || {
             let state: State = postcard::from_bytes(&bytes)?;
-            Ok((state, postcard::to_stdvec(&(meta, bytes))?))
+            Ok((state, postcard::to_vec(&(meta, bytes))?))
         });
         let (state, encoded) = decoded.await?;
         self.store.keep_snapshot(last, encoded).await?;
@@ -83,8 +83,8 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let meta = self.meta.clone();
         let failed = |error| StorageIOError::write_snapshot(None, error);
         let encoded = aside(move || {
-            let snapshot = (meta, postcard::to_stdvec(&state)?);
-            Ok((postcard::to_stdvec(&snapshot)?, snapshot))
+            let snapshot = (meta, postcard::to_vec(&state)?);
+            Ok((postcard::to_vec(&snapshot)?, snapshot))
         });
         let (encoded, (meta, bytes)) = encoded.await.map_err(failed)?;
         let kept = self.store.keep_snapshot(meta.last_log_id, encoded).await;

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::crypto::ring;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
@@ -156,7 +155,7 @@ fn server_files(tls: &Tls) -> Result<[&Path; 3], String> {
 
 fn server_config(tls: &Tls) -> Result<ServerConfig, String> {
     let [cacert, cert, key] = server_files(tls)?;
-    let provider = Arc::new(ring::default_provider());
+    let provider = trust::provider();
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trust::certificates(cacert)?);
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone())

@@ -4,6 +4,7 @@
 //! request, but ignores bytes after a message. [`Caller`] and [`Status`] therefore travel as trailers of the
 //! greeting, and a missing trailer identifies a 0.1.0 peer. Bytes after a trailer are ignored too.
 
+use std::convert::Infallible;
 use std::io;
 
 use openraft::LogId;
@@ -142,25 +143,28 @@ pub(super) struct Caller {
     pub(super) servers: Vec<Listed>,
 }
 
+type EncodeError = postcard::SerializerError<Infallible, Infallible>;
+type DecodeError = postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>;
+
 /// A request or a response.
 pub(super) trait Message: Serialize + DeserializeOwned {
     /// The message that precedes the trailer.
     fn body(&self) -> &Self {
         self
     }
-    fn write_trailer(&self, frame: Vec<u8>) -> postcard::Result<Vec<u8>>;
-    fn read_trailer(&mut self, trailer: &[u8]) -> postcard::Result<()>;
+    fn write_trailer(&self, frame: &mut Vec<u8>) -> Result<(), EncodeError>;
+    fn read_trailer(&mut self, trailer: &[u8]) -> Result<(), DecodeError>;
 }
 
 impl Message for Request {
-    fn write_trailer(&self, frame: Vec<u8>) -> postcard::Result<Vec<u8>> {
+    fn write_trailer(&self, frame: &mut Vec<u8>) -> Result<(), EncodeError> {
         match self {
             Self::Greet { caller: Some(it) } => postcard::to_extend(it, frame),
-            _ => Ok(frame),
+            _ => Ok(()),
         }
     }
 
-    fn read_trailer(&mut self, trailer: &[u8]) -> postcard::Result<()> {
+    fn read_trailer(&mut self, trailer: &[u8]) -> Result<(), DecodeError> {
         if let Self::Greet { caller } = self {
             *caller = Some(postcard::from_bytes(trailer)?);
         }
@@ -177,17 +181,17 @@ impl Message for Response {
         }
     }
 
-    fn write_trailer(&self, frame: Vec<u8>) -> postcard::Result<Vec<u8>> {
+    fn write_trailer(&self, frame: &mut Vec<u8>) -> Result<(), EncodeError> {
         match self {
             Self::Greeted(Greeting {
                 status: Some(it), ..
             }) => postcard::to_extend(&(it, &it.disk), frame),
             Self::Overloaded(why) => postcard::to_extend(why, frame),
-            _ => Ok(frame),
+            _ => Ok(()),
         }
     }
 
-    fn read_trailer(&mut self, trailer: &[u8]) -> postcard::Result<()> {
+    fn read_trailer(&mut self, trailer: &[u8]) -> Result<(), DecodeError> {
         match self {
             Self::Greeted(greeting) => {
                 let (mut status, rest) = postcard::take_from_bytes::<Status>(trailer)?;
@@ -247,9 +251,12 @@ pub(super) fn invalid(why: impl ToString) -> io::Error {
 }
 
 pub(super) fn encode(message: &impl Message) -> io::Result<Vec<u8>> {
-    let frame = postcard::to_extend(message.body(), vec![0; 4]);
-    let frame = frame.and_then(|frame| message.write_trailer(frame));
-    let mut frame = frame.map_err(io::Error::other)?;
+    let mut frame = vec![0; 4];
+    postcard::to_extend(message.body(), &mut frame).map_err(io::Error::other)?;
+    message
+        .write_trailer(&mut frame)
+        .map_err(io::Error::other)?;
+
     let length = u32::try_from(frame.len() - 4).unwrap_or(u32::MAX);
     if length > MAX_FRAME {
         return Err(io::Error::other("the message exceeds 256 MiB"));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::ring;
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -37,6 +37,15 @@ pub(crate) enum Check {
     Name,
 }
 
+/// The cryptography of every TLS client and server of this crate.
+#[expect(
+    deprecated,
+    reason = "`ring` has no post-quantum algorithms, but deny.toml explains why it is kept"
+)]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
+
 /// Builds a client configuration from the current files. An error names the unusable file.
 pub(crate) fn config(tls: &Tls) -> Result<ClientConfig, String> {
     config_with(tls, Check::Name)
@@ -44,7 +53,7 @@ pub(crate) fn config(tls: &Tls) -> Result<ClientConfig, String> {
 
 /// Like [`config`], with the given verification.
 pub(crate) fn config_with(tls: &Tls, check: Check) -> Result<ClientConfig, String> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = provider();
     let verifier: Arc<dyn ServerCertVerifier> = match check {
         Check::Nothing => Arc::new(Unverified(provider.signature_verification_algorithms)),
         Check::Issuer | Check::Name => Arc::new(Verifier::new(tls, check)?),
@@ -165,7 +174,7 @@ impl Verifier {
             ));
         }
 
-        let provider = Arc::new(ring::default_provider());
+        let provider = provider();
         let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
         Ok(Self {
             usual: usual.build().map_err(|error| format!("{place}: {error}"))?,

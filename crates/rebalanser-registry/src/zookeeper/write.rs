@@ -272,7 +272,7 @@ async fn commit(
 
     let numbered = session.options(CreateMode::PersistentSequential);
     for (folder, events) in &done {
-        let record = postcard::to_stdvec(events).map_err(|error| {
+        let record = postcard::to_vec(events).map_err(|error| {
             ZkError::UnexpectedError(format!("cannot encode a record: {error}"))
         })?;
         multi.add_create(&format!("{}/", names::log(folder)), &record, &numbered)?;

@@ -223,7 +223,7 @@ fn timestamp(at: Wall) -> Timestamp {
 }
 
 fn range_of((first, last): (Date, Date), zone: &TimeZone) -> Result<Span, Error> {
-    let midnight = |date: Date| match date.to_zoned(zone.clone()) {
+    let midnight = |date: Date| match date.to_zoned_datetime(zone.clone()) {
         Ok(at) => Ok(at.timestamp().as_millisecond()),
         Err(why) => Err(Error::malformed(why.to_string())),
     };

@@ -17,7 +17,7 @@ impl Calendar {
         let today = dates::local(page, now).date();
         let dates = std::iter::successors(Some(today), |it| it.yesterday().ok());
         let days = dates.take(page.days.into()).filter_map(|date| {
-            let start = date.to_zoned(page.timezone.clone()).ok()?;
+            let start = date.to_zoned_datetime(page.timezone.clone()).ok()?;
             Some((date, Wall(start.timestamp().as_millisecond())))
         });
         let mut days = Vec::from_iter(days);

@@ -4,14 +4,14 @@ use base::{Duration, Wall};
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use jiff::civil::Date;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 use super::words;
 
 /// A time in the page's zone.
-pub fn local(page: &StatusPage, at: Wall) -> Zoned {
+pub fn local(page: &StatusPage, at: Wall) -> ZonedDateTime {
     let at = Timestamp::from_millisecond(at.0).unwrap_or_default();
-    at.to_zoned(page.timezone.clone())
+    at.to_zoned_datetime(page.timezone.clone())
 }
 
 /// "2026-01-31 03:14 CET".

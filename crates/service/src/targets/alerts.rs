@@ -83,7 +83,7 @@ fn moment(at: Wall, zone: Option<&str>) -> String {
     let there = TimeZone::get(zone).unwrap_or(TimeZone::UTC);
     let at = Timestamp::from_millisecond(at.0)
         .unwrap_or_default()
-        .to_zoned(there);
+        .to_zoned_datetime(there);
     format!("{} {zone}", at.strftime("%Y-%m-%d %H:%M"))
 }
 

@@ -1,12 +1,12 @@
 //! Finds bare URLs, which Markdown leaves as text, and makes them links.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::status_pages::markdown::is_allowed;
 
 pub(super) const REL: &str = "nofollow noopener";
 
 /// The text, with its HTTP URLs as links.
-pub(super) fn linked(text: &str) -> Markup {
+pub(super) fn linked(text: &str) -> Html {
     let mut pieces = Vec::new();
     let mut done = 0;
     let mut from = 0;

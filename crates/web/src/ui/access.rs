@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use config::{Oidc, Role};
 use config_reader::Secret;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::parse_rfc3339;
 use service::access::tokens::Tokens;
 use service::access::{links, named, passwords, people};
@@ -51,7 +51,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     viewer.live_page("Access", &content, query.get("fragment").is_some())
 }
 
-fn single_sign_on(viewer: &Viewer, oidc: &Oidc) -> Markup {
+fn single_sign_on(viewer: &Viewer, oidc: &Oidc) -> Html {
     html! {
         section.card #single-sign-on {
             h2 { "Single sign-on" }
@@ -135,7 +135,7 @@ async fn try_create(
 }
 
 /// A page with new secrets.
-fn shown_once(viewer: &Viewer, title: &str, secrets: &Markup) -> Response {
+fn shown_once(viewer: &Viewer, title: &str, secrets: &Html) -> Response {
     let content = html! {
         p { "Copy what you need now, because this page is shown only once." }
         (secrets)
@@ -144,7 +144,7 @@ fn shown_once(viewer: &Viewer, title: &str, secrets: &Markup) -> Response {
     Effect::Done.of(viewer.page(StatusCode::OK, title, &content))
 }
 
-fn token_section(value: &Secret) -> Markup {
+fn token_section(value: &Secret) -> Html {
     html! {
         section.secret #value {
             h2 { "Token for a program" }

@@ -10,7 +10,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use config_reader::expand_env;
 use health::text::shell_word;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::edits::export;
 
 use super::Viewer;
@@ -36,7 +36,7 @@ pub(super) async fn show(viewer: Viewer) -> Response {
     viewer.page(StatusCode::OK, "Backup and export", &content)
 }
 
-fn backup(handle: &NodeHandle) -> Markup {
+fn backup(handle: &NodeHandle) -> Html {
     let token_file = token_file(handle);
     let finds_token =
         handle.settings().allows_generated_token() && handle.generated_token().is_some();

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use config::replicated::{ALERTS, STATUS_PAGE, STATUS_PAGES};
 use health::section::MAINTENANCE;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::{encode_segment, parse_rfc3339};
 use serde_json::Value;
 use service::Error;
@@ -64,7 +64,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
 }
 
 /// The first row of an action offers to restore all of its deletions.
-fn row(viewer: &Viewer, entry: &LoggedChange, is_first: bool) -> Markup {
+fn row(viewer: &Viewer, entry: &LoggedChange, is_first: bool) -> Html {
     let is_deletion = entry
         .changes
         .first()
@@ -121,7 +121,7 @@ fn row(viewer: &Viewer, entry: &LoggedChange, is_first: bool) -> Markup {
 }
 
 /// "deleted the target Shop", with a link if there is a page for it.
-fn summary(viewer: &Viewer, change: &Change, title: Option<&str>) -> Markup {
+fn summary(viewer: &Viewer, change: &Change, title: Option<&str>) -> Html {
     let view = viewer.app.handle.view();
     let name = change.name.as_deref().unwrap_or_default();
     let row = view
@@ -145,7 +145,7 @@ fn summary(viewer: &Viewer, change: &Change, title: Option<&str>) -> Markup {
     }
 }
 
-fn details(viewer: &Viewer, entry: &LoggedChange) -> Markup {
+fn details(viewer: &Viewer, entry: &LoggedChange) -> Html {
     let more =
         html! { @if entry.omitted > 0 { p.quiet { (entry.omitted) " more are not listed." } } };
     let (label, is_open, content) = match &entry.changes[..] {
@@ -172,7 +172,7 @@ fn details(viewer: &Viewer, entry: &LoggedChange) -> Markup {
     html! { details open[is_open] { summary { (label) } (content) (more) } }
 }
 
-fn keys(change: &Change) -> Markup {
+fn keys(change: &Change) -> Html {
     let text = |value: &Value| {
         value
             .as_str()

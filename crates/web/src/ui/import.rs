@@ -14,7 +14,7 @@ use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::Response;
 use import::{Items, Refusal};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::edits::import::spool::Spool;
 use service::edits::import::{JSON_MAX, Origin, Outcomes, Turn, import, own_files, turn};
 
@@ -197,7 +197,7 @@ fn too_many_settings() -> Problem {
     Problem::refused(vec![message.to_owned()])
 }
 
-fn done() -> Markup {
+fn done() -> Html {
     html! { p.buttons { a.button.primary #done href="/" { "All targets" } } }
 }
 
@@ -205,7 +205,7 @@ fn page(viewer: &Viewer, form: &Form) -> Response {
     viewer.page(form.status(), TITLE, &file_form(viewer, form))
 }
 
-pub(super) fn file_form(viewer: &Viewer, form: &Form) -> Markup {
+pub(super) fn file_form(viewer: &Viewer, form: &Form) -> Html {
     let fields = html! {
         div.field {
             label for=(FILE.name) { (FILE.label) " (up to " (FILE_MAX >> 30) " GiB)" }
@@ -220,7 +220,7 @@ pub(super) fn file_form(viewer: &Viewer, form: &Form) -> Markup {
     multipart_form(viewer, &fields)
 }
 
-fn multipart_form(viewer: &Viewer, content: &Markup) -> Markup {
+fn multipart_form(viewer: &Viewer, content: &Html) -> Html {
     html! {
         form method="post" action=(PATH) enctype="multipart/form-data" {
             @if let Some(session) = &viewer.caller.session {

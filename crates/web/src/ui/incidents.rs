@@ -21,7 +21,7 @@ use health::alerting::AlertQuery;
 use health::journal::{IncidentKind, Selection};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use service::Parameters;
 use service::edits::acknowledgements::{self, parse_key};
@@ -115,7 +115,7 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
     viewer.live_page("Incidents", &content, is_fragment)
 }
 
-fn header(viewer: &Viewer, has_alerts: bool, key: Option<u64>) -> Markup {
+fn header(viewer: &Viewer, has_alerts: bool, key: Option<u64>) -> Html {
     html! {
         header.page {
             h1 { "Incidents" }
@@ -129,7 +129,7 @@ fn header(viewer: &Viewer, has_alerts: bool, key: Option<u64>) -> Markup {
 }
 
 /// The link to the next page of one part of the list.
-fn older(query: &Parameters, part: &str, page: &Page) -> Markup {
+fn older(query: &Parameters, part: &str, page: &Page) -> Html {
     html! {
         @if let Some(next) = &page.next {
             p { a rel="next" href=(link(query, &[("only", part), ("after", next)])) { "Older " (part) " incidents" } }
@@ -139,7 +139,7 @@ fn older(query: &Parameters, part: &str, page: &Page) -> Markup {
 
 /// The notified alerts that have no card on the board. With `linked`, the key in the link of a message, only those
 /// of its group.
-async fn other_alerts(viewer: &Viewer, board: &Board, linked: Option<&str>) -> Markup {
+async fn other_alerts(viewer: &Viewer, board: &Board, linked: Option<&str>) -> Html {
     let content = if viewer.may(Role::Operate) {
         let cards = cards_of_other_alerts(viewer, board, linked).await;
         cards.unwrap_or_else(|why| html! { p { (format::sentence(why.detail())) } })
@@ -148,9 +148,13 @@ async fn other_alerts(viewer: &Viewer, board: &Board, linked: Option<&str>) -> M
     } else {
         html! {}
     };
+
+    let content = content.into_string();
     html! {
-        @if !content.0.is_empty() {
-            section #other-alerts aria-label="Further alerts" { h2.unseen { "Further alerts" } (content) }
+        @if !content.is_empty() {
+            section #other-alerts aria-label="Further alerts" {
+                h2.unseen { "Further alerts" } (Html::from_already_escaped(content))
+            }
         }
     }
 }
@@ -159,7 +163,7 @@ async fn cards_of_other_alerts(
     viewer: &Viewer,
     board: &Board,
     linked: Option<&str>,
-) -> Result<Markup, Problem> {
+) -> Result<Html, Problem> {
     let handle = &viewer.app.handle;
     let key = linked.and_then(parse_key);
     let query = key.map_or(AlertQuery::Notified, AlertQuery::Key);
@@ -224,7 +228,7 @@ fn link(query: &Parameters, more: &[(&str, &str)]) -> String {
     format!("/incidents?{}", text.finish())
 }
 
-fn filter(viewer: &Viewer, query: &Parameters) -> Markup {
+fn filter(viewer: &Viewer, query: &Parameters) -> Html {
     let is_chosen = |kind: IncidentKind| query.get("kind") == Some(kind.name());
     let has_nodes = wording::has_several_nodes(viewer);
     let kinds = IncidentKind::ALL
@@ -264,7 +268,7 @@ fn filter(viewer: &Viewer, query: &Parameters) -> Markup {
     }
 }
 
-fn nothing(viewer: &Viewer, selection: &Selection) -> Markup {
+fn nothing(viewer: &Viewer, selection: &Selection) -> Html {
     let view = viewer.app.handle.view();
     let is_filtered = selection.since.or(selection.until).is_some()
         || selection.kind.is_some()

@@ -9,7 +9,7 @@ use agent::handle::NodeHandle;
 use axum::response::Response;
 use config::Role;
 use health::OpenRow;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::status_pages::period::Period;
 
 use super::Viewer;
@@ -42,7 +42,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
 }
 
 /// A card with the first rows, or with `empty` if there are none.
-fn card(id: &str, heading: &str, mut rows: impl Iterator<Item = Markup>, empty: &str) -> Markup {
+fn card(id: &str, heading: &str, mut rows: impl Iterator<Item = Html>, empty: &str) -> Html {
     let shown = Vec::from_iter(rows.by_ref().take(SHOWN));
     html! {
         section.card id=(id) data-key=(id) {
@@ -54,7 +54,7 @@ fn card(id: &str, heading: &str, mut rows: impl Iterator<Item = Markup>, empty: 
 }
 
 /// The next windows that cover a target and have not started yet, or nothing.
-pub(super) fn upcoming(handle: &NodeHandle, row: &OpenRow) -> Markup {
+pub(super) fn upcoming(handle: &NodeHandle, row: &OpenRow) -> Html {
     let alert_status = handle.alert_status();
     let now = handle.clock().wall();
     let is_ahead = |period: &Period<'_>| period.from > now && period.covers(&row.definition);

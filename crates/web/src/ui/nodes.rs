@@ -9,7 +9,7 @@ use axum::response::Response;
 use config_reader::Remedy;
 use health::MemberState;
 use health::{ClusterView, MemberView, Overview};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::state::overview::Freshness;
 use service::targets::zones::owned;
 
@@ -43,7 +43,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     viewer.live_page("Nodes", &content, query.get("fragment").is_some())
 }
 
-async fn clustered(handle: &NodeHandle, overview: &Overview, cluster: &ClusterView) -> Markup {
+async fn clustered(handle: &NodeHandle, overview: &Overview, cluster: &ClusterView) -> Html {
     let mut sites = Sites::new();
     for member in cluster
         .members
@@ -84,7 +84,7 @@ const fn site_name(zone: &str) -> &str {
     if zone.is_empty() { "No zone" } else { zone }
 }
 
-fn node(member: &MemberView, me: &str, overview: &Overview, neighbours: usize) -> Markup {
+fn node(member: &MemberView, me: &str, overview: &Overview, neighbours: usize) -> Html {
     let (targets, zone_checks) = owned(member, overview);
     let (look, state) = match member.state {
         MemberState::Alive if member.is_draining => ("paused", "draining"),
@@ -119,7 +119,7 @@ fn node(member: &MemberView, me: &str, overview: &Overview, neighbours: usize) -
     }
 }
 
-fn standalone(viewer: &Viewer, overview: &Overview) -> Markup {
+fn standalone(viewer: &Viewer, overview: &Overview) -> Html {
     let handle = &viewer.app.handle;
     html! {
         header.page {

@@ -17,7 +17,7 @@ use config::replicated::ALERTS;
 use config_reader::{Diagnostic, Remedy};
 use health::alerting::{Matcher, Sink};
 use health::{Audience, OpenRow};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::Guard;
 use net::text::encode_target;
 use notify::config::listed_values;
@@ -71,7 +71,7 @@ fn path(name: &str, action: &str) -> String {
 }
 
 /// A sentence that says which sinks an outage of this target notifies.
-pub(super) fn recipients(handle: &NodeHandle, row: &OpenRow) -> Markup {
+pub(super) fn recipients(handle: &NodeHandle, row: &OpenRow) -> Html {
     let now = handle.clock().wall();
     let mut sinks = listed(handle, Audience::Visitor);
     let can_tick = row.source == health::Source::Api
@@ -175,7 +175,7 @@ fn hears_about_nodes(sink: &Listed) -> bool {
         && sink.filter.is_routed(&[], is_built_in)
 }
 
-fn offer() -> Markup {
+fn offer() -> Html {
     html! {
         section.card #add {
             h2 { "Add a notification" }
@@ -192,7 +192,7 @@ fn offer() -> Markup {
     }
 }
 
-fn row(viewer: &Viewer, sink: &Listed, survey: &Survey) -> Markup {
+fn row(viewer: &Viewer, sink: &Listed, survey: &Survey) -> Html {
     let handle = &*viewer.app.handle;
     let name = &*sink.filter.name;
     let has_token = viewer.caller.token.is_some();
@@ -226,7 +226,7 @@ fn row(viewer: &Viewer, sink: &Listed, survey: &Survey) -> Markup {
 }
 
 /// The targets and alerts that a sink receives.
-fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
+fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Html {
     if sink.kind == SWITCH {
         return html! { "Called regularly, unless another notification is failing" };
     }
@@ -281,7 +281,7 @@ fn state(
     sink: &Listed,
     survey: &Survey,
     audience: Audience,
-) -> (Markup, Option<String>) {
+) -> (Html, Option<String>) {
     let name = &sink.filter.name;
     let alert_status = handle.alert_status();
 
@@ -313,7 +313,7 @@ fn state(
 
     let now = handle.clock().wall();
     let ago = |at: Wall| html! { (parts::ago(at, now)) " ago" };
-    let sign = |look: &str, text: Markup| html! { p class={ "state " (look) } { (parts::shape(look)) span { (text) } } };
+    let sign = |look: &str, text: Html| html! { p class={ "state " (look) } { (parts::shape(look)) span { (text) } } };
     let has_problem = sink.error.is_some() || failing.is_some();
     let state = html! {
         @if sink.error.is_some() { (sign("down", html! { "No node can use it" })) }
@@ -329,7 +329,7 @@ fn state(
 }
 
 /// An error. A config line at its end can be copied.
-fn failure(viewer: &Viewer, error: &Diagnostic) -> Markup {
+fn failure(viewer: &Viewer, error: &Diagnostic) -> Html {
     html! {
         div.why.down.failure {
             @match Guard::split_config_line(&error.message) {

@@ -16,7 +16,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use config::Role;
 use health::{Row, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::reports::uptime::{self, ResponseTimes};
 use service::targets::filter::Filter;
 use service::targets::inventory::term;
@@ -119,7 +119,7 @@ async fn fetch_latencies(handle: &NodeHandle, fleet: &Fleet, filter: &Filter) ->
     true
 }
 
-fn tiles(fleet: &Fleet, options: &ListOptions) -> Markup {
+fn tiles(fleet: &Fleet, options: &ListOptions) -> Html {
     let overview = &fleet.overview;
     let counts = fleet.overview.counts;
     let by_state = |it: State| {
@@ -160,7 +160,7 @@ fn tile(
     count: usize,
     (key, value): (&str, &str),
     options: &ListOptions,
-) -> Markup {
+) -> Html {
     let is_chosen = options.given(key) == value;
     // One tile at a time, so that a tile's count is that of its list.
     let changes =
@@ -176,7 +176,7 @@ fn tile(
     }
 }
 
-fn search(fleet: &Fleet, options: &ListOptions) -> Markup {
+fn search(fleet: &Fleet, options: &ListOptions) -> Html {
     let groups = fleet.overview.groups.iter();
     let groups = groups.filter_map(|it| it.name.as_deref()).take(GROUPS_MAX);
     html! {

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use config::status_page::DEFAULT;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::Parameters;
 use service::reports::generate;
 use service::reports::request::{DefaultMonth, Request};
@@ -39,7 +39,7 @@ const DOWNLOADS: [(&str, &str); 3] = [
 struct Shown {
     query: Parameters,
     title: String,
-    markup: Markup,
+    markup: Html,
 }
 
 /// `GET /reports`.
@@ -148,7 +148,7 @@ fn changed(query: &Parameters, key: &str, value: &str) -> Parameters {
 }
 
 /// Links to the months before and after that of the report.
-fn neighbours(report: &Report, query: &Parameters) -> Markup {
+fn neighbours(report: &Report, query: &Parameters) -> Html {
     let Some((year, month)) = report.month().filter(|_| query.get("month").is_some()) else {
         return html! {};
     };
@@ -166,7 +166,7 @@ fn neighbours(report: &Report, query: &Parameters) -> Markup {
     }
 }
 
-fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Markup {
+fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Html {
     let view = viewer.app.handle.view();
     let sample = Vec::from_iter(view.rows(None).take(SAMPLE));
     let by = query.get("by").unwrap_or("target");
@@ -224,7 +224,7 @@ fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Markup {
 }
 
 /// One input for each value of a parameter, or an empty one.
-fn field(query: &Parameters, name: &str, label: &str, (kind, placeholder): (&str, &str)) -> Markup {
+fn field(query: &Parameters, name: &str, label: &str, (kind, placeholder): (&str, &str)) -> Html {
     let mut values = Vec::from_iter(query.all(name));
     values.resize(values.len().max(1), "");
     let list = (name == "time_zone").then(|| format!("{name}-list"));
@@ -241,7 +241,7 @@ fn field(query: &Parameters, name: &str, label: &str, (kind, placeholder): (&str
 }
 
 /// The filters, which a printed page would otherwise lose with the form.
-fn selection(query: &Parameters) -> Markup {
+fn selection(query: &Parameters) -> Html {
     let mut filters = Vec::new();
     for key in ["target", "group", "label"] {
         filters.extend(query.all(key).map(|value| format!("{key} {value}")));
@@ -254,7 +254,7 @@ fn selection(query: &Parameters) -> Markup {
     html! { @if !filters.is_empty() { p #selection { "Only " (filters.join(", ")) "." } } }
 }
 
-fn downloads(query: &Parameters) -> Markup {
+fn downloads(query: &Parameters) -> Html {
     html! {
         p.buttons #downloads {
             button #print type="button" hidden { "Print or save as PDF" }

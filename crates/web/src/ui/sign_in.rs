@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use config::Token;
 use config_reader::Remedy;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use service::access::keys;
 use service::access::links::{Kind, Link};
@@ -248,7 +248,7 @@ fn page(viewer: &Viewer, status: StatusCode, form: &Form) -> Response {
     viewer.page(status, "Sign in", &content)
 }
 
-fn with_link(command: &str) -> Markup {
+fn with_link(command: &str) -> Html {
     html! {
         p { "Ask an administrator for an invitation. Or run this on the node's machine, and open the link that it prints:" }
         (parts::copyable("Copy", command))

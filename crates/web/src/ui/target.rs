@@ -7,7 +7,7 @@ pub(super) mod editor;
 
 use agent::handle::{ConfigSource, NodeHandle, SELF_CHECK, found_by};
 use health::{CheckResult, OpenRow, Source};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::common::failure;
 
@@ -28,7 +28,7 @@ fn origin(handle: &NodeHandle, row: &OpenRow) -> String {
     }
 }
 
-fn verdict(result: CheckResult, detail: Option<&str>) -> Markup {
+fn verdict(result: CheckResult, detail: Option<&str>) -> Html {
     match result {
         CheckResult::Passed => {
             html! { b.up { "passed" } @if let Some(note) = detail { " " (note) } }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use redb::backends::FileBackend;
-use redb::{BackendError, DatabaseError, StorageBackend};
+use redb::{BackendError, StorageBackend};
 
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
@@ -26,12 +26,12 @@ pub(super) struct Syncs {
 }
 
 impl Syncs {
-    fn sync(&self, file: &FileBackend) -> io::Result<()> {
+    fn sync(&self, file: &FileBackend) -> Result<(), BackendError> {
         #[cfg(test)]
         if self.to_fail.load(Relaxed) > 0 {
             self.to_fail.fetch_sub(1, Relaxed);
             self.has_failed.store(true, Relaxed);
-            return Err(io::Error::other("a sync that fails for a test"));
+            return Err(io::Error::other("a sync that fails for a test").into());
         }
         let synced = file.sync_data();
         self.has_failed.fetch_or(synced.is_err(), Relaxed);
@@ -47,32 +47,30 @@ pub(super) struct Watched {
 }
 
 impl Watched {
-    pub(super) fn new(file: File, syncs: Arc<Syncs>) -> Result<Self, DatabaseError> {
-        let file = FileBackend::new(file)?;
-        Ok(Self { file, syncs })
+    pub(super) fn new(file: File, syncs: Arc<Syncs>) -> Self {
+        let file = FileBackend::new(file);
+        Self { file, syncs }
     }
 }
 
-type Locked<T> = Result<T, BackendError>;
-
 impl StorageBackend for Watched {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.syncs.sync(&self.file)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         #[cfg(test)]
         self.syncs
             .written
@@ -80,31 +78,35 @@ impl StorageBackend for Watched {
         self.file.write(offset, data)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 
-    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Locked<bool> {
+    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
         self.file.try_lock_range(start, end)
     }
 
-    fn try_lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Locked<bool> {
+    fn try_lock_shared_range(
+        &self,
+        start: Bound<u64>,
+        end: Bound<u64>,
+    ) -> Result<bool, BackendError> {
         self.file.try_lock_shared_range(start, end)
     }
 
-    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Locked<()> {
+    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
         self.file.lock_range(start, end)
     }
 
-    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Locked<()> {
+    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
         self.file.lock_shared_range(start, end)
     }
 
-    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Locked<()> {
+    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
         self.file.unlock_range(start, end)
     }
 
-    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Locked<bool> {
+    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
         self.file.query_lock_range(start, end)
     }
 }
@@ -164,13 +166,13 @@ fn parts(offset: u64, length: usize) -> impl Iterator<Item = (u64, usize, usize)
 }
 
 impl StorageBackend for Overlay {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.len.load(Relaxed))
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         if offset + out.len() as u64 > self.len.load(Relaxed) {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
         self.read_file(offset, out)?;
         let written = self.written();
@@ -184,7 +186,7 @@ impl StorageBackend for Overlay {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let before = self.len.swap(len, Relaxed);
         if len < before {
             self.from_file.fetch_min(len, Relaxed);
@@ -198,11 +200,11 @@ impl StorageBackend for Overlay {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut written = self.written();
         let mut done = 0;
         for (block, within, length) in parts(offset, data.len()) {

@@ -208,7 +208,7 @@ impl Store {
     pub(super) fn open_at(&self, path: &Path) -> Result<Database, redb::Error> {
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create(true).truncate(false);
-        let file = Watched::new(file.open(path)?, Arc::clone(&self.syncs))?;
+        let file = Watched::new(file.open(path)?, Arc::clone(&self.syncs));
         Ok(builder().create_with_backend(file)?)
     }
 

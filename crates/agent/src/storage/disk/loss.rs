@@ -13,7 +13,7 @@ use redb::backends::FileBackend;
 
 /// The size of the database's header page.
 const HEADER_BYTES: usize = 4_096;
-/// The database creates a file of about half this size.
+/// The database creates a file of at most about half this size.
 const NEW_BYTES_MAX: u64 = 2 << 20;
 
 fn marker(store: &Path) -> PathBuf {
@@ -40,7 +40,7 @@ fn is_unfinished(store: &Path) -> bool {
 /// Empties an unfinished store file, so that the database creates it again.
 pub(super) fn empty_if_unfinished(store: &Path) -> Result<(), redb::Error> {
     if is_unfinished(store) {
-        let file = FileBackend::new(fs::File::options().read(true).write(true).open(store)?)?;
+        let file = FileBackend::new(fs::File::options().read(true).write(true).open(store)?);
         // Another process may be creating the file, or may have finished since.
         let is_in_use = matches!(file.try_lock_range(Unbounded, Unbounded), Ok(false));
         if !is_in_use && is_unfinished(store) {
@@ -89,7 +89,7 @@ mod tests {
         assert!(interrupted.open_at(&path).is_err());
         assert!(redb::Database::create(&path).is_err());
         let other = fs::File::options().read(true).write(true).open(&path);
-        let other = FileBackend::new(other.unwrap()).unwrap();
+        let other = FileBackend::new(other.unwrap());
         assert!(other.try_lock_range(Unbounded, Unbounded).unwrap());
         assert!(matches!(open(directory), Err(OpenError::InUse(_))));
         assert!(is_unfinished(&path));

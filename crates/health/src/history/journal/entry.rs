@@ -45,7 +45,7 @@ impl RecordId {
     pub(crate) fn to_key(self) -> Vec<u8> {
         let parts = [self.at.0.cast_unsigned(), self.target, self.content];
         let bytes = parts.into_iter().flat_map(u64::to_be_bytes);
-        [b'j'].into_iter().chain(bytes).collect()
+        std::iter::once(b'j').chain(bytes).collect()
     }
 
     /// Parses the part of a key after its first byte.

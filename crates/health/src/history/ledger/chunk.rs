@@ -65,7 +65,7 @@ impl<'a> Chunk<'a> {
             Some(u32::from_le_bytes(*length) as usize).filter(|it| *it < BYTES_MAX - 10)?;
         let (body, rest) = rest.split_at_checked(length)?;
         let checksum = u32::from_le_bytes(*rest.first_chunk()?);
-        let mut r = Some(Reader::new(body)).filter(|_| is_intact(body, checksum))?;
+        let mut r = is_intact(body, checksum).then(|| Reader::new(body))?;
         let month = r.small("month").ok()?;
         let log = fixed(&mut r).ok()?;
         let number: u32 = r.small("number").ok()?;

@@ -125,9 +125,9 @@ fn deleting_or_replacing_a_down_target_closes_its_outage_on_every_node() {
     file.remove(3);
     cluster.load_file(2, file);
     cluster.run(5);
-    for at in 0..3 {
+    for (at, host) in cluster.hosts.iter().enumerate() {
         let last = |name: &str| {
-            let mut events = cluster.hosts[at].events.iter();
+            let mut events = host.events.iter();
             events.rfind(|event| event.starts_with(name)).cloned()
         };
         assert_eq!(last("new ").as_deref(), Some("new 3 paused"), "n{at}");

@@ -105,7 +105,7 @@ impl Truth<'_> {
         // Nodes that have lost their data, or the job's definition, forget that the job was late. They wait
         // for its first heartbeat again.
         let is_only_edited = settings.api && self.spans(Action::Delete, job).first().is_none();
-        let removals = Some(self.removals_of(job)).filter(|_| !is_only_edited);
+        let removals = (!is_only_edited).then(|| self.removals_of(job));
         let losses = self.data_losses();
         let removals = removals.unwrap_or_default();
         let losses = losses.iter().filter(|it| !self.survives(it.0 - SECOND));

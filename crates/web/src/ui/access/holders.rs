@@ -1,7 +1,7 @@
 //! The two lists of the Access page, people and API tokens, each with the form that adds one.
 
 use config::Role;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::{encode_segment, parse_rfc3339};
 use service::access::named;
 use service::access::people::{self, Person};
@@ -53,7 +53,7 @@ impl Holder {
         }
     }
 
-    pub(super) fn form(self, viewer: &Viewer, form: &Form) -> Markup {
+    pub(super) fn form(self, viewer: &Viewer, form: &Form) -> Html {
         let roles = [Role::Read, Role::Operate, Role::Admin];
         let labels = roles.map(|role| {
             (
@@ -87,7 +87,7 @@ pub(super) fn person_of(viewer: &Viewer, token: &api::Token) -> Option<Person> {
     person.filter(|_| token.source == "api")
 }
 
-pub(super) fn cards(viewer: &Viewer) -> Markup {
+pub(super) fn cards(viewer: &Viewer) -> Html {
     let handle = &*viewer.app.handle;
     let mut people = Vec::new();
     let mut programs = Vec::new();
@@ -118,7 +118,7 @@ pub(super) fn cards(viewer: &Viewer) -> Markup {
     }
 }
 
-fn row(viewer: &Viewer, token: &api::Token, person: Option<&Person>) -> Markup {
+fn row(viewer: &Viewer, token: &api::Token, person: Option<&Person>) -> Html {
     let name = person.map_or(&token.name, |person| &person.name);
     let invite = html! {
         input type="hidden" name="name" value=(token.name);
@@ -143,7 +143,7 @@ fn row(viewer: &Viewer, token: &api::Token, person: Option<&Person>) -> Markup {
     }
 }
 
-fn origin(token: &api::Token) -> Markup {
+fn origin(token: &api::Token) -> Html {
     let at = token.created_at.as_deref().and_then(parse_rfc3339);
     html! {
         @match token.source.as_str() {

@@ -9,7 +9,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use config_reader::Remedy;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::Parameters;
 use service::edits::Editor;
 use service::edits::settings::{self, address, is_in_file, stored};
@@ -45,7 +45,7 @@ pub(super) fn is_submitted(query: &Parameters) -> bool {
     query.get("form") == Some("settings")
 }
 
-pub(super) fn card(viewer: &Viewer, is_saved: bool) -> Markup {
+pub(super) fn card(viewer: &Viewer, is_saved: bool) -> Html {
     let handle = &*viewer.app.handle;
     let mut form = Form::default();
     let read = if handle.are_reads_closed() { "on" } else { "" };
@@ -67,7 +67,7 @@ pub(super) fn card(viewer: &Viewer, is_saved: bool) -> Markup {
     }
 }
 
-fn fields(viewer: &Viewer, form: &Form) -> Markup {
+fn fields(viewer: &Viewer, form: &Form) -> Html {
     let handle = &*viewer.app.handle;
     let [has_read, has_url] = [READ, URL].map(|it| !is_in_file(handle, it.name));
     let is_closed = handle.are_reads_closed();
@@ -89,7 +89,7 @@ fn fields(viewer: &Viewer, form: &Form) -> Markup {
     viewer.form(ACTION, &content)
 }
 
-fn from_file(viewer: &Viewer, field: Field, value: &str) -> Markup {
+fn from_file(viewer: &Viewer, field: Field, value: &str) -> Html {
     html! {
         div {
             p { b { (field.label) ":" } " " (value) }

@@ -7,7 +7,7 @@ use axum::http::HeaderMap;
 use config::status_page::Access;
 use health::MemberState;
 use health::{Audience, ClusterView, Detail, Private, View};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::access::passwords;
 use service::edits::settings::{READ, stored};
 
@@ -26,7 +26,7 @@ pub(crate) const DISMISS: &str = "dismiss";
 /// The cookie of a browser in which the offer was dismissed.
 pub(crate) const DISMISSED_COOKIE: &str = "roundsman_no_password";
 
-pub(crate) fn show(handle: &NodeHandle, audience: Audience, undo: &Markup) -> Markup {
+pub(crate) fn show(handle: &NodeHandle, audience: Audience, undo: &Html) -> Html {
     let view = handle.view();
     html! {
         section.banners data-live="banners" aria-label="Problems" {
@@ -44,7 +44,7 @@ pub(super) fn is_offer_dismissed(headers: &HeaderMap) -> bool {
 
 /// The form with which a person who has no password sets one. It is outside the live region, so that no
 /// update disturbs the typing.
-pub(super) fn password_offer(viewer: &Viewer) -> Markup {
+pub(super) fn password_offer(viewer: &Viewer) -> Html {
     if !offers_password(viewer) {
         return html! {};
     }
@@ -67,7 +67,7 @@ pub(super) fn password_offer(viewer: &Viewer) -> Markup {
 }
 
 /// Confirms that the offer was accepted, if `done`, a parameter of the overview, says so.
-pub(crate) fn password_saved(viewer: &Viewer, done: &str) -> Markup {
+pub(crate) fn password_saved(viewer: &Viewer, done: &str) -> Html {
     let session = viewer.caller.session.as_ref();
     let is_set =
         session.is_some_and(|session| passwords::is_set(&viewer.app.handle, &session.token));
@@ -92,7 +92,7 @@ fn offers_password(viewer: &Viewer) -> bool {
         && passwords::check_allowed(handle, &session.token).is_ok()
 }
 
-fn banner(look: &str, text: &Markup, link: Option<(&str, &str)>) -> Markup {
+fn banner(look: &str, text: &Html, link: Option<(&str, &str)>) -> Html {
     html! {
         div class={ "banner " (look) } {
             (parts::shape(look))
@@ -109,7 +109,7 @@ fn some(names: &[&str]) -> String {
     }
 }
 
-fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Markup {
+fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Html {
     let link = Some(("/nodes", "Show nodes"));
     let joining = handle.joining();
     let mut dead = Vec::new();
@@ -142,7 +142,7 @@ fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Markup {
 }
 
 /// The members that have joined or were rolled back after settings that restrict access were saved.
-fn older(handle: &NodeHandle, view: &View) -> Markup {
+fn older(handle: &NodeHandle, view: &View) -> Html {
     let settings = stored(handle);
     let older =
         compat::lacking(view, Feature::AccessSettings).filter(|it| it.state != MemberState::Dead);
@@ -162,7 +162,7 @@ fn older(handle: &NodeHandle, view: &View) -> Markup {
     }
 }
 
-fn sinks(handle: &NodeHandle, audience: Audience) -> Markup {
+fn sinks(handle: &NodeHandle, audience: Audience) -> Html {
     let alert_status = handle.alert_status();
     let sinks = alert_status.sinks.iter();
     let failing = sinks.filter_map(|it| Some((it, it.failure.as_ref().or(it.rejected.as_ref())?)));
@@ -185,7 +185,7 @@ fn sinks(handle: &NodeHandle, audience: Audience) -> Markup {
     }
 }
 
-fn config(all: &[Private], audience: Audience) -> Markup {
+fn config(all: &[Private], audience: Audience) -> Html {
     let warnings = Vec::from_iter(all.iter().filter_map(|it| it.show(audience)));
     let text = match &warnings[..] {
         [] if all.is_empty() => return html! {},

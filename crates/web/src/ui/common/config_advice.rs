@@ -3,7 +3,7 @@
 use agent::handle::{ConfigSource, NodeHandle};
 use config::Role;
 use config_reader::Remedy;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format::sentence;
 use crate::caller::Caller;
@@ -24,14 +24,14 @@ impl ConfigAdvice {
     }
 
     /// A further line for the paragraph that has the remedy; empty if there is nothing to add.
-    pub(crate) fn show(&self, remedy: Option<Remedy>) -> Markup {
+    pub(crate) fn show(&self, remedy: Option<Remedy>) -> Html {
         let advice = remedy.and_then(|it| self.source.advice(it, self.is_admin));
         html! { @if let Some(advice) = advice { br; (with_code(&advice)) } }
     }
 }
 
 /// A sentence whose parts between backticks are code.
-fn with_code(message: &str) -> Markup {
+fn with_code(message: &str) -> Html {
     html! {
         @for (at, part) in sentence(message).split('`').enumerate() {
             @if at % 2 == 1 { code.advice { (part) } } @else { (part) }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use agent::handle::NodeHandle;
 use health::alerting::{Kind, Matcher, Patterns};
 use health::{Overview, View};
-use maud::{Markup, html};
+use maud::{Html, html};
 use notify::config::{MATCH_NONE, listed_values};
 use serde_json::Value;
 use service::edits::effects::accepted_values;
@@ -112,7 +112,7 @@ pub(crate) fn is_combined(form: &Form) -> bool {
 }
 
 /// The style sheet hides the lists and `hint` while all targets are chosen.
-pub(crate) fn show(form: &Form, overview: &Overview, hint: &str) -> Markup {
+pub(crate) fn show(form: &Form, overview: &Overview, hint: &str) -> Html {
     let view = &overview.view;
     let targets = Options::of_targets(view, &TARGETS.search(form), |_| true);
     let groups = overview.groups.iter();
@@ -271,7 +271,7 @@ pub(crate) fn selects_nothing(view: &View, matchers: &[Matcher]) -> bool {
 }
 
 /// "shop, blog" or "group=db and team=pay, shop".
-pub(crate) fn describe(handle: &NodeHandle, matchers: &[Matcher]) -> Markup {
+pub(crate) fn describe(handle: &NodeHandle, matchers: &[Matcher]) -> Html {
     html! {
         @if matchers.is_empty() { "all targets" }
         @for (index, matcher) in matchers.iter().enumerate() {
@@ -296,7 +296,7 @@ pub(crate) fn describe(handle: &NodeHandle, matchers: &[Matcher]) -> Markup {
 }
 
 /// A link to a target, or a note that it does not exist.
-pub(crate) fn target(handle: &NodeHandle, name: &str) -> Markup {
+pub(crate) fn target(handle: &NodeHandle, name: &str) -> Html {
     html! {
         @if let Some(row) = handle.view().resolve(name) { a href=(parts::target_path(row.name())) { (row.title()) } }
         @else { (name) " " span.badge.failing { "no such target" } }

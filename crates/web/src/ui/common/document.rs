@@ -10,7 +10,7 @@ use config_reader::yaml::Reader;
 use config_reader::{
     ConfigError, Diagnostic, ErrorKind, Key, Kind, Node, Position, escape, is_empty, message, term,
 };
-use maud::Markup;
+use maud::Html;
 use serde_json::Value;
 
 use super::form::{Field, Form};
@@ -51,7 +51,7 @@ pub(crate) enum Control {
 }
 
 impl Setting {
-    pub(crate) fn show(&self, form: &Form) -> Markup {
+    pub(crate) fn show(&self, form: &Form) -> Html {
         let rows = form.raw(self.field.name).lines().count().clamp(1, 16) + 1;
         match self.control {
             Control::Text | Control::Duration | Control::List => form.input(self.field),

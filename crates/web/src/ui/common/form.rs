@@ -12,7 +12,7 @@ use axum::body::Body;
 use axum::extract::{FromRequest, Request};
 use axum::http::StatusCode;
 use config_reader::{Diagnostic, Message, Term};
-use maud::{Markup, html};
+use maud::{Html, html};
 use url::form_urlencoded;
 
 use super::config_advice::ConfigAdvice;
@@ -144,19 +144,19 @@ impl Form {
     }
 
     /// The errors that belong to no field.
-    pub(crate) fn alert(&self) -> Markup {
+    pub(crate) fn alert(&self) -> Html {
         html! {
             @if let Some(conflict) = &self.conflict { (conflict.show()) }
             @for error in self.errors_of("") { p.why.down role="alert" { (sentence(&error.message)) (self.steps(error)) } }
         }
     }
 
-    pub(crate) fn input(&self, field: Field) -> Markup {
+    pub(crate) fn input(&self, field: Field) -> Html {
         self.line(field, "text", self.raw(field.name))
     }
 
     /// An input of another type than text, or one with the suggestions of the `datalist` `list`.
-    pub(crate) fn typed(&self, field: Field, kind: &str, list: Option<&str>) -> Markup {
+    pub(crate) fn typed(&self, field: Field, kind: &str, list: Option<&str>) -> Html {
         let name = field.name;
         let control = html! {
             input id=(name) name=(name) type=(kind) value=(self.raw(name)) list=[list]
@@ -169,7 +169,7 @@ impl Form {
     }
 
     /// Radio buttons in one row. `options` are values with their labels.
-    pub(crate) fn segments(&self, field: Field, options: &[(&str, &str)]) -> Markup {
+    pub(crate) fn segments(&self, field: Field, options: &[(&str, &str)]) -> Html {
         self.segments_with(field, options, self.get(field.name))
     }
 
@@ -179,7 +179,7 @@ impl Form {
         field: Field,
         options: &[(&str, &str)],
         chosen: &str,
-    ) -> Markup {
+    ) -> Html {
         let name = field.name;
         html! {
             fieldset.field id=(name) aria-describedby={ (name) "-notes" } {
@@ -198,16 +198,16 @@ impl Form {
     }
 
     /// A field whose value is never sent back.
-    pub(crate) fn password(&self, field: Field) -> Markup {
+    pub(crate) fn password(&self, field: Field) -> Html {
         self.line(field, "password", "")
     }
 
-    fn line(&self, field: Field, kind: &str, value: &str) -> Markup {
+    fn line(&self, field: Field, kind: &str, value: &str) -> Html {
         self.labelled(field, &self.control(field, kind, value))
     }
 
     /// An input without its label and notes.
-    pub(super) fn control(&self, field: Field, kind: &str, value: &str) -> Markup {
+    pub(super) fn control(&self, field: Field, kind: &str, value: &str) -> Html {
         let name = field.name;
         let completion = if kind == "password" {
             "current-password"
@@ -222,7 +222,7 @@ impl Form {
         }
     }
 
-    pub(crate) fn textarea(&self, field: Field, rows: usize) -> Markup {
+    pub(crate) fn textarea(&self, field: Field, rows: usize) -> Html {
         let name = field.name;
         let control = html! {
             textarea id=(name) name=(name) rows=(rows) placeholder=(field.example)
@@ -236,7 +236,7 @@ impl Form {
     }
 
     /// A masked field for another service's password. It keeps what was just typed.
-    pub(crate) fn masked(&self, field: Field) -> Markup {
+    pub(crate) fn masked(&self, field: Field) -> Html {
         let name = field.name;
         let control = html! {
             input id=(name) name=(name) type="password" value=(self.raw(name)) autocomplete="new-password"
@@ -246,7 +246,7 @@ impl Form {
     }
 
     /// `options` are values with their labels.
-    pub(crate) fn select(&self, field: Field, options: &[(&str, &str)]) -> Markup {
+    pub(crate) fn select(&self, field: Field, options: &[(&str, &str)]) -> Html {
         let options = html! {
             @for (value, label) in options {
                 option value=(value) selected[self.get(field.name) == *value] { (label) }
@@ -255,7 +255,7 @@ impl Form {
         self.select_of(field, &options)
     }
 
-    pub(crate) fn select_of(&self, field: Field, options: &Markup) -> Markup {
+    pub(crate) fn select_of(&self, field: Field, options: &Html) -> Html {
         let name = field.name;
         let control = html! {
             select id=(name) name=(name) aria-describedby={ (name) "-notes" }
@@ -267,7 +267,7 @@ impl Form {
     }
 
     /// A checkbox, which is checked if the field has any value.
-    pub(crate) fn checkbox(&self, field: Field) -> Markup {
+    pub(crate) fn checkbox(&self, field: Field) -> Html {
         let name = field.name;
         html! {
             div.field.check {
@@ -282,7 +282,7 @@ impl Form {
     }
 
     /// One checkbox per option, whose name is `prefix` followed by the option.
-    pub(crate) fn checkboxes(&self, field: Field, prefix: &str, options: &[&str]) -> Markup {
+    pub(crate) fn checkboxes(&self, field: Field, prefix: &str, options: &[&str]) -> Html {
         let control = html! {
             div.choices id=(field.name) role="group" aria-label=(field.label) {
                 @for option in options {
@@ -305,7 +305,7 @@ impl Form {
         self.values.retain(|name, _| !name.starts_with(prefix));
     }
 
-    pub(super) fn labelled(&self, field: Field, control: &Markup) -> Markup {
+    pub(super) fn labelled(&self, field: Field, control: &Html) -> Html {
         html! {
             div.field {
                 label for=(field.name) { (field.label) }
@@ -315,7 +315,7 @@ impl Form {
         }
     }
 
-    pub(crate) fn notes(&self, field: Field) -> Markup {
+    pub(crate) fn notes(&self, field: Field) -> Html {
         html! {
             div id={ (field.name) "-notes" } {
                 @for error in self.errors_of(field.name) { p.invalid { (sentence(&with_label(&error.message, field))) (self.steps(error)) } }
@@ -325,7 +325,7 @@ impl Form {
     }
 
     /// The steps of the error's remedy. They are long, so only the first error with a remedy has them.
-    fn steps(&self, error: &Diagnostic) -> Markup {
+    fn steps(&self, error: &Diagnostic) -> Html {
         let mut errors = self.errors.iter().map(|(_, error)| error);
         let first = errors.find(|it| it.remedy.is_some());
         let is_first = first.is_some_and(|first| std::ptr::eq(first, error));

@@ -5,7 +5,7 @@
 use std::sync::LazyLock;
 
 use axum::http::{Method, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The pages that exist only with a query, which their forms do not repeat.
 const WITH_QUERY: [&str; 4] = [
@@ -42,7 +42,7 @@ pub(super) fn nearest_page(posted: &str) -> &str {
 }
 
 /// The element that tells the script the address, for a response with this status.
-pub(crate) fn address(page: &str, status: StatusCode) -> Markup {
+pub(crate) fn address(page: &str, status: StatusCode) -> Html {
     // The item in the path is gone, and its pages with it.
     let section = page.match_indices('/').nth(1).map(|it| &page[..it.0]);
     let page = match section.filter(|_| status == StatusCode::NOT_FOUND) {

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use config::Role;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use net::text::rfc3339;
 use service::state::overview::Freshness;
 
@@ -28,7 +28,7 @@ pub(crate) async fn pulse(viewer: Viewer) -> Response {
 
 impl Frame<'_> {
     /// The whole document, or only the fragment that the script's updates need.
-    pub(crate) fn render(&self, content: &Markup, is_fragment: bool) -> Markup {
+    pub(crate) fn render(&self, content: &Html, is_fragment: bool) -> Html {
         let viewer = self.viewer;
         let may_read = self.viewer.may(Role::Read);
         let down = if may_read {
@@ -71,7 +71,7 @@ impl Frame<'_> {
         }
     }
 
-    fn bar(&self, down: usize) -> Markup {
+    fn bar(&self, down: usize) -> Html {
         let viewer = self.viewer;
         let current = (viewer.path == "/access/account").then_some("page");
         let is_in_cluster = viewer.app.handle.view().cluster_view().is_some();
@@ -99,7 +99,7 @@ impl Frame<'_> {
 }
 
 /// The time of the page, which the script replaces with the state of its updates.
-fn stamp(viewer: &Viewer, down: usize) -> Markup {
+fn stamp(viewer: &Viewer, down: usize) -> Html {
     let now = viewer.app.handle.clock().wall();
     html! {
         span #pulse data-now=(rfc3339(now)) data-down=(down) {
@@ -108,7 +108,7 @@ fn stamp(viewer: &Viewer, down: usize) -> Markup {
     }
 }
 
-fn icon(down: usize) -> Markup {
+fn icon(down: usize) -> Html {
     let icon = if down > 0 {
         &assets::ICON_DOWN
     } else {
@@ -117,7 +117,7 @@ fn icon(down: usize) -> Markup {
     html! { link rel="icon" href=(icon.path()); }
 }
 
-fn title(down: usize, title: &str) -> Markup {
+fn title(down: usize, title: &str) -> Html {
     html! {
         title {
             @if down > 0 { "(" (down) " down) " }

@@ -1,7 +1,7 @@
 //! The tabs of the top bar, and the row with the pages of the current tab.
 
 use config::Role;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::ui::Viewer;
 
@@ -70,7 +70,7 @@ pub(super) fn lists(path: &str) -> bool {
         .any(|page| page.path == path)
 }
 
-pub(super) fn tabs(viewer: &Viewer) -> Markup {
+pub(super) fn tabs(viewer: &Viewer) -> Html {
     html! {
         nav aria-label="Main" {
             @for tab in &TABS { a href=(tab.pages[0].path) aria-current=[tab.current(&viewer.path)] { (tab.label) } }
@@ -79,7 +79,7 @@ pub(super) fn tabs(viewer: &Viewer) -> Markup {
 }
 
 /// Empty unless the current tab has several pages.
-pub(super) fn pages(viewer: &Viewer) -> Markup {
+pub(super) fn pages(viewer: &Viewer) -> Html {
     let current = TABS.iter().find(|tab| tab.current(&viewer.path).is_some());
     html! {
         @if let Some(tab) = current.filter(|tab| tab.pages.len() > 1) {

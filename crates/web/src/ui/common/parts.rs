@@ -4,7 +4,7 @@ use base::Wall;
 use config_reader::yaml;
 use health::redact::HIDDEN;
 use health::{Definition, State, Status};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::{encode_segment, encode_target, parse_rfc3339, rfc3339};
 use service::targets::nearest;
 
@@ -12,12 +12,12 @@ use super::document::BARE_LABEL;
 use super::format;
 
 /// A state as shape, colour and word.
-pub(crate) fn state(state: State) -> Markup {
+pub(crate) fn state(state: State) -> Html {
     sign(state.name(), state.name())
 }
 
 /// Like [`state`], but an unconfirmed outage is styled as an outage.
-pub(crate) fn status(status: &Status) -> Markup {
+pub(crate) fn status(status: &Status) -> Html {
     if status.is_unconfirmed() {
         sign(look(status), "unconfirmed")
     } else {
@@ -26,11 +26,11 @@ pub(crate) fn status(status: &Status) -> Markup {
 }
 
 /// The state of a heartbeat that has never arrived.
-pub(crate) fn waiting() -> Markup {
+pub(crate) fn waiting() -> Html {
     html! { span.state.paused { (shape("stale")) "waiting" } }
 }
 
-fn sign(look: &str, word: &str) -> Markup {
+fn sign(look: &str, word: &str) -> Html {
     html! { span class={ "state " (look) } { (shape(look)) (word) } }
 }
 
@@ -44,12 +44,12 @@ pub(crate) fn look(status: &Status) -> &'static str {
 }
 
 /// The icon of a state (or of "stale", "warning", "open" or "done"), so that colour is not the only indicator.
-pub(crate) fn shape(name: &str) -> Markup {
+pub(crate) fn shape(name: &str) -> Html {
     html! { svg class={ "shape " (name) } aria-hidden="true" { use href={ "#s-" (name) }; } }
 }
 
 /// The shapes, once per page.
-pub(crate) fn shapes() -> Markup {
+pub(crate) fn shapes() -> Html {
     html! {
         svg.sprite aria-hidden="true" {
             symbol id="s-down" viewBox="0 0 12 12" { path d="M.6 1.6h10.8L6 11.2z"; }
@@ -72,7 +72,7 @@ pub(crate) fn shapes() -> Markup {
 }
 
 /// The time since `at`, which the script keeps updating.
-pub(crate) fn ago(at: Wall, now: Wall) -> Markup {
+pub(crate) fn ago(at: Wall, now: Wall) -> Html {
     html! {
         time datetime=(rfc3339(at)) data-span title={ (format::moment(at)) " UTC" } {
             (format::span(format::between(at, now)))
@@ -81,13 +81,13 @@ pub(crate) fn ago(at: Wall, now: Wall) -> Markup {
 }
 
 /// A time with its zone: UTC, or the reader's if scripts run.
-pub(crate) fn moment(at: Wall) -> Markup {
+pub(crate) fn moment(at: Wall) -> Html {
     html! { time datetime=(rfc3339(at)) data-as="second" { (format::moment(at)) " UTC" } }
 }
 
 /// A text of the API, with each time after "since" or "until" as a [`moment`]. Other times may be
 /// quoted from a response, so they stay as they are.
-pub(crate) fn with_moments(text: &str) -> Markup {
+pub(crate) fn with_moments(text: &str) -> Html {
     const LENGTH: usize = "2026-01-31T12:00:00.000Z".len();
     let mut pieces = Vec::new();
     let mut from = 0;
@@ -108,7 +108,7 @@ pub(crate) fn with_moments(text: &str) -> Markup {
 }
 
 /// A bar of segments, each with its class and width.
-pub(crate) fn shares(class: &str, segments: &[(&str, u64)]) -> Markup {
+pub(crate) fn shares(class: &str, segments: &[(&str, u64)]) -> Html {
     let sum = |count| segments[..count].iter().map(|it| it.1).sum::<u64>();
     html! {
         svg class=(class) viewBox={ "0 0 " (sum(segments.len()).max(1)) " 1" } preserveAspectRatio="none" aria-hidden="true" {
@@ -120,7 +120,7 @@ pub(crate) fn shares(class: &str, segments: &[(&str, u64)]) -> Markup {
 }
 
 /// A block of text with a button that copies it. Without the script, the button is hidden.
-pub(crate) fn copyable(button: &str, text: &str) -> Markup {
+pub(crate) fn copyable(button: &str, text: &str) -> Html {
     html! {
         div.copyable {
             pre tabindex="0" { code { (text) } }
@@ -130,7 +130,7 @@ pub(crate) fn copyable(button: &str, text: &str) -> Markup {
 }
 
 /// An item as it would appear in a config file, collapsed. `file` is the whole file, such as `{"alerts": [..]}`.
-pub(crate) fn as_yaml(file: &serde_json::Value) -> Markup {
+pub(crate) fn as_yaml(file: &serde_json::Value) -> Html {
     html! {
         details.yaml {
             summary { "Show as YAML" }
@@ -145,7 +145,7 @@ pub(crate) fn target_path(name: &str) -> String {
 }
 
 /// States that no target is called `typed`, and links the nearest one to the address that `link` gives for its name.
-pub(crate) fn no_target(view: &health::View, typed: &str, link: impl Fn(&str) -> String) -> Markup {
+pub(crate) fn no_target(view: &health::View, typed: &str, link: impl Fn(&str) -> String) -> Html {
     html! {
         p {
             "There is no target “" (typed) "”."
@@ -157,12 +157,12 @@ pub(crate) fn no_target(view: &health::View, typed: &str, link: impl Fn(&str) ->
 }
 
 /// Like [`moment`], without seconds.
-pub(crate) fn time(at: Wall) -> Markup {
+pub(crate) fn time(at: Wall) -> Html {
     html! { time datetime=(rfc3339(at)) data-as="zoned" { (&format::moment(at)[..16]) " UTC" } }
 }
 
 /// A target's address. It is a link if a browser can open it as it is shown.
-pub(crate) fn address(target: &Definition) -> Markup {
+pub(crate) fn address(target: &Definition) -> Html {
     let text = probes::safe_address(&target.probe);
     let is_web = text.starts_with("http://") || text.starts_with("https://");
     let is_complete = !text.contains(HIDDEN) && !text.contains('{');
@@ -172,7 +172,7 @@ pub(crate) fn address(target: &Definition) -> Markup {
 }
 
 /// A target's group and its first `limit` labels, as links to the targets that share them.
-pub(crate) fn labels(target: &Definition, limit: usize) -> Markup {
+pub(crate) fn labels(target: &Definition, limit: usize) -> Html {
     html! {
         @if target.group.is_some() || !target.labels.is_empty() {
             ul.labels {
@@ -191,7 +191,7 @@ pub(crate) fn labels(target: &Definition, limit: usize) -> Markup {
 }
 
 /// The time zones that this node knows. The script enters the browser's into the field `prefilled`.
-pub(crate) fn time_zones(prefilled: Option<&str>) -> Markup {
+pub(crate) fn time_zones(prefilled: Option<&str>) -> Html {
     let zones = jiff::tz::db().available().map(|name| name.to_string());
     let is_usual =
         |name: &String| name.contains('/') && name.starts_with(char::is_uppercase) || name == "UTC";

@@ -1,6 +1,6 @@
 //! The fields with which people enter their names and passwords.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::access::passwords::LENGTH_MIN;
 use service::{Error, ErrorKind};
 
@@ -17,7 +17,7 @@ pub(crate) fn is_posted_to(path: &str) -> bool {
 }
 
 /// The name and the password of the sign-in page.
-pub(crate) fn current(form: &Form) -> Markup {
+pub(crate) fn current(form: &Form) -> Html {
     html! {
         div.field {
             label for=(USERNAME) { "Name" }
@@ -33,16 +33,16 @@ pub(crate) fn current(form: &Form) -> Markup {
 }
 
 /// The field in which the person `name` chooses a password. Its value is never sent back.
-pub(crate) fn new(form: &Form, name: &str, label: &'static str) -> Markup {
+pub(crate) fn new(form: &Form, name: &str, label: &'static str) -> Html {
     chosen(form, name, label, true)
 }
 
 /// Like [`new`], but the field may be left empty.
-pub(crate) fn optional(form: &Form, name: &str) -> Markup {
+pub(crate) fn optional(form: &Form, name: &str) -> Html {
     chosen(form, name, "Password (optional)", false)
 }
 
-fn chosen(form: &Form, name: &str, label: &'static str, is_required: bool) -> Markup {
+fn chosen(form: &Form, name: &str, label: &'static str, is_required: bool) -> Html {
     let hint = "At least 8 characters.";
     let invalid = form.invalid(PASSWORD);
     html! {

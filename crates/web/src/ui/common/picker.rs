@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use config_reader::escape;
 use health::{Row, View};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use service::targets::search::contains;
 
@@ -161,8 +161,8 @@ impl Picker {
         &self,
         form: &Form,
         options: &Options,
-        beside: impl Fn(&str) -> Markup,
-    ) -> Markup {
+        beside: impl Fn(&str) -> Html,
+    ) -> Html {
         let fixed = BTreeSet::from_iter(options.fixed.iter().map(|it| &*it.0));
         let ticked =
             BTreeSet::from_iter(form.checked(self.prefix).filter(|it| !fixed.contains(it)));

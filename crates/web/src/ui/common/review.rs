@@ -1,6 +1,6 @@
 //! Shows what saving a form would detach or attach, and asks for a confirmation.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::edits::effects::{Offer, Review};
 
 use super::form::Form;
@@ -12,7 +12,7 @@ const REVIEWED: &str = "reviewed";
 const UPDATE: &str = "update:";
 
 /// Returns the offers that the user has accepted, or else the review to show, if the user has not seen it.
-pub(crate) fn confirm(form: &Form, review: Review) -> Result<Vec<Offer>, Markup> {
+pub(crate) fn confirm(form: &Form, review: Review) -> Result<Vec<Offer>, Html> {
     let offers = Vec::from_iter(review.offers.iter().map(Offer::sentence));
     let text = [review.warnings.join("\n"), offers.join("\n")].join("\n");
     let digest = format!("{:x}", base::hash64(text.as_bytes()));
@@ -25,7 +25,7 @@ pub(crate) fn confirm(form: &Form, review: Review) -> Result<Vec<Offer>, Markup>
     Ok(accepted.map(|(_, offer)| offer).collect())
 }
 
-fn show(review: &Review, digest: &str) -> Markup {
+fn show(review: &Review, digest: &str) -> Html {
     html! {
         div.why.unknown.conflict #review role="alert" {
             p { b { "Nothing has been saved yet." } " After this change:" }

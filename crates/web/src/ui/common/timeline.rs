@@ -2,7 +2,7 @@
 //!
 //! A period without data is a gap, never green.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::format::format_percent;
 use service::reports::uptime::{Period, Uptime};
 
@@ -11,7 +11,7 @@ const STEP: usize = 4;
 const HEIGHT: f64 = 16.0;
 
 /// Renders the periods of a window, with a text summary.
-pub(crate) fn bar(periods: &[Period], uptime: &Uptime) -> Markup {
+pub(crate) fn bar(periods: &[Period], uptime: &Uptime) -> Html {
     let width = periods.len() * STEP;
     let text = summary(uptime);
     html! {

@@ -4,7 +4,7 @@ use agent::handle::changes::Subject;
 use config::Role;
 use config::replicated::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES};
 use health::section::MAINTENANCE;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use service::change_log::{EXCLUSIONS, NOTICES, PAUSES, TARGETS, TOKENS};
 use service::edits::restore;
@@ -32,7 +32,7 @@ pub(crate) fn noun(section: &str) -> (String, bool) {
 }
 
 /// The banner that offers to undo the viewer's latest deletion, if it is recent.
-pub(crate) fn banner(viewer: &Viewer) -> Markup {
+pub(crate) fn banner(viewer: &Viewer) -> Html {
     let deleted = if viewer.caller.session.is_some() && viewer.may(Role::Operate) {
         restore::offered(&viewer.app.handle, viewer.author())
     } else {
@@ -58,7 +58,7 @@ pub(crate) fn banner(viewer: &Viewer) -> Markup {
 }
 
 /// "changed by NAME, 2 h ago", for those who may read the log.
-pub(crate) fn changed_by(viewer: &Viewer, section: &str, name: &str) -> Markup {
+pub(crate) fn changed_by(viewer: &Viewer, section: &str, name: &str) -> Html {
     let handle = &viewer.app.handle;
     let items = viewer.app.handle.items();
     let latest = items.latest_change(Subject::new(section, name));

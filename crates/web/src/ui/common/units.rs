@@ -3,7 +3,7 @@
 //! A [`Form`] holds the duration as one text, such as `5m`, so that a concurrent edit cannot combine one user's
 //! number with another's unit. [`show`] splits that text, and [`join`] puts a submitted one together again.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::document::is_number;
 use super::form::{Field, Form};
@@ -75,7 +75,7 @@ fn split(duration: &str) -> (&str, &str) {
     (duration, DEFAULT_UNIT)
 }
 
-pub(crate) fn show(form: &Form, field: Field) -> Markup {
+pub(crate) fn show(form: &Form, field: Field) -> Html {
     let name = field.name;
     let (number, chosen) = split(form.get(name));
     let controls = html! {

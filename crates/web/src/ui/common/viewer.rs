@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use config::Role;
 use config_reader::Remedy;
 use health::Audience;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use service::access::{people, sign};
 use service::edits::{Author, Editor};
@@ -86,7 +86,7 @@ impl Viewer {
     }
 
     /// Empty unless the page is the response to a form.
-    fn history_entry(&self, status: StatusCode) -> Markup {
+    fn history_entry(&self, status: StatusCode) -> Html {
         let nearest = || self.posted.as_deref().map(history::nearest_page);
         let page = self.own_address.as_deref().or_else(nearest);
         html! { @if let Some(page) = page { (history::address(page, status)) } }
@@ -147,7 +147,7 @@ impl Viewer {
     }
 
     /// A form that posts to the path `action`, with the session's form token and the ID that makes it take effect once.
-    pub(crate) fn form(&self, action: &str, content: &Markup) -> Markup {
+    pub(crate) fn form(&self, action: &str, content: &Html) -> Html {
         let new_id = || format!("{:032x}", u128::from_be_bytes(random()));
         html! {
             form method="post" action=(action) {
@@ -161,7 +161,7 @@ impl Viewer {
     }
 
     /// A page that the script keeps up to date. If it shows a secret, pass it to [`compression::forbid`].
-    pub(crate) fn live_page(&self, title: &str, content: &Markup, is_fragment: bool) -> Response {
+    pub(crate) fn live_page(&self, title: &str, content: &Html, is_fragment: bool) -> Response {
         let frame = Frame {
             viewer: self,
             title,
@@ -175,7 +175,7 @@ impl Viewer {
     }
 
     /// A page that is never refreshed, such as a form. `title` is also its heading.
-    pub(crate) fn page(&self, status: StatusCode, title: &str, content: &Markup) -> Response {
+    pub(crate) fn page(&self, status: StatusCode, title: &str, content: &Html) -> Response {
         let frame = Frame {
             viewer: self,
             title,
@@ -203,7 +203,7 @@ impl Viewer {
     }
 
     /// The last line of a paragraph that sends its reader to the config file.
-    pub(crate) fn steps(&self, remedy: impl Into<Option<Remedy>>) -> Markup {
+    pub(crate) fn steps(&self, remedy: impl Into<Option<Remedy>>) -> Html {
         ConfigAdvice::new(&self.app.handle, &self.caller).show(remedy.into())
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use import::{APPRISE_URL, Items, Options, Refusal, Report, Upload, Variable};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::ui::Form;
 use crate::ui::common::format;
@@ -58,7 +58,7 @@ impl Choices {
         })
     }
 
-    pub(super) fn fields(&self, report: &Report) -> Markup {
+    pub(super) fn fields(&self, report: &Report) -> Html {
         html! {
             @if has_questions(report) {
                 h2.import { "Complete the import" }
@@ -80,7 +80,7 @@ impl Choices {
         }
     }
 
-    fn value_field(&self, variable: &Variable) -> Markup {
+    fn value_field(&self, variable: &Variable) -> Html {
         let name = format!("{VALUE}{}", variable.name);
         let is_apprise = variable.name == APPRISE_URL;
         html! {

@@ -2,7 +2,7 @@
 
 use api::ImportOutcome;
 use import::{Cause, Report, Summary};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::edits::import::Outcomes;
 
 use crate::ui::Viewer;
@@ -28,7 +28,7 @@ pub(super) fn added(outcomes: &Outcomes) -> usize {
         .count()
 }
 
-pub(super) fn show(viewer: &Viewer, report: &Report, outcomes: &Outcomes, stage: Stage) -> Markup {
+pub(super) fn show(viewer: &Viewer, report: &Report, outcomes: &Outcomes, stage: Stage) -> Html {
     let summary = report.summary(&outcomes.result);
     let items = &outcomes.result.items;
     let existing = items
@@ -54,14 +54,14 @@ pub(super) fn show(viewer: &Viewer, report: &Report, outcomes: &Outcomes, stage:
     }
 }
 
-pub(super) fn counts(added: usize, existing: usize, stage: Stage) -> Markup {
+pub(super) fn counts(added: usize, existing: usize, stage: Stage) -> Html {
     html! {
         (format::count(added, "item")) @if stage == Stage::Saved { " added." } @else { " will be added." }
         @if existing > 0 { " Skipped " (existing) " that already existed." }
     }
 }
 
-pub(in crate::ui) fn column_report(columns: &[String]) -> Markup {
+pub(in crate::ui) fn column_report(columns: &[String]) -> Html {
     html! {
         @if !columns.is_empty() {
             h2.import { "Columns" }
@@ -70,11 +70,11 @@ pub(in crate::ui) fn column_report(columns: &[String]) -> Markup {
     }
 }
 
-pub(in crate::ui) fn warnings(all: &[Cause]) -> Markup {
+pub(in crate::ui) fn warnings(all: &[Cause]) -> Html {
     causes("warnings", "Warnings", all)
 }
 
-fn causes(id: &str, heading: &str, causes: &[Cause]) -> Markup {
+fn causes(id: &str, heading: &str, causes: &[Cause]) -> Html {
     html! {
         @if !causes.is_empty() {
             h2.import { (heading) }
@@ -97,7 +97,7 @@ fn causes(id: &str, heading: &str, causes: &[Cause]) -> Markup {
     }
 }
 
-fn table(items: &[ImportOutcome], stage: Stage) -> Markup {
+fn table(items: &[ImportOutcome], stage: Stage) -> Html {
     let mut rows = Vec::from_iter(items);
     // The many targets must not push failures and the other items out of sight.
     rows.sort_by_key(|it| (it.error.is_none(), it.section == "targets"));
@@ -115,7 +115,7 @@ fn table(items: &[ImportOutcome], stage: Stage) -> Markup {
     }
 }
 
-fn row(item: &ImportOutcome, stage: Stage) -> Markup {
+fn row(item: &ImportOutcome, stage: Stage) -> Html {
     html! {
         tr {
             td { (Summary::name_of(item)) p.hint { (description(item)) } }

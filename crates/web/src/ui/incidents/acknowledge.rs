@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::response::Response;
 use health::alerting::{AlertId, AlertQuery, OpenAlert};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::edits::acknowledgements::{self, acknowledge, find, label, parse_key};
 
 use crate::problem::Problem;
@@ -25,16 +25,16 @@ fn address(key: Option<u64>) -> String {
 }
 
 /// The sign-in button of a visitor, who returns to the alert group with this key.
-pub(super) fn sign_in_for(key: Option<u64>) -> Markup {
+pub(super) fn sign_in_for(key: Option<u64>) -> Html {
     sign_in_button(&address(key))
 }
 
-pub(in crate::ui) fn sign_in_button(next: &str) -> Markup {
+pub(in crate::ui) fn sign_in_button(next: &str) -> Html {
     html! { a.button.primary href=(sign_in::link(next)) { "Sign in to acknowledge" } }
 }
 
 /// A card's **Acknowledge**, which becomes **Undo** once all its alerts are acknowledged.
-pub(super) fn buttons(viewer: &Viewer, alerts: &[OpenAlert], key: Option<u64>) -> Markup {
+pub(super) fn buttons(viewer: &Viewer, alerts: &[OpenAlert], key: Option<u64>) -> Html {
     let back = html! { @if let Some(key) = key { input type="hidden" name="key" value=(format!("{key:016x}")); } };
     let listed = unacknowledged(alerts);
     if listed.is_empty() {
@@ -51,7 +51,7 @@ pub(super) fn buttons(viewer: &Viewer, alerts: &[OpenAlert], key: Option<u64>) -
     viewer.form("/incidents/acknowledge", &content)
 }
 
-fn undo_button(viewer: &Viewer, alerts: &[OpenAlert], back: &Markup) -> Markup {
+fn undo_button(viewer: &Viewer, alerts: &[OpenAlert], back: &Html) -> Html {
     if alerts.is_empty() {
         return html! {};
     }
@@ -73,7 +73,7 @@ fn undo_button(viewer: &Viewer, alerts: &[OpenAlert], back: &Markup) -> Markup {
 }
 
 /// The button on a target's page.
-pub(in crate::ui) fn of_target(viewer: &Viewer, target: &str, alerts: &[OpenAlert]) -> Markup {
+pub(in crate::ui) fn of_target(viewer: &Viewer, target: &str, alerts: &[OpenAlert]) -> Html {
     let listed = unacknowledged(alerts);
     let content = html! {
         (fields(&listed))
@@ -103,7 +103,7 @@ fn text(alert: &OpenAlert) -> String {
     label(alert.id.kind, alert.subject.title())
 }
 
-fn names(alerts: &[&OpenAlert]) -> Markup {
+fn names(alerts: &[&OpenAlert]) -> Html {
     html! {
         ul.names tabindex="0" aria-label="Alerts to acknowledge" {
             @for alert in alerts {
@@ -113,7 +113,7 @@ fn names(alerts: &[&OpenAlert]) -> Markup {
     }
 }
 
-fn fields(alerts: &[&OpenAlert]) -> Markup {
+fn fields(alerts: &[&OpenAlert]) -> Html {
     html! {
         @for alert in alerts {
             @match &alert.cause {

@@ -8,7 +8,7 @@ use config::Role;
 use health::Row;
 use health::alerting::AlertKind;
 use health::journal::IncidentKind;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::targets::alerts::warnings;
 use service::targets::zones::zone_title;
 
@@ -34,7 +34,7 @@ pub(super) enum Place {
 }
 
 /// The cards of these incidents. Without `has_names`, they are for the page of their target.
-pub(in crate::ui) fn list(viewer: &Viewer, incidents: &[Incident], has_names: bool) -> Markup {
+pub(in crate::ui) fn list(viewer: &Viewer, incidents: &[Incident], has_names: bool) -> Html {
     let place = if has_names {
         Place::Incidents { key: None }
     } else {
@@ -54,7 +54,7 @@ fn card_of(incident: &Incident) -> Card {
     Card::of_incidents(vec![incident.clone()])
 }
 
-pub(super) fn show(viewer: &Viewer, cards: &[Card], place: Place) -> Markup {
+pub(super) fn show(viewer: &Viewer, cards: &[Card], place: Place) -> Html {
     html! {
         @if !cards.is_empty() {
             ul.incidents { @for card in cards { (Entry::new(viewer, card, place).show()) } }
@@ -94,7 +94,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    fn show(&self) -> Markup {
+    fn show(&self) -> Html {
         let id = self.id();
         let is_compact = self.is_nested || !self.card.is_open();
         let story = self.story();
@@ -150,7 +150,7 @@ impl<'a> Entry<'a> {
         self.card.began().or(of_notice)
     }
 
-    fn title(&self) -> Markup {
+    fn title(&self) -> Html {
         if self.place == Place::Target {
             return html! {};
         }
@@ -172,7 +172,7 @@ impl<'a> Entry<'a> {
     }
 
     /// The duration, the start, and the state of each open notice.
-    fn status(&self) -> Markup {
+    fn status(&self) -> Html {
         let card = self.card;
         let now = self.viewer.app.handle.clock().wall();
         let ongoing = card.ongoing().count();
@@ -202,7 +202,7 @@ impl<'a> Entry<'a> {
     }
 
     /// The cause of the first incident, and the first warnings.
-    fn cause(&self) -> Markup {
+    fn cause(&self) -> Html {
         let card = self.card;
         let is_described = !card.incidents.is_empty() || !card.warned.is_empty();
         html! {
@@ -221,7 +221,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    fn warnings(&self, row: &Row) -> Markup {
+    fn warnings(&self, row: &Row) -> Html {
         let handle = &self.viewer.app.handle;
         html! {
             @for warning in warnings(handle, &row.open(), self.viewer.audience()) {
@@ -235,7 +235,7 @@ impl<'a> Entry<'a> {
     }
 
     /// The offers to resolve the notices whose targets have all recovered.
-    fn offers(&self) -> Markup {
+    fn offers(&self) -> Html {
         let view = self.viewer.app.handle.view();
         let oldest = self.card.incidents.last();
         let target = oldest.filter(|_| self.place == Place::Target);
@@ -249,7 +249,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    fn acknowledge(&self) -> Markup {
+    fn acknowledge(&self) -> Html {
         match self.place {
             Place::Incidents { key } => acknowledge::buttons(self.viewer, &self.card.alerts, key),
             Place::Target => html! {},
@@ -257,7 +257,7 @@ impl<'a> Entry<'a> {
     }
 
     /// The buttons that lead to the form of a notice.
-    fn customers(&self) -> Markup {
+    fn customers(&self) -> Html {
         let card = self.card;
         if self.is_nested || !self.viewer.may(Role::Operate) {
             return html! {};
@@ -281,7 +281,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    fn new_notice(&self) -> Markup {
+    fn new_notice(&self) -> Html {
         let is_ongoing = self.card.is_ongoing();
         let outages: Vec<&Incident> = self
             .card
@@ -298,7 +298,7 @@ impl<'a> Entry<'a> {
     }
 
     /// The buttons that add a note to an incident, or exclude it from the uptime.
-    fn corrections(&self) -> Markup {
+    fn corrections(&self) -> Html {
         let Some(incident) = self.only_incident() else {
             return html! {};
         };
@@ -319,7 +319,7 @@ impl<'a> Entry<'a> {
     }
 
     /// The note and the exclusion, which stay visible in the compact form.
-    fn remarks(&self) -> Markup {
+    fn remarks(&self) -> Html {
         let Some(incident) = self.only_incident() else {
             return html! {};
         };
@@ -340,7 +340,7 @@ impl<'a> Entry<'a> {
     }
 
     /// The timeline, and the start of the failing response.
-    fn story(&self) -> Markup {
+    fn story(&self) -> Html {
         let incident = self.only_incident();
         let excerpt = incident.and_then(|incident| incident.excerpt.as_ref());
         html! {
@@ -350,7 +350,7 @@ impl<'a> Entry<'a> {
     }
 
     /// The single incidents and targets of a card that has several.
-    fn members(&self, id: &str) -> Markup {
+    fn members(&self, id: &str) -> Html {
         let incidents = &self.card.incidents;
         let count = incidents.len().max(self.subjects.len());
         if count < 2 {
@@ -378,7 +378,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    fn nested(&self, incident: &Incident) -> Markup {
+    fn nested(&self, incident: &Incident) -> Html {
         let card = card_of(incident);
         let mut entry = Entry::new(self.viewer, &card, self.place);
         entry.is_nested = true;

@@ -6,7 +6,7 @@ use api::{Incident, IncidentObservation};
 use base::{Duration, Wall};
 use health::journal::IncidentKind;
 use health::notice::{Notice, Progress};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::rfc3339;
 use service::targets::zones::zone_title;
 
@@ -23,11 +23,11 @@ const SAME_DAY: Duration = Duration::from_hours(12);
 
 struct Event {
     at: Wall,
-    text: Markup,
+    text: Html,
 }
 
 impl Event {
-    const fn new(at: Wall, text: Markup) -> Self {
+    const fn new(at: Wall, text: Html) -> Self {
         Self { at, text }
     }
 }
@@ -47,7 +47,7 @@ struct Messages {
     recovery: Option<Wall>,
 }
 
-pub(super) fn show(viewer: &Viewer, card: &Card, start: Wall) -> Markup {
+pub(super) fn show(viewer: &Viewer, card: &Card, start: Wall) -> Html {
     let mut timeline = Timeline {
         viewer,
         start,
@@ -82,7 +82,7 @@ pub(super) fn show(viewer: &Viewer, card: &Card, start: Wall) -> Markup {
 }
 
 impl Timeline<'_> {
-    fn add(&mut self, at: Wall, text: Markup) {
+    fn add(&mut self, at: Wall, text: Html) {
         self.events.push(Event::new(at, text));
     }
 
@@ -93,7 +93,7 @@ impl Timeline<'_> {
         self.events.extend(events);
     }
 
-    fn clock(&self, at: Wall) -> Markup {
+    fn clock(&self, at: Wall) -> Html {
         let distance = Duration::from_millis(at.0.abs_diff(self.start.0));
         if distance < SAME_DAY {
             html! { time datetime=(rfc3339(at)) data-as="clock" { (&format::moment(at)[11..]) } }
@@ -135,7 +135,7 @@ impl Timeline<'_> {
     }
 
     /// The nodes that saw the beginning of an incident.
-    fn witnesses(&self, incident: &Incident, seen: &IncidentObservation) -> Markup {
+    fn witnesses(&self, incident: &Incident, seen: &IncidentObservation) -> Html {
         let names_node = has_several_nodes(self.viewer) && incident.zones.is_empty();
         let is_outage = kind(incident) == IncidentKind::Outage;
         html! {
@@ -277,7 +277,7 @@ fn has_notified_nobody(incidents: &[Incident]) -> bool {
 }
 
 /// The votes of the nodes. A single node's vote adds nothing to its result.
-fn votes(seen: &IncidentObservation) -> Markup {
+fn votes(seen: &IncidentObservation) -> Html {
     html! {
         @if seen.votes.len() > 1 {
             div.quiet {

@@ -4,7 +4,7 @@ use api::{Incident, Time};
 use base::Wall;
 use health::alerting::{AlertKind, OpenAlert};
 use health::journal::IncidentKind;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::parse_rfc3339;
 
 use crate::ui::Viewer;
@@ -75,7 +75,7 @@ pub(super) fn has_several_nodes(viewer: &Viewer) -> bool {
 }
 
 /// The text of a failure. The cards and the overview show every failure through this function.
-pub(in crate::ui) fn failure(text: &str) -> Markup {
+pub(in crate::ui) fn failure(text: &str) -> Html {
     html! { (reword(text)) }
 }
 

@@ -13,7 +13,7 @@ use config::replicated::Resolved;
 use config_reader::yaml;
 use config_reader::{Remedy, message};
 use health::section::MAINTENANCE;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use notify::MaintenanceWindow;
 use serde_json::{Value, json};
@@ -175,7 +175,7 @@ fn page(viewer: &Viewer, form: &Form, is_fresh: bool) -> Response {
     viewer.page(form.status(), title, &content)
 }
 
-fn as_yaml(item: &api::Item) -> Markup {
+fn as_yaml(item: &api::Item) -> Html {
     let mut settings = serde_json::Map::new();
     settings.insert("name".to_owned(), picker::value(&item.name));
     settings.extend(item.settings.clone());

@@ -3,7 +3,7 @@
 use base::Wall;
 use config::Role;
 use health::section::MAINTENANCE;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use notify::MaintenanceWindow;
 use service::edits::windows::window_of;
@@ -54,7 +54,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-pub(super) fn windows(viewer: &Viewer) -> Markup {
+pub(super) fn windows(viewer: &Viewer) -> Html {
     let handle = &*viewer.app.handle;
     let now = handle.clock().wall();
     let stored = handle.items();
@@ -95,7 +95,7 @@ pub(super) fn windows(viewer: &Viewer) -> Markup {
     )
 }
 
-fn row(viewer: &Viewer, entry: &Entry<'_>, now: Wall) -> Markup {
+fn row(viewer: &Viewer, entry: &Entry<'_>, now: Wall) -> Html {
     let item = &entry.item;
     html! {
         li data-key={ "window:" (item.name) } {
@@ -130,7 +130,7 @@ fn row(viewer: &Viewer, entry: &Entry<'_>, now: Wall) -> Markup {
     }
 }
 
-fn buttons(viewer: &Viewer, entry: &Entry<'_>) -> Markup {
+fn buttons(viewer: &Viewer, entry: &Entry<'_>) -> Html {
     let name = &entry.item.name;
     let link = |action: &str| format!("{PATH}/{action}?name={}", encode_segment(name));
     let is_one_time = entry.window.is_some_and(|it| it.once().is_some());

@@ -7,7 +7,7 @@ use config::Role;
 use config_reader::message;
 use health::alerting::{AlertKind, Quieting, Scope, Silence};
 use health::{Pause, Selector};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::edits::{acknowledgements, silences};
 
 use super::{PATH, card};
@@ -17,7 +17,7 @@ use crate::ui::common::coverage;
 use crate::ui::common::parts::{self, time};
 use crate::ui::{Form, Viewer};
 
-pub(super) fn silences(viewer: &Viewer) -> Markup {
+pub(super) fn silences(viewer: &Viewer) -> Html {
     let handle = &*viewer.app.handle;
     let alert_status = handle.alert_status();
     let now = handle.clock().wall();
@@ -63,7 +63,7 @@ pub(super) fn silences(viewer: &Viewer) -> Markup {
     )
 }
 
-fn heading(viewer: &Viewer, silence: &Silence) -> Markup {
+fn heading(viewer: &Viewer, silence: &Silence) -> Html {
     let handle = &*viewer.app.handle;
     let Some(Scope { alert, .. }) = Scope::of(silence) else {
         return coverage::describe(handle, &silence.of);
@@ -77,7 +77,7 @@ fn heading(viewer: &Viewer, silence: &Silence) -> Markup {
     }
 }
 
-pub(super) fn pauses(viewer: &Viewer) -> Markup {
+pub(super) fn pauses(viewer: &Viewer) -> Html {
     let handle = &*viewer.app.handle;
     let view = handle.view();
     let now = handle.clock().wall();
@@ -120,14 +120,14 @@ pub(super) fn pauses(viewer: &Viewer) -> Markup {
     )
 }
 
-fn note(by: &str, comment: &str) -> Markup {
+fn note(by: &str, comment: &str) -> Html {
     html! {
         @if !by.is_empty() { " · by " (by) }
         @if !comment.is_empty() { " · " (comment) }
     }
 }
 
-fn button(viewer: &Viewer, action: &str, (name, value): (&str, &str), label: &str) -> Markup {
+fn button(viewer: &Viewer, action: &str, (name, value): (&str, &str), label: &str) -> Html {
     let button = html! { button name=(name) value=(value) { (label) } };
     html! {
         @if viewer.may(Role::Operate) { div.buttons { (viewer.form(&format!("{PATH}/{action}"), &button)) } }

@@ -1,7 +1,7 @@
 //! The fields that state when a window is in effect. A daily or weekly schedule is stored as `cron`.
 
 use base::Wall;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::rfc3339;
 use notify::MaintenanceWindow;
 use serde_json::{Map, Value};
@@ -200,7 +200,7 @@ pub(super) fn fill(form: &mut Form, rest: &mut Value, window: &MaintenanceWindow
 }
 
 /// The style sheet shows only the fields of the chosen kind of schedule.
-pub(super) fn show(form: &Form) -> Markup {
+pub(super) fn show(form: &Form) -> Html {
     let is_zone_valid = form.invalid(ZONE.field.name).is_none();
     let zoned = is_zone_valid.then_some("once daily weekly cron");
     html! {

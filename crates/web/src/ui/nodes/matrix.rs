@@ -7,7 +7,7 @@ use agent::handle::links::{MemberLink, Pair, Reach};
 use health::MemberState;
 use health::MemberView;
 use health::text;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Sites, site_name};
 
@@ -27,7 +27,7 @@ struct Party<'a> {
     members: &'a [&'a MemberView],
 }
 
-pub(super) fn show(sites: &Sites<'_>, reports: &Reports) -> Markup {
+pub(super) fn show(sites: &Sites<'_>, reports: &Reports) -> Html {
     let by_site = Vec::from_iter(sites.iter().map(|(zone, members)| Party {
         name: site_name(zone),
         site: "",
@@ -55,7 +55,7 @@ pub(super) fn show(sites: &Sites<'_>, reports: &Reports) -> Markup {
     }
 }
 
-fn table(id: &str, title: &str, parties: &[Party<'_>], reports: &Reports) -> Markup {
+fn table(id: &str, title: &str, parties: &[Party<'_>], reports: &Reports) -> Html {
     let name = |party: &Party<'_>| html! { (party.name) @if !party.site.is_empty() { " " small { (party.site) } } };
     html! {
         section.card id=(id) {
@@ -73,7 +73,7 @@ fn table(id: &str, title: &str, parties: &[Party<'_>], reports: &Reports) -> Mar
 }
 
 /// Summarizes the links from all members of `from` to all of `to`, with their median time.
-fn cell(from: &Party<'_>, to: &Party<'_>, reports: &Reports) -> Markup {
+fn cell(from: &Party<'_>, to: &Party<'_>, reports: &Reports) -> Html {
     let mut routes = BTreeSet::new();
     let mut times = Vec::new();
     let mut pairs = 0;
@@ -137,7 +137,7 @@ fn route(link: &MemberLink) -> String {
 }
 
 /// The links between live nodes that do not use UDP, the broken ones first.
-fn exceptions(nodes: &[Party<'_>], reports: &Reports) -> Markup {
+fn exceptions(nodes: &[Party<'_>], reports: &Reports) -> Html {
     let live = || {
         nodes
             .iter()

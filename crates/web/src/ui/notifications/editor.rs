@@ -8,7 +8,7 @@ use config_reader::Node;
 use config_reader::yaml;
 use config_reader::{Diagnostic, message};
 use health::redact::HIDDEN;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use serde_json::Value;
 use service::edits::Editor;
@@ -345,7 +345,7 @@ enum Applied {
     /// The form has the errors.
     Invalid,
     /// The user has yet to see this effect.
-    Unconfirmed(Markup),
+    Unconfirmed(Html),
     /// The form has the changes that were saved meanwhile. The sink now has this service.
     Changed(&'static Service),
     Deleted,
@@ -478,7 +478,7 @@ fn page(
     viewer: &Viewer,
     (service, edited): (&Service, Option<&str>),
     form: &Form,
-    result: &Markup,
+    result: &Html,
 ) -> Response {
     let is_channel = !form.get(PAGE).is_empty();
     let (title, action) = match edited {

@@ -5,12 +5,12 @@ use config_reader::escape;
 use config_reader::yaml;
 use health::alerting::label_name;
 use health::redact::HIDDEN;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value, json};
 
 use crate::ui::common::parts;
 
-pub(super) fn show(name: &str, settings: &Value) -> Markup {
+pub(super) fn show(name: &str, settings: &Value) -> Html {
     let kind = kind_of(settings);
     let mut entry = Map::new();
     for (key, value) in settings.as_object().into_iter().flatten() {

@@ -1,6 +1,6 @@
 //! The time zone and the templates in a sink's form, and their preview.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use notify::Preview;
 use tokio::task::spawn_blocking;
 
@@ -52,7 +52,7 @@ pub(super) fn settings(kind: &str) -> &'static [Setting] {
     }
 }
 
-pub(super) fn fields(kind: &str, form: &Form) -> Markup {
+pub(super) fn fields(kind: &str, form: &Form) -> Html {
     let settings = settings(kind);
     let is_open = form.get("action") == "preview"
         || (settings.iter()).any(|it| !form.get(it.field.name).is_empty());
@@ -73,7 +73,7 @@ pub(super) async fn preview(
     (kind, name): (&'static str, String),
     form: &mut Form,
     yaml: Field,
-) -> Markup {
+) -> Html {
     let Some(mut document) = Document::of(form, yaml) else {
         return html! {};
     };
@@ -95,7 +95,7 @@ pub(super) async fn preview(
     }
 }
 
-fn show(previews: &[Preview; 2]) -> Markup {
+fn show(previews: &[Preview; 2]) -> Html {
     html! {
         section.card.preview #result role="status" aria-labelledby="preview-heading" {
             h2 #preview-heading { "Preview" }

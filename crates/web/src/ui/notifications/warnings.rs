@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use notify::SinkConfig;
 
 use super::path;
@@ -10,7 +10,7 @@ use crate::state::submissions::Effect;
 use crate::ui::Viewer;
 use crate::ui::common::format;
 
-pub(super) fn list(warnings: &[String]) -> Markup {
+pub(super) fn list(warnings: &[String]) -> Html {
     html! {
         @for warning in warnings {
             p.why.unknown role="status" { b { "Warning:" } " " (format::sentence(warning)) }

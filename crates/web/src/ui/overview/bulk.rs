@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use config::Role;
 use health::Row;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::Parameters;
 use service::edits::pauses;
 
@@ -36,7 +36,7 @@ const DURATIONS: [(&str, &str); 4] = [
     ("7d", "1 week"),
 ];
 
-pub(super) fn checkbox(row: &Row) -> Markup {
+pub(super) fn checkbox(row: &Row) -> Html {
     html! { input type="checkbox" name={ (PREFIX) (row.name()) } aria-label={ "Select " (row.title()) }; }
 }
 
@@ -47,13 +47,13 @@ fn all_id(options: &ListOptions) -> String {
 }
 
 /// Selects the matching targets on all pages.
-pub(super) fn all_checkbox(found: usize, options: &ListOptions) -> Markup {
+pub(super) fn all_checkbox(found: usize, options: &ListOptions) -> Html {
     let label = format!("Select all {found} matching");
     html! { input id=(all_id(options)) type="checkbox" name="all" aria-label=(label) title=(label); }
 }
 
 /// The buttons, which the stylesheet shows while a box is ticked.
-pub(super) fn bar(viewer: &Viewer, found: usize, options: &ListOptions) -> Markup {
+pub(super) fn bar(viewer: &Viewer, found: usize, options: &ListOptions) -> Html {
     let button = |action: Action| {
         html! { button id={ "bulk-" (action.name()) } formaction=(action.path()) { (action.label()) } }
     };
@@ -80,7 +80,7 @@ pub(super) fn bar(viewer: &Viewer, found: usize, options: &ListOptions) -> Marku
 }
 
 /// The message for the parameter `done`, which has the form `pause-3`.
-pub(super) fn done(text: &str) -> Markup {
+pub(super) fn done(text: &str) -> Html {
     let read = |(name, count): (&str, &str)| {
         let action = Action::ALL.into_iter().find(|it| it.name() == name)?;
         Some(summary(action, count.parse().ok()?))
@@ -207,7 +207,7 @@ impl Question<'_> {
     }
 
     /// `review` is the effect of the entered change, if it has one.
-    fn show(&self, viewer: &Viewer, form: &Form, report: &Report, review: &Markup) -> Response {
+    fn show(&self, viewer: &Viewer, form: &Form, report: &Report, review: &Html) -> Response {
         let digest = self.digest();
         let title = format!("{} {}", self.action.label(), targets(self.names.len()));
         let is_deletion = self.action == Action::Delete;
@@ -236,7 +236,7 @@ impl Question<'_> {
     }
 }
 
-fn skipped(viewer: &Viewer, report: &Report) -> Markup {
+fn skipped(viewer: &Viewer, report: &Report) -> Html {
     html! {
         @for (why, names) in report.skipped.iter().take(NAMED) {
             p { b { "Skipped " (targets(names.len())) ":" } " " (why) "." }
@@ -245,7 +245,7 @@ fn skipped(viewer: &Viewer, report: &Report) -> Markup {
     }
 }
 
-fn list(viewer: &Viewer, names: &[String]) -> Markup {
+fn list(viewer: &Viewer, names: &[String]) -> Html {
     let view = viewer.app.handle.view();
     html! {
         ul.names {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use agent::handle::NodeHandle;
 use base::Version;
 use health::{Event, Row, State, Transition, View};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::targets::detail::Change;
 
 use crate::ui::Viewer;
@@ -49,11 +49,11 @@ fn is_notable(event: &Event, view: &View) -> bool {
     !is_first_pass && view.get(&event.target).is_some()
 }
 
-pub(super) fn show(viewer: &Viewer, cache: &Cache) -> Markup {
+pub(super) fn show(viewer: &Viewer, cache: &Cache) -> Html {
     let handle = &viewer.app.handle;
     let events = cache.latest(handle);
     let view = handle.view();
-    let lines: Vec<Markup> = events
+    let lines: Vec<Html> = events
         .iter()
         .filter_map(|event| Some(line(viewer, view.get(&event.target)?, event)))
         .collect();
@@ -68,7 +68,7 @@ pub(super) fn show(viewer: &Viewer, cache: &Cache) -> Markup {
     }
 }
 
-fn line(viewer: &Viewer, row: &Row, event: &Event) -> Markup {
+fn line(viewer: &Viewer, row: &Row, event: &Event) -> Html {
     let transition = event.transition;
     let change = Change {
         transition,

@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use config::Role;
 use health::View;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::access::named::OWNER;
 use service::access::tokens::Tokens;
 use service::published::public_name;
@@ -64,7 +64,7 @@ fn progress(handle: &NodeHandle, view: &View) -> [bool; 5] {
 }
 
 /// The whole checklist until the user has a target. After that, administrators see it in one line.
-pub(super) fn show(viewer: &Viewer, view: &View, headers: &HeaderMap) -> Markup {
+pub(super) fn show(viewer: &Viewer, view: &View, headers: &HeaderMap) -> Html {
     let done = match view.len() {
         ..=TARGETS_MAX => progress(&viewer.app.handle, view),
         _ => [true; 5],
@@ -91,7 +91,7 @@ pub(super) fn show(viewer: &Viewer, view: &View, headers: &HeaderMap) -> Markup 
     }
 }
 
-fn steps(done: [bool; 5]) -> Markup {
+fn steps(done: [bool; 5]) -> Html {
     html! {
         ul {
             @for ((path, title, text), is_done) in STEPS.into_iter().zip(done) {

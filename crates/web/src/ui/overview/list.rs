@@ -11,7 +11,7 @@ use config::Role;
 use health::alerting::Warning;
 use health::text;
 use health::{Audience, CheckResult, OpenRow, Row, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_target;
 use service::reports::uptime::{Histories, History};
 use service::targets::alerts::{is_flapping, quiet as suppression, suppression_label};
@@ -77,7 +77,7 @@ pub(super) fn show(
     shown: &Shown,
     histories: &[Histories<'_>],
     options: &ListOptions,
-) -> Markup {
+) -> Html {
     let handle = &*viewer.app.handle;
     let times = (handle.clock().now(), handle.clock().wall());
     let may_select = viewer.may(Role::Operate);
@@ -122,7 +122,7 @@ pub(super) fn show(
 }
 
 /// A column's heading, which sorts by it or reverses its order.
-fn heading(column: Column, class: &str, label: &str, options: &ListOptions) -> Markup {
+fn heading(column: Column, class: &str, label: &str, options: &ListOptions) -> Html {
     let current = Some(options.order).filter(|order| order.column == column);
     // The slowest targets are the interesting ones.
     let is_reversed = current.map_or(column == Column::Latency, |order| !order.is_reversed);
@@ -153,7 +153,7 @@ fn line(
     (now, wall): (Time, Wall),
     may_select: bool,
     audience: Audience,
-) -> Markup {
+) -> Html {
     let reading = handle.reading(row);
     let name = row.name();
     let inconclusive = match reading.last.map(|last| last.result) {
@@ -223,7 +223,7 @@ pub(super) fn warnings(handle: &NodeHandle, row: &Row, now: Wall) -> Vec<String>
 }
 
 /// One stroke per check, the newest on the right. The stylesheet dashes each run into strokes.
-fn checks(recent: Recent) -> Markup {
+fn checks(recent: Recent) -> Html {
     const STEP: usize = 6;
     const CLASSES: [&str; 4] = ["missing", "passed", "failed", "doubtful"];
     let marks = recent.marks();
@@ -248,7 +248,7 @@ fn checks(recent: Recent) -> Markup {
 }
 
 /// The state and latency from each zone.
-fn zones(handle: &NodeHandle, row: &Row, now: Time) -> Markup {
+fn zones(handle: &NodeHandle, row: &Row, now: Time) -> Html {
     let view = handle.view();
     html! {
         ul.from { @for (zone, row) in view.zone_rows(row) {
@@ -262,7 +262,7 @@ fn zones(handle: &NodeHandle, row: &Row, now: Time) -> Markup {
     }
 }
 
-fn paging(options: &ListOptions, shown: &Shown) -> Markup {
+fn paging(options: &ListOptions, shown: &Shown) -> Html {
     let page = shown.page;
     let pages = shown.pages;
     let found = shown.found;

@@ -10,7 +10,7 @@ use base::Slot;
 use config::Role;
 use health::notice::Notice;
 use health::{CheckResult, Flags, MemberState, Overview, Row, State, View};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::incidents::notices::LinkedNotice;
 use service::targets::alerts::{quiet as suppression, suppression_label};
 use service::targets::failure::error_of;
@@ -31,7 +31,7 @@ const CANDIDATES_MAX: usize = 100;
 /// The first few lines, and the number of all that are open.
 #[derive(Default)]
 struct Lines {
-    shown: Vec<Markup>,
+    shown: Vec<Html>,
     total: usize,
 }
 
@@ -42,14 +42,14 @@ impl Lines {
     }
 
     /// Shows as many of `lines` as fit, and counts them all.
-    fn add(&mut self, lines: impl ExactSizeIterator<Item = Markup>, reserved: usize) {
+    fn add(&mut self, lines: impl ExactSizeIterator<Item = Html>, reserved: usize) {
         let room = self.room(reserved);
         self.total += lines.len();
         self.shown.extend(lines.take(room));
     }
 }
 
-pub(super) fn show(viewer: &Viewer, fleet: &Fleet) -> Markup {
+pub(super) fn show(viewer: &Viewer, fleet: &Fleet) -> Html {
     let lines = gather(viewer, fleet);
     let more = lines.total.saturating_sub(lines.shown.len());
     html! {
@@ -155,7 +155,7 @@ fn newest_failing(overview: &Overview, limit: usize) -> Vec<&Row> {
     rows
 }
 
-fn incident_line(viewer: &Viewer, row: &Row, notice: Option<&Notice>) -> Markup {
+fn incident_line(viewer: &Viewer, row: &Row, notice: Option<&Notice>) -> Html {
     let handle = &viewer.app.handle;
     let error = error_of(row, &handle.reading(row), viewer.audience());
     let quiet = suppression(handle, &row.open(), viewer.audience());
@@ -171,11 +171,11 @@ fn incident_line(viewer: &Viewer, row: &Row, notice: Option<&Notice>) -> Markup 
     }
 }
 
-fn member_line(name: &str) -> Markup {
+fn member_line(name: &str) -> Html {
     html! { li { (parts::shape("down")) a href="/nodes" { (name) } " " span.what { "is unreachable" } } }
 }
 
-fn gap_line(viewer: &Viewer, row: &Row) -> Markup {
+fn gap_line(viewer: &Viewer, row: &Row) -> Html {
     let reading = viewer.app.handle.reading(row);
     let error = error_of(row, &reading, viewer.audience());
     html! {
@@ -187,7 +187,7 @@ fn gap_line(viewer: &Viewer, row: &Row) -> Markup {
     }
 }
 
-fn notice_line(viewer: &Viewer, linked: &LinkedNotice, overview: &Overview) -> Markup {
+fn notice_line(viewer: &Viewer, linked: &LinkedNotice, overview: &Overview) -> Html {
     let notice = &linked.notice;
     let now = viewer.app.handle.clock().wall();
     let may_resolve = viewer.may(Role::Operate);
@@ -205,7 +205,7 @@ fn notice_line(viewer: &Viewer, linked: &LinkedNotice, overview: &Overview) -> M
     }
 }
 
-fn warning_line(viewer: &Viewer, row: &Row) -> Markup {
+fn warning_line(viewer: &Viewer, row: &Row) -> Html {
     let handle = &viewer.app.handle;
     html! {
         li {

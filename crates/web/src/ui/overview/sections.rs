@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use health::{Group, Overview, Row, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::found::Found;
 use super::options::ListOptions;
@@ -113,7 +113,7 @@ impl Sections {
     }
 
     /// The headings of the groups that have no section on this page. Each links to its targets.
-    pub(super) fn others(&self, columns: usize, options: &ListOptions) -> Markup {
+    pub(super) fn others(&self, columns: usize, options: &ListOptions) -> Html {
         let link = |group: &Group| match group.name.as_deref() {
             Some(name) => options.address(&[("group", Some(name))]),
             None => options.address(&[("q", Some(NO_GROUP))]),
@@ -133,7 +133,7 @@ impl Sections {
 impl Section {
     /// The section with its `rows`. A table cannot have rows within `details`, so the stylesheet hides them
     /// while the `details` in the heading is closed.
-    pub(super) fn show(&self, columns: usize, rows: &Markup) -> Markup {
+    pub(super) fn show(&self, columns: usize, rows: &Html) -> Html {
         let name = self.group.name.as_deref().unwrap_or_default();
         let id = format!("group-{:x}", base::hash64(name.as_bytes()));
         let heading = html! { details id={ (id) "-fold" } open data-remember { summary { (summary(&self.group)) } } };
@@ -142,12 +142,12 @@ impl Section {
 }
 
 /// `columns` counts those before the latency, which narrow screens leave out.
-fn heading_row(columns: usize, content: &Markup) -> Markup {
+fn heading_row(columns: usize, content: &Html) -> Html {
     html! { tr.heading { th colspan=(columns) scope="row" { (content) } td.latency {} td.error {} } }
 }
 
 /// A group's name and its counts by state.
-fn summary(group: &Group) -> Markup {
+fn summary(group: &Group) -> Html {
     html! {
         b { (group.name.as_deref().unwrap_or("No group")) }
         @for state in State::ALL {

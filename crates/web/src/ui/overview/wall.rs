@@ -4,7 +4,7 @@
 //! a square has changed.
 
 use health::Row;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_target;
 
 use super::found::{Found, RANKS, rank};
@@ -19,7 +19,7 @@ const BYTES: usize = 900_000;
 const SQUARE_BYTES: usize = 80;
 
 /// Renders the wall, or an empty placeholder. `seen` is the version that the browser already has.
-pub(super) fn show(found: &Found<'_>, seen: &str) -> Markup {
+pub(super) fn show(found: &Found<'_>, seen: &str) -> Html {
     let count = found.count();
     let placeholder = html! { section.wall data-live="wall" {} };
     if found.fleet.overview.view.len() <= FROM || !(1..=SQUARES).contains(&count) {
@@ -60,7 +60,7 @@ pub(super) fn show(found: &Found<'_>, seen: &str) -> Markup {
     }
 }
 
-fn square(row: &Row, letter: &str) -> Markup {
+fn square(row: &Row, letter: &str) -> Html {
     let name = row.name();
     let title = row.title();
     let label = match letter {

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use api::{Report, ReportFigures, ReportIncident, ReportNotice, ReportRow};
 use health::notice::Impact;
 use health::text::thousands;
-use maud::{Markup, html};
+use maud::{Html, html};
 use notify::length;
 
 use crate::markdown;
@@ -18,7 +18,7 @@ const NAMED_MAX: usize = 10;
 const SHOWN_MAX: usize = 200;
 
 /// `more` is the address of the page with whole tables, or `None` if this is that page.
-pub(super) fn sections(report: &Report, more: Option<&str>) -> Markup {
+pub(super) fn sections(report: &Report, more: Option<&str>) -> Html {
     let limit = more.map_or(usize::MAX, |_| SHOWN_MAX);
     let mut rows = Vec::from_iter(&report.rows);
     rows.sort_by_cached_key(|row| report.name_of(row).to_lowercase());
@@ -78,7 +78,7 @@ fn subject(report: &Report) -> &'static str {
     report.page.as_ref().map_or("Target", |_| "Service")
 }
 
-fn notice(it: &ReportNotice) -> Markup {
+fn notice(it: &ReportNotice) -> Html {
     let impact = Impact::ALL
         .into_iter()
         .find(|known| *known != Impact::None && known.name() == &*it.impact);
@@ -95,7 +95,7 @@ fn notice(it: &ReportNotice) -> Markup {
     }
 }
 
-fn exclusions(report: &Report) -> Markup {
+fn exclusions(report: &Report) -> Html {
     html! {
         table {
             thead {
@@ -119,7 +119,7 @@ fn exclusions(report: &Report) -> Markup {
     }
 }
 
-fn summary(report: &Report) -> Markup {
+fn summary(report: &Report) -> Html {
     let total = &report.total.without_maintenance;
     let worst = report.worst();
     let is_missed = total.objective_met == Some(false);
@@ -153,7 +153,7 @@ fn summary(report: &Report) -> Markup {
     }
 }
 
-fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
+fn table(report: &Report, rows: &[&ReportRow]) -> Html {
     let has_objective = report.objective_percent.is_some();
     let shared = report.shared_reasons();
     let uptime = |figures: &ReportFigures| report.uptime(figures);
@@ -225,7 +225,7 @@ fn cause(incident: &ReportIncident) -> String {
     }
 }
 
-fn incidents(report: &Report, listed: &[(usize, &ReportIncident)]) -> Markup {
+fn incidents(report: &Report, listed: &[(usize, &ReportIncident)]) -> Html {
     html! {
         table {
             thead {

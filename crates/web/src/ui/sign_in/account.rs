@@ -6,7 +6,7 @@
 use axum::http::HeaderMap;
 use axum::response::Response;
 use config::Token;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::access::links::{self, Kind};
 use service::access::passwords::{self, NewPassword};
 use service::{Error, ErrorKind};
@@ -120,7 +120,7 @@ fn page(viewer: &Viewer, session: &Session, form: &Form, outcome: &Outcome) -> R
     viewer.page(form.status(), "Your account", &content)
 }
 
-fn password_section(viewer: &Viewer, token: &Token, form: &Form) -> Markup {
+fn password_section(viewer: &Viewer, token: &Token, form: &Form) -> Html {
     let content = match passwords::check_allowed(&viewer.app.handle, token) {
         Ok(()) => password_form(viewer, token, form),
         Err(error) if error.kind() == ErrorKind::Forbidden => return html! {},
@@ -129,7 +129,7 @@ fn password_section(viewer: &Viewer, token: &Token, form: &Form) -> Markup {
     html! { section.way.own { h2 { "Password" } (content) } }
 }
 
-fn password_form(viewer: &Viewer, token: &Token, form: &Form) -> Markup {
+fn password_form(viewer: &Viewer, token: &Token, form: &Form) -> Html {
     let is_change = passwords::is_set(&viewer.app.handle, token);
     let name = viewer.author();
 
@@ -149,7 +149,7 @@ fn password_form(viewer: &Viewer, token: &Token, form: &Form) -> Markup {
     }
 }
 
-fn link_section(viewer: &Viewer, outcome: &Outcome) -> Markup {
+fn link_section(viewer: &Viewer, outcome: &Outcome) -> Html {
     let button = html! {
         input type="hidden" name="show" value=(LINK);
         p.buttons { button #new-link { "Get a link" } }

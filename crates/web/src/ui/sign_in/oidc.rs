@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use config::Oidc;
 use config_reader::secret::Redactor;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use service::Parameters;
 
@@ -23,7 +23,7 @@ const FAILURE_MAX: usize = 600;
 const DISABLED: &str = "Single sign-on is not configured on this node.";
 
 /// The button of the sign-in page.
-pub(super) fn button(viewer: &Viewer, next: &str) -> Markup {
+pub(super) fn button(viewer: &Viewer, next: &str) -> Html {
     // The login's cookie must belong to the host of the callback, so the link is absolute. A form
     // would not do, because the content security policy forbids its redirect to the provider.
     let base = viewer.app.handle.page();

@@ -15,7 +15,7 @@ use config::status_page::StatusPage;
 use config_reader::{Message, Term};
 use health::Row;
 use health::notice::{Impact, Notice, Progress, Update};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use service::edits::notices;
 use service::published::names::Names;
@@ -128,7 +128,7 @@ pub(in crate::ui) fn link(viewer: &Viewer, notice: &Notice) -> String {
     }
 }
 
-fn list(viewer: &Viewer, notices: &[Notice]) -> Markup {
+fn list(viewer: &Viewer, notices: &[Notice]) -> Html {
     let now = viewer.app.handle.clock().wall();
     html! {
         @if !notices.is_empty() {
@@ -238,7 +238,7 @@ fn present_names(viewer: &Viewer, notice: &Notice, services: &[Arc<str>]) -> Vec
 }
 
 /// The title and the updates, newest first.
-fn updates(notice: &Notice) -> Markup {
+fn updates(notice: &Notice) -> Html {
     html! {
         h2 dir="auto" { (notice.title()) }
         @if !notice.services().is_empty() { p.quiet { "Affects " (notice.services().join(", ")) } }
@@ -289,15 +289,15 @@ fn notice_page(viewer: &Viewer, notice: &Notice, form: &Form) -> Response {
     viewer.page(form.status(), "Notice", &content)
 }
 
-fn states(form: &Form) -> Markup {
+fn states(form: &Form) -> Html {
     form.select(STATE, &Progress::ALL.map(|it| (it.name(), label(it))))
 }
 
-fn impacts(form: &Form) -> Markup {
+fn impacts(form: &Form) -> Html {
     form.select(IMPACT, &Impact::ALL.map(|it| (it.name(), impact_label(it))))
 }
 
-fn preview(form: &Form) -> Markup {
+fn preview(form: &Form) -> Html {
     html! {
         @if form.has("preview") && form.is_valid() {
             section #preview aria-label="Preview" {
@@ -316,7 +316,7 @@ fn pages(viewer: &Viewer, notice: Option<&Notice>) -> Vec<Arc<StatusPage>> {
     pages
 }
 
-fn services(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
+fn services(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Html {
     let view = viewer.app.handle.view();
     let pages = pages(viewer, notice);
     let public = pages.iter().flat_map(|page| {
@@ -328,7 +328,7 @@ fn services(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
     html! { @if !services.is_empty() { (form.checkboxes(SERVICES, SERVICE, &services)) } }
 }
 
-fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
+fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Html {
     let path = notice.map_or(PATH.to_owned(), |notice| format!("{PATH}/{}", notice.id));
     let pages = pages(viewer, notice);
     let names = Vec::from_iter(pages.iter().map(|page| page.id()));

@@ -16,7 +16,7 @@ use config::replicated::{Resolved, STATUS_PAGE, STATUS_PAGES};
 use config::status_page::{Access, DEFAULT, StatusPage};
 use config_reader::Remedy;
 use health::redact::HIDDEN;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use serde_json::{Value, json};
 use service::items::{NAMED_PAGES, PAGE, PAGES, Section};
@@ -229,7 +229,7 @@ fn page(viewer: &Viewer, subject: &Subject, form: &Form, is_saved: bool) -> Resp
     (form.status(), viewer.live_page(TITLE, &content, false)).into_response()
 }
 
-fn settings(viewer: &Viewer, subject: &Subject, page: Option<&StatusPage>, form: &Form) -> Markup {
+fn settings(viewer: &Viewer, subject: &Subject, page: Option<&StatusPage>, form: &Form) -> Html {
     let handle = &*viewer.app.handle;
     let (section, name) = subject.item();
     let item = page.and_then(|_| section.get_for(handle, name, viewer.audience()).ok());
@@ -286,7 +286,7 @@ fn as_file(subject: &Subject, item: &api::Item) -> Value {
     json!({ STATUS_PAGES: [settings] })
 }
 
-fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Markup {
+fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Html {
     let handle = &*viewer.app.handle;
     // The node only knows an internal address. The script knows the browser's.
     let is_guess = handle.public_url(page).is_none();
@@ -313,7 +313,7 @@ fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Markup {
 }
 
 /// The Markdown for the badges of the page and of its first services.
-fn badges(handle: &NodeHandle, page: &StatusPage) -> Markup {
+fn badges(handle: &NodeHandle, page: &StatusPage) -> Html {
     const SHOWN: usize = 20;
     let url = handle.url_of(page);
     let view = handle.view();
@@ -337,7 +337,7 @@ fn badges(handle: &NodeHandle, page: &StatusPage) -> Markup {
 }
 
 /// The settings for those who cannot change them.
-fn summary(handle: &NodeHandle, page: &StatusPage) -> Markup {
+fn summary(handle: &NodeHandle, page: &StatusPage) -> Html {
     let view = handle.view();
     let names = view.rows(None).filter_map(|row| public_name(page, row));
     let names = std::collections::BTreeSet::from_iter(names);
@@ -353,7 +353,7 @@ fn summary(handle: &NodeHandle, page: &StatusPage) -> Markup {
     }
 }
 
-fn pages_card(viewer: &Viewer, current: Option<&StatusPage>) -> Markup {
+fn pages_card(viewer: &Viewer, current: Option<&StatusPage>) -> Html {
     let named = NAMED_PAGES.list(&viewer.app.handle);
     let access = viewer.app.handle.status_page().access.clone();
     let state = |name: &str| current.filter(|it| it.id() == name).map(|_| "true");

@@ -8,7 +8,7 @@ use base::{Duration, Wall};
 use config::Role;
 use health::alerting::AlertQuery;
 use health::{OpenRow, Selector};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use service::edits::{acknowledgements, pauses, silences};
 use service::targets::alerts;
@@ -53,7 +53,7 @@ const DURATIONS: [(&str, &str); 5] = [
     ("7d", "1 week"),
 ];
 
-pub(super) async fn show(viewer: &Viewer, row: &OpenRow, incidents: &[Incident]) -> Markup {
+pub(super) async fn show(viewer: &Viewer, row: &OpenRow, incidents: &[Incident]) -> Html {
     let acknowledge = acknowledge_button(viewer, row, incidents).await;
     let path = target_path(row.name());
     let name = encode_segment(row.name());
@@ -90,7 +90,7 @@ pub(super) async fn show(viewer: &Viewer, row: &OpenRow, incidents: &[Incident])
 }
 
 /// The three ways to stop notifications, each with what it does to the checks and to the uptime.
-fn quiet_menu(viewer: &Viewer, row: &OpenRow) -> Markup {
+fn quiet_menu(viewer: &Viewer, row: &OpenRow) -> Html {
     let name = row.name();
     let new_window = format!("/maintenance/new?target={}", encode_segment(name));
     html! {
@@ -116,7 +116,7 @@ fn quiet_menu(viewer: &Viewer, row: &OpenRow) -> Markup {
     }
 }
 
-async fn acknowledge_button(viewer: &Viewer, row: &OpenRow, incidents: &[Incident]) -> Markup {
+async fn acknowledge_button(viewer: &Viewer, row: &OpenRow, incidents: &[Incident]) -> Html {
     let handle = &viewer.app.handle;
     if viewer.may(Role::Operate) {
         let found =
@@ -129,7 +129,7 @@ async fn acknowledge_button(viewer: &Viewer, row: &OpenRow, incidents: &[Inciden
     html! { @if has_alert { (forms::sign_in_button(&target_path(row.name()))) } }
 }
 
-fn silence_form(viewer: &Viewer, name: &str, form: &Form) -> Markup {
+fn silence_form(viewer: &Viewer, name: &str, form: &Form) -> Html {
     let fields = html! {
         (form.alert())
         (form.select(SILENCE_FOR, &DURATIONS))
@@ -139,7 +139,7 @@ fn silence_form(viewer: &Viewer, name: &str, form: &Form) -> Markup {
     viewer.form(&format!("{}/silence", target_path(name)), &fields)
 }
 
-fn pause_form(viewer: &Viewer, name: &str, form: &Form) -> Markup {
+fn pause_form(viewer: &Viewer, name: &str, form: &Form) -> Html {
     let fields = html! {
         (form.alert())
         (form.input(PAUSE_FOR))

@@ -3,12 +3,12 @@
 
 use health::text;
 use health::{Phase, Phases};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::ui::common::parts;
 
 /// The phases of one check, side by side, as long as they took.
-pub(super) fn phases(phases: &Phases) -> Markup {
+pub(super) fn phases(phases: &Phases) -> Html {
     let shares = Phase::ALL.map(|phase| (phase.name(), u64::from(phases.0[phase as usize])));
     html! {
         @if !phases.total().is_zero() { (parts::shares("phases", &shares)) }
@@ -34,7 +34,7 @@ const fn title(phase: Phase) -> &'static str {
 }
 
 /// Shows a counter's progress as filled dots, or only as numbers if there are too many.
-pub(super) fn pips(count: u16, of: u16, class: &str) -> Markup {
+pub(super) fn pips(count: u16, of: u16, class: &str) -> Html {
     let count = count.min(of);
     html! {
         @if of <= 12 {

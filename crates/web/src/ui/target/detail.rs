@@ -24,7 +24,7 @@ use axum::response::Response;
 use base::Duration;
 use health::journal::Selection;
 use health::{Audience, Missing, Row, Transition};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use service::change_log::TARGETS;
 use service::incidents::{Part, find};
@@ -221,7 +221,7 @@ async fn read_details(
     all
 }
 
-fn incident_card(viewer: &Viewer, details: &TargetDetails, found: &Incidents) -> Markup {
+fn incident_card(viewer: &Viewer, details: &TargetDetails, found: &Incidents) -> Html {
     let name = details.row.name();
     let listed = &found.items[..found.items.len().min(INCIDENTS_LISTED)];
     html! {
@@ -238,7 +238,7 @@ fn incident_card(viewer: &Viewer, details: &TargetDetails, found: &Incidents) ->
 }
 
 /// The latest crashes of a container that was restarted before its target went down.
-fn crashes(details: &TargetDetails) -> Markup {
+fn crashes(details: &TargetDetails) -> Html {
     let transitions = details.changes.iter().rev().map(|change| change.transition);
     let crashes = transitions.filter(Transition::is_crash);
     let crashes = Vec::from_iter(crashes.take(INCIDENTS_LISTED));

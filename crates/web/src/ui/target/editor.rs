@@ -20,7 +20,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use config_reader::message;
 use health::{Definition, Source, check_name};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::Guard;
 use probes::Probe;
 use probes::target::target_with_secrets;
@@ -47,7 +47,7 @@ pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
     }
 }
 
-fn start(viewer: &Viewer, query: &Parameters) -> Result<(Form, Markup), Problem> {
+fn start(viewer: &Viewer, query: &Parameters) -> Result<(Form, Html), Problem> {
     query.allow(&["kind", "clone"], &[])?;
     let kind = query.parse(
         "kind",
@@ -216,7 +216,7 @@ async fn act(
     viewer: &Viewer,
     current: Option<&Definition>,
     form: &mut Form,
-    result: &mut Markup,
+    result: &mut Html,
 ) -> Result<Option<Arc<str>>, Problem> {
     let handle = &*viewer.app.handle;
     let Some(mut definition) = read(viewer, current, form) else {

@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::items::submission::digest;
 
 use super::{Field, Form};
@@ -51,7 +51,7 @@ impl Form {
     }
 
     /// The hidden fields that carry the result of [`Self::set_revision`].
-    pub(crate) fn revision_fields(&self) -> Markup {
+    pub(crate) fn revision_fields(&self) -> Html {
         html! { @for name in [REVISION, INITIAL] { input type="hidden" name=(name) value=(self.get(name)); } }
     }
 
@@ -60,8 +60,8 @@ impl Form {
     pub(crate) fn merge(&mut self, saved: &Self, fields: &[Field]) {
         let bytes = URL_SAFE_NO_PAD.decode(self.get(INITIAL));
         let bytes = bytes.unwrap_or_default();
-        let pairs = bytes.chunks_exact(2 * HASH_BYTES);
-        let initial: HashMap<_, _> = pairs.map(|it| it.split_at(HASH_BYTES)).collect();
+        let (pairs, _) = bytes.as_chunks::<{ 2 * HASH_BYTES }>();
+        let initial: HashMap<_, _> = pairs.iter().map(|it| it.split_at(HASH_BYTES)).collect();
 
         let names = BTreeSet::from_iter(self.values.keys().chain(saved.values.keys()).cloned());
         let mut changes = Vec::new();
@@ -130,7 +130,7 @@ fn label(name: &str, fields: &[Field]) -> String {
 }
 
 impl Conflict {
-    pub(super) fn show(&self) -> Markup {
+    pub(super) fn show(&self) -> Html {
         let Self(changes) = self;
         html! {
             div.why.unknown.conflict #conflict role="alert" {
@@ -158,7 +158,7 @@ impl Conflict {
 }
 
 /// A ticked checkbox has the value `on`, so `other` tells an unticked one from an empty field.
-fn value(text: &str, other: &str) -> Markup {
+fn value(text: &str, other: &str) -> Html {
     let short = String::from_iter(text.chars().take(VALUE_SHOWN));
     html! {
         @match (text, other) {

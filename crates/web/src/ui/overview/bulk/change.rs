@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use base::Duration;
 use health::{Definition, Row};
-use maud::{Markup, html};
+use maud::{Html, html};
 use probes::target::parse_target_node;
 use service::edits::Editor;
 use service::edits::effects::{Edit, Review};
@@ -67,7 +67,7 @@ pub(super) struct Change {
     unticked: Vec<Arc<str>>,
 }
 
-pub(super) fn fields(handle: &NodeHandle, form: &Form) -> Markup {
+pub(super) fn fields(handle: &NodeHandle, form: &Form) -> Html {
     let routing = Routing::of(handle);
     let sinks = Vec::from_iter(routing.sinks().iter().map(|sink| &*sink.name));
     html! {
@@ -178,7 +178,7 @@ impl Change {
         form: &Form,
         names: &[String],
         report: &mut Report,
-    ) -> Result<Option<Markup>, Problem> {
+    ) -> Result<Option<Html>, Problem> {
         let mut outcome = Report::default();
         let mut edits = self.edits(editor.handle(), names, &mut outcome);
 

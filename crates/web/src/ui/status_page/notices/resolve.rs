@@ -3,7 +3,7 @@
 use axum::response::Response;
 use base::Wall;
 use health::notice::{Notice, Progress};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::edits::notices;
 use service::incidents::notices::{LinkedNotice, Recovery};
 
@@ -32,7 +32,7 @@ pub(in crate::ui) fn offer(
     linked: &LinkedNotice,
     recovery: &Recovery,
     target: Option<&str>,
-) -> Markup {
+) -> Html {
     let notice = &linked.notice;
 
     // The field drops the milliseconds, which must not move the end before the start.

@@ -3,7 +3,7 @@
 use base::Wall;
 use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::rfc3339;
 
 use crate::ui::Form;
@@ -22,7 +22,7 @@ pub(super) fn fill(form: &mut Form, field: Field, at: Option<Wall>) {
 }
 
 /// `hint` says what an empty field means.
-pub(super) fn show(form: &Form, fields: &[Field], hint: &str) -> Markup {
+pub(super) fn show(form: &Form, fields: &[Field], hint: &str) -> Html {
     let zone = Some(form.get(ZONE)).filter(|it| !it.is_empty());
     html! {
         @if !fields.is_empty() {
@@ -37,7 +37,7 @@ pub(super) fn show(form: &Form, fields: &[Field], hint: &str) -> Markup {
 
 /// The end alone, for a page that may have several such fields. Updates of the page keep what the script and the
 /// user have entered, as long as `id` stays the same.
-pub(super) fn end(id: &str, at: Wall) -> Markup {
+pub(super) fn end(id: &str, at: Wall) -> Html {
     html! {
         div.field id={ (id) "-field" } data-local-times data-keep {
             input type="hidden" name=(ZONE) value="";
@@ -68,7 +68,7 @@ pub(super) fn read(form: &Form, field: Field, saved: Option<Wall>) -> Option<api
     let local = text.parse::<DateTime>().ok();
     let Some(at) = local
         .zip(zone)
-        .and_then(|(local, zone)| local.to_zoned(zone).ok())
+        .and_then(|(local, zone)| local.to_zoned_datetime(zone).ok())
     else {
         return Some(text.into());
     };

@@ -1,7 +1,7 @@
 //! The fields for the look and the language of a status page.
 
 use config::status_page::strings::Text;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::ui::Form;
 use crate::ui::common::document::{Control, Setting};
@@ -110,7 +110,7 @@ pub(super) const SETTINGS: [Setting; 12] = [
     STRINGS,
 ];
 
-pub(super) fn logo(form: &Form) -> Markup {
+pub(super) fn logo(form: &Form) -> Html {
     html! {
         (image(form, LOGO))
         (HIDE_TITLE.show(form))
@@ -118,7 +118,7 @@ pub(super) fn logo(form: &Form) -> Markup {
 }
 
 /// The folded fields.
-pub(super) fn show(form: &Form) -> Markup {
+pub(super) fn show(form: &Form) -> Html {
     let has_any = |all: &[Setting]| all.iter().any(|it| !form.get(it.field.name).is_empty());
     let look = [DESCRIPTION, SUPPORT, FOOTER, ACCENT, STYLESHEET];
     let language = [LANGUAGE, TIMEZONE, STRINGS];
@@ -140,7 +140,7 @@ pub(super) fn show(form: &Form) -> Markup {
 }
 
 /// The script replaces the field with the buttons.
-fn image(form: &Form, setting: Setting) -> Markup {
+fn image(form: &Form, setting: Setting) -> Html {
     let name = setting.field.name;
     let url = Some(form.get(name)).filter(|url| url.starts_with("data:image/"));
     html! {

@@ -9,7 +9,7 @@ use config::replicated::Resolved;
 use config::status_page::StatusPage;
 use config_reader::expand::expand;
 use config_reader::yaml;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use service::edits::pages::restore_password;
 use service::edits::{Author, pages};
@@ -192,7 +192,7 @@ pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
     form
 }
 
-fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup {
+fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Html {
     let is_default = matches!(subject, Subject::Default);
     // The label publishes only on the page without a name.
     let name = (!is_default).then(|| subject.item().1.into());
@@ -249,7 +249,7 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
     }
 }
 
-pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup {
+pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Html {
     let is_named = !matches!(subject, Subject::Default);
     let has_more = [URL.field, EMBED.field, HOST.field, PATH.field, YAML]
         .iter()
@@ -288,7 +288,7 @@ pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Marku
 }
 
 /// What a custom domain needs outside roundsman.
-fn domain_steps() -> Markup {
+fn domain_steps() -> Html {
     html! {
         ol.hint #domain-steps aria-label="Steps for a custom domain" {
             li {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use config::status_page::StatusPage;
 use health::View;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use service::published::{former_name, public_name};
 
@@ -97,7 +97,7 @@ impl<'a> Groups<'a> {
             .is_some_and(|it| it != self.stored(target))
     }
 
-    pub(super) fn field(&self, target: &str) -> Markup {
+    pub(super) fn field(&self, target: &str) -> Html {
         let value = self
             .entered
             .get(target)
@@ -109,7 +109,7 @@ impl<'a> Groups<'a> {
     }
 
     /// The fields that all rows share.
-    pub(super) fn show(&self, form: &Form, order: &Order) -> Markup {
+    pub(super) fn show(&self, form: &Form, order: &Order) -> Html {
         html! {
             input type="hidden" name=(KEPT) value="true";
             datalist #page-groups { @for group in self.named() { option value=(group) {} } }

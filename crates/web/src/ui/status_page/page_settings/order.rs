@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use agent::handle::NodeHandle;
 use config::status_page::StatusPage;
 use health::View;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::status_pages::services::{self, grouped};
 
 use crate::ui::Form;
@@ -57,7 +57,7 @@ impl Order {
             <= LISTED_MAX
     }
 
-    pub(super) fn show(&self, form: &Form) -> Markup {
+    pub(super) fn show(&self, form: &Form) -> Html {
         let position = |prefix: &str, name: &str, old: usize| {
             let field = format!("{prefix}{name}");
             let value = form.get(&field).parse().unwrap_or(old as i64 + 1);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use agent::handle::NodeHandle;
 use config::items::sink::kind_of;
 use config::status_page::{DEFAULT, StatusPage};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use service::edits::pages::check_sinks;
 use service::items::SINKS;
@@ -34,7 +34,7 @@ pub(super) fn read(form: &Form) -> Vec<Value> {
 }
 
 /// A ticked sink that has been deleted stays in the list, so that it can be unticked.
-pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup {
+pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Html {
     let mut sinks = SINKS.list(handle);
     sinks.retain(|it| notify::carries_bulletins(kind_of(&it.settings.clone().into())));
     let mut names = BTreeSet::from_iter(sinks.iter().map(|it| it.name.as_str()));
@@ -61,7 +61,7 @@ pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Marku
     }
 }
 
-pub(super) fn warnings(handle: &NodeHandle, page: &StatusPage) -> Markup {
+pub(super) fn warnings(handle: &NodeHandle, page: &StatusPage) -> Html {
     html! {
         @for (name, result) in page.notify.iter().zip(check_sinks(handle, page)) {
             @match result {

@@ -9,7 +9,7 @@ use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use health::history::ledger::Figures;
 use health::notice::{Impact, Notice};
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use notify::length;
 use service::published::notices::Shown;
 use service::status_pages::calendar::Calendar;
@@ -30,7 +30,7 @@ pub(super) struct Bars<'a> {
     page: &'a StatusPage,
     calendar: &'a Calendar,
     /// The date of each day, and its markup if it had no downtime.
-    labels: Vec<(String, Markup)>,
+    labels: Vec<(String, Html)>,
     /// The notices of each service, with the positions of their first and last days.
     notices: BTreeMap<&'a str, Vec<(usize, usize, &'a Notice)>>,
     /// The same for the notices that affect all services.
@@ -129,7 +129,7 @@ impl<'a> Bars<'a> {
         own.chain(&self.general)
     }
 
-    pub(super) fn row(&self, name: &str, service: &Summary) -> Markup {
+    pub(super) fn row(&self, name: &str, service: &Summary) -> Html {
         let page = self.page;
         let count = self.labels.len();
         let mut notices = self.notices_of(name);
@@ -163,7 +163,7 @@ impl<'a> Bars<'a> {
         }
     }
 
-    fn days(&self, name: &str, service: &Summary) -> Markup {
+    fn days(&self, name: &str, service: &Summary) -> Html {
         let stories = self.stories(name, service);
         let mut links = vec![0; stories.len()];
         let mut left = LINKS_PER_ROW;
@@ -184,14 +184,14 @@ impl<'a> Bars<'a> {
                 } @else if story.day.observed == 0 {
                     i.none data-day=(date) {}
                 } @else {
-                    (PreEscaped(quiet.0.as_str()))
+                    (quiet)
                 }
             }
         }
     }
 
     /// The downtime of a day, and links to the first `links` of its notices.
-    fn account(&self, story: &Story<'_>, links: usize) -> Markup {
+    fn account(&self, story: &Story<'_>, links: usize) -> Html {
         let strings = &self.page.strings;
         html! {
             span {
@@ -215,7 +215,7 @@ impl<'a> Bars<'a> {
         }
     }
 
-    fn scale(&self, service: &Summary, count: usize) -> Markup {
+    fn scale(&self, service: &Summary, count: usize) -> Html {
         let strings = &self.page.strings;
         let mut uptime = match service.month.percent(count) {
             Some(it) => strings.fill(Text::Uptime, &[("percent", &words::percent(self.page, it))]),
@@ -232,7 +232,7 @@ impl<'a> Bars<'a> {
     }
 
     /// The days with downtime or notices as a list, for keyboards without the script, phones and paper.
-    pub(super) fn list(&self, name: &str, service: &Summary) -> Markup {
+    pub(super) fn list(&self, name: &str, service: &Summary) -> Html {
         let stories = self.stories(name, service);
         let days = stories.iter().zip(&self.calendar.0).rev();
         let days = Vec::from_iter(days.filter(|it| it.0.is_eventful()));

@@ -11,7 +11,7 @@ use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use health::alerting::Quiet;
 use health::notice::Notice;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::published::names::Names;
 use service::published::notices::{self, Shown};
 use service::status_pages::calendar::Calendar;
@@ -132,9 +132,9 @@ impl Sources {
 #[derive(Debug, Default)]
 pub(super) struct Cache {
     /// The content of the overview.
-    overview: Markup,
+    overview: Html,
     /// Its sections of open and past incidents, whose Markdown is parsed only after a change.
-    incidents: [Markup; 2],
+    incidents: [Html; 2],
     /// The documents that were requested, by topic and whether the URL has a final slash.
     documents: HashMap<(Topic, bool), Arc<Document>>,
     feed: Option<Bytes>,
@@ -153,7 +153,7 @@ pub(super) struct Cache {
 }
 
 /// The overview of settings that have not been saved, for a page of the web UI.
-pub(in crate::ui) async fn preview(handle: &Arc<NodeHandle>, page: &Arc<StatusPage>) -> Markup {
+pub(in crate::ui) async fn preview(handle: &Arc<NodeHandle>, page: &Arc<StatusPage>) -> Html {
     let mut cache = Cache::default();
     cache.render(handle, page).await;
     let frame = Frame {
@@ -199,7 +199,7 @@ impl Cache {
         }
     }
 
-    fn markup(&self, frame: &Frame<'_>) -> Option<Markup> {
+    fn markup(&self, frame: &Frame<'_>) -> Option<Html> {
         let page = frame.page;
         Some(match frame.topic {
             Topic::Overview => frame.around(None, &self.overview),

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use axum::body::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use maud::Markup;
+use maud::Html;
 use tokio::sync::OnceCell;
 
 #[derive(Debug)]
@@ -15,7 +15,7 @@ pub(super) struct Document {
 }
 
 impl Document {
-    pub(super) fn new(markup: Markup) -> Self {
+    pub(super) fn new(markup: Html) -> Self {
         Self {
             plain: markup.into_string().into(),
             gzip: OnceCell::new(),

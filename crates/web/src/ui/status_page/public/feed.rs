@@ -4,7 +4,7 @@ use agent::handle::NodeHandle;
 use base::Wall;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use net::text::rfc3339;
 use ring::digest::{SHA256, digest};
 use service::published::notices::Shown;
@@ -20,7 +20,7 @@ pub(super) fn render(
     page: &StatusPage,
     notices: &[Shown<'_>],
     announcements: &[Announcement],
-) -> Markup {
+) -> Html {
     // Readers resolve a relative link against the address from which they have fetched the feed.
     let absolute = handle.public_url(page);
     let url = absolute.as_deref().unwrap_or("./");
@@ -38,7 +38,7 @@ pub(super) fn render(
     };
 
     html! {
-        (PreEscaped("<?xml version=\"1.0\" encoding=\"utf-8\"?>\n"))
+        (Html::from_already_escaped_const("<?xml version=\"1.0\" encoding=\"utf-8\"?>\n"))
         feed xmlns="http://www.w3.org/2005/Atom" {
             id { "urn:uuid:" (feed_id(&handle.identity().label, &identity)) }
             title { (title) }
@@ -87,7 +87,7 @@ fn announced_at(announcement: &Announcement) -> Wall {
     earliest.max(announcement.planned.written.unwrap_or_default())
 }
 
-fn content(page: &StatusPage, shown: &Shown<'_>) -> Markup {
+fn content(page: &StatusPage, shown: &Shown<'_>) -> Html {
     let times = notice::Times::of(shown.notice).lines(page);
     let content = html! {
         @for line in &times { p { (line) } }
@@ -99,7 +99,7 @@ fn content(page: &StatusPage, shown: &Shown<'_>) -> Markup {
             p { (words::affects(page, &shown.services, usize::MAX)) }
         }
     };
-    PreEscaped(printable(&content.0))
+    Html::from_already_escaped(printable(&content.into_string()))
 }
 
 /// A name-based UUID (RFC 9562, version 8) from values that all nodes share. `api.url` may differ.

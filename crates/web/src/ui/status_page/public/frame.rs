@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use service::status_pages::topic::Topic;
 
 use super::{link_base, markup, page_link};
@@ -16,7 +16,7 @@ use crate::ui::common::assets;
 const RIGHT_TO_LEFT: [&str; 10] = ["ar", "ckb", "dv", "fa", "he", "ps", "sd", "ug", "ur", "yi"];
 
 /// The document of a page and of its password form. `base` is the [`link_base`].
-pub(super) fn document(page: &StatusPage, base: &str, head: &Markup, body: &Markup) -> Markup {
+pub(super) fn document(page: &StatusPage, base: &str, head: &Html, body: &Html) -> Html {
     let language = page.language.split('-').next().unwrap_or_default();
     let is_reversed = RIGHT_TO_LEFT
         .iter()
@@ -53,7 +53,7 @@ fn data_url(media_type: &str, bytes: &[u8]) -> String {
 
 impl Frame<'_> {
     /// `subject` precedes the page's title in the document's.
-    pub(super) fn around(&self, subject: Option<&str>, content: &Markup) -> Markup {
+    pub(super) fn around(&self, subject: Option<&str>, content: &Html) -> Html {
         let page = self.page;
         if let Some(style) = self.preview {
             let head = html! { title { "Preview – " (&*page.title) } link rel="stylesheet" href=(data_url("text/css", style)); };
@@ -90,7 +90,7 @@ impl Frame<'_> {
     }
 
     /// The content of [`Topic::Updates`]. The script completes the address of the feed.
-    pub(super) fn subscriptions(&self) -> Markup {
+    pub(super) fn subscriptions(&self) -> Html {
         let strings = &self.page.strings;
         let feed = link_base(self.page, self.has_slash) + "/feed.atom";
         html! {
@@ -109,7 +109,7 @@ impl Frame<'_> {
         }
     }
 
-    fn header(&self, base: &str) -> Markup {
+    fn header(&self, base: &str) -> Html {
         let page = self.page;
         html! {
             header {
@@ -135,7 +135,7 @@ impl Frame<'_> {
         }
     }
 
-    fn footer(&self) -> Markup {
+    fn footer(&self) -> Html {
         let page = self.page;
         let zone = page.timezone.iana_name().unwrap_or("UTC");
         html! {

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use health::notice::{Notice, Update};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::published::notices::Shown;
 use service::status_pages::notice::{self, printable};
 use service::status_pages::topic::Topic;
@@ -19,7 +19,7 @@ const PER_PAGE: usize = 25;
 const NAMES_SHOWN: usize = 10;
 
 /// The overview's sections of open and of past incidents.
-pub(super) fn sections(page: &StatusPage, shown: &[Shown<'_>]) -> [Markup; 2] {
+pub(super) fn sections(page: &StatusPage, shown: &[Shown<'_>]) -> [Html; 2] {
     let (open, past) = shown.split_at(shown.partition_point(|it| it.notice.is_open()));
     let open = html! {
         @if !open.is_empty() {
@@ -39,7 +39,7 @@ pub(super) fn sections(page: &StatusPage, shown: &[Shown<'_>]) -> [Markup; 2] {
 }
 
 /// Page `number`, from 1, of the resolved notices; `None` beyond the last.
-pub(super) fn history(page: &StatusPage, all: &[Shown<'_>], number: usize) -> Option<Markup> {
+pub(super) fn history(page: &StatusPage, all: &[Shown<'_>], number: usize) -> Option<Html> {
     let past = newest_first(all);
     let shown = past.chunks(PER_PAGE).nth(number - 1);
     let shown = shown.or((number == 1).then_some(&[][..]))?;
@@ -60,7 +60,7 @@ pub(super) fn history(page: &StatusPage, all: &[Shown<'_>], number: usize) -> Op
 }
 
 /// A notice with all its updates.
-pub(super) fn report(page: &StatusPage, shown: &Shown<'_>) -> Markup {
+pub(super) fn report(page: &StatusPage, shown: &Shown<'_>) -> Html {
     let notice = shown.notice;
     html! {
         article class={ "incident report " (notice.latest().progress.name()) } id={ "notice-" (&*notice.id) } {
@@ -78,7 +78,7 @@ fn newest_first<'a, 'b>(all: &'b [Shown<'a>]) -> Vec<&'b Shown<'a>> {
     past
 }
 
-fn by_day(page: &StatusPage, past: &[&Shown<'_>], has_updates: bool) -> Markup {
+fn by_day(page: &StatusPage, past: &[&Shown<'_>], has_updates: bool) -> Html {
     let date = |it: &Shown<'_>| dates::local(page, it.notice.started()).date();
     html! {
         @if past.is_empty() { p.quiet { (page.strings.get(Text::NoIncidents)) } }
@@ -91,7 +91,7 @@ fn by_day(page: &StatusPage, past: &[&Shown<'_>], has_updates: bool) -> Markup {
 }
 
 /// A notice with a link to its report. Of its updates, all but the latest are collapsed.
-fn article(page: &StatusPage, shown: &Shown<'_>, has_updates: bool) -> Markup {
+fn article(page: &StatusPage, shown: &Shown<'_>, has_updates: bool) -> Html {
     let notice = shown.notice;
     let earlier = &notice.updates()[..notice.updates().len() - 1];
     html! {
@@ -112,7 +112,7 @@ fn article(page: &StatusPage, shown: &Shown<'_>, has_updates: bool) -> Markup {
     }
 }
 
-fn affected(page: &StatusPage, shown: &Shown<'_>, limit: usize) -> Markup {
+fn affected(page: &StatusPage, shown: &Shown<'_>, limit: usize) -> Html {
     html! {
         @if !shown.services.is_empty() {
             p.quiet { (printable(&words::affects(page, &shown.services, limit))) }
@@ -120,7 +120,7 @@ fn affected(page: &StatusPage, shown: &Shown<'_>, limit: usize) -> Markup {
     }
 }
 
-fn times(page: &StatusPage, notice: &Notice) -> Markup {
+fn times(page: &StatusPage, notice: &Notice) -> Html {
     let strings = &page.strings;
     let times = notice::Times::of(notice);
     html! {
@@ -138,7 +138,7 @@ fn times(page: &StatusPage, notice: &Notice) -> Markup {
     }
 }
 
-fn update(page: &StatusPage, update: &Update) -> Markup {
+fn update(page: &StatusPage, update: &Update) -> Html {
     html! {
         div.update {
             b { (page.strings.get(notice::word(update.progress))) }

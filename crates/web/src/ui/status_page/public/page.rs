@@ -6,7 +6,7 @@ use base::Wall;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use health::notice::Impact;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::published::names::Names;
 use service::published::notices::Shown;
 use service::status_pages::maintenance::{PERIODS_SHOWN, Periods};
@@ -102,7 +102,7 @@ pub(super) struct Page<'a> {
     pub(super) config: &'a StatusPage,
     pub(super) headline: &'a Headline<'a>,
     /// The sections of the open and the past incidents.
-    pub(super) incidents: &'a [Markup; 2],
+    pub(super) incidents: &'a [Html; 2],
     pub(super) services: &'a Services<'a>,
     pub(super) names: &'a Names,
     pub(super) summaries: &'a BTreeMap<String, Summary>,
@@ -112,7 +112,7 @@ pub(super) struct Page<'a> {
 }
 
 impl Page<'_> {
-    pub(super) fn render(&self) -> Markup {
+    pub(super) fn render(&self) -> Html {
         let headline = self.headline;
         let [open, past] = self.incidents;
         html! {
@@ -129,7 +129,7 @@ impl Page<'_> {
         }
     }
 
-    fn groups(&self) -> Markup {
+    fn groups(&self) -> Html {
         let groups = grouped(self.services, self.config, self.names);
         let strings = &self.config.strings;
         html! {
@@ -146,7 +146,7 @@ impl Page<'_> {
         }
     }
 
-    fn maintenance(&self) -> Markup {
+    fn maintenance(&self) -> Html {
         let page = self.config;
         let strings = &self.config.strings;
         let total = self.services.len();

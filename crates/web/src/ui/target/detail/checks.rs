@@ -2,7 +2,7 @@
 
 use base::{Duration, Time, Wall};
 use health::{CheckResult, Explanation, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::targets::detail::{TargetDetails, missing};
 use service::targets::failure::last_detail;
 
@@ -10,7 +10,7 @@ use super::{failure, rules};
 use crate::ui::common::{format, parts};
 use crate::ui::target::{chart, verdict};
 
-pub(super) fn card(details: &TargetDetails) -> Markup {
+pub(super) fn card(details: &TargetDetails) -> Html {
     let reading = &details.reading;
     html! {
         section.card.check aria-label="Last check" {
@@ -48,7 +48,7 @@ pub(super) fn card(details: &TargetDetails) -> Markup {
 }
 
 /// The network path of the check, and the hosts by which the node has judged it.
-fn path(path: &health::PathReport, now: Wall) -> Markup {
+fn path(path: &health::PathReport, now: Wall) -> Html {
     let tested = |age| {
         Wall(
             now.0
@@ -68,7 +68,7 @@ fn path(path: &health::PathReport, now: Wall) -> Markup {
     }
 }
 
-fn expiry(title: &str, ends: Wall, details: &TargetDetails) -> Markup {
+fn expiry(title: &str, ends: Wall, details: &TargetDetails) -> Html {
     let left = format::between(details.wall, ends);
     html! {
         dt { (title) }
@@ -80,7 +80,7 @@ fn expiry(title: &str, ends: Wall, details: &TargetDetails) -> Markup {
 }
 
 /// The counter that leads to the next change of state, as entries of a description list.
-pub(super) fn progress(details: &TargetDetails) -> Markup {
+pub(super) fn progress(details: &TargetDetails) -> Html {
     let Some(counters) = &details.counters else {
         return html! {};
     };
@@ -111,7 +111,7 @@ pub(super) fn progress(details: &TargetDetails) -> Markup {
     }
 }
 
-fn next_check(counters: &Explanation, now: Time) -> Markup {
+fn next_check(counters: &Explanation, now: Time) -> Html {
     html! {
         @if counters.in_flight { "running" }
         @else if let Some(due) = counters.next_due {

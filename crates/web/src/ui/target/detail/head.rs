@@ -2,7 +2,7 @@
 
 use agent::handle::NodeHandle;
 use health::OpenRow;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::targets::detail::TargetDetails;
 use service::targets::order;
 use service::targets::zones::locations_text;
@@ -11,7 +11,7 @@ use super::{failure, has_peers};
 use crate::ui::common::{format, parts};
 use crate::ui::notifications;
 
-pub(super) fn show(handle: &NodeHandle, details: &TargetDetails, figures: &Markup) -> Markup {
+pub(super) fn show(handle: &NodeHandle, details: &TargetDetails, figures: &Html) -> Html {
     let definition = &details.row.definition;
     let row = &details.row;
     let has_peers = has_peers(handle);
@@ -71,7 +71,7 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails, figures: &Marku
     }
 }
 
-fn owners(handle: &NodeHandle, row: &OpenRow) -> Markup {
+fn owners(handle: &NodeHandle, row: &OpenRow) -> Html {
     html! {
         @if let Some((owner, standbys)) = order(handle, row).split_first() {
             @if row.is_overall() { "evaluated by " } @else { "checked by " } (owner)

@@ -5,7 +5,7 @@ use base::{Duration, Wall};
 use config::Role;
 use config_reader::expand::expand;
 use health::{Calendar, CheckResult, OpenRow, Push, Reason, SecretSource, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::{encode_segment, encode_target};
 use service::targets::detail::{TargetDetails, missing};
 use service::targets::failure::last_detail;
@@ -15,7 +15,7 @@ use crate::ui::Viewer;
 use crate::ui::common::parts;
 use crate::ui::target::is_editable;
 
-pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &HeaderMap) -> Markup {
+pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &HeaderMap) -> Html {
     let handle = &viewer.app.handle;
     let settings = handle.settings();
     let scheme = settings.secured.as_ref().map_or("http", |_| "https");
@@ -75,7 +75,7 @@ fn command(url: &str) -> String {
     format!("curl -fsS --retry 3 '{}'", url.replace('%', r"'\%'"))
 }
 
-pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {
+pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Html {
     let row = &details.row;
     let reading = &details.reading;
     let now = details.wall;

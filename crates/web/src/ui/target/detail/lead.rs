@@ -3,7 +3,7 @@
 use agent::handle::NodeHandle;
 use base::{Duration, Wall};
 use health::{CheckResult, State, text};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::reports::uptime::Uptime;
 use service::targets::detail::TargetDetails;
 
@@ -14,7 +14,7 @@ const DAY: Duration = Duration::from_hours(24);
 const MONTH: Duration = Duration::from_hours(30 * 24);
 
 /// `zones` has the checks of a target that is checked from each zone, and is otherwise empty.
-pub(super) fn show(handle: &NodeHandle, target: &Source<'_>, zones: &[TargetDetails]) -> Markup {
+pub(super) fn show(handle: &NodeHandle, target: &Source<'_>, zones: &[TargetDetails]) -> Html {
     let details = target.details;
     let checked = if zones.is_empty() {
         std::slice::from_ref(details)
@@ -54,11 +54,11 @@ fn current(handle: &NodeHandle, checked: &[TargetDetails]) -> Option<Duration> {
         .max()
 }
 
-fn response_time(title: &str, time: Option<Duration>) -> Markup {
+fn response_time(title: &str, time: Option<Duration>) -> Html {
     html! { div { dt { (title) } dd { (time.map_or_else(|| "–".to_owned(), text::latency)) } } }
 }
 
-fn uptime(title: &str, uptime: &Uptime) -> Markup {
+fn uptime(title: &str, uptime: &Uptime) -> Html {
     // A caveat such as "(97 % observed)" may follow the percentage.
     let label = uptime.label();
     let caveat_start = label.find('(').unwrap_or(label.len());
@@ -68,7 +68,7 @@ fn uptime(title: &str, uptime: &Uptime) -> Markup {
     html! { div { dt { (title) } dd { (percent) @if !caveat.is_empty() { small { (caveat) } } } } }
 }
 
-fn expiry(title: &str, ends: Wall, now: Wall, expires_soon: bool) -> Markup {
+fn expiry(title: &str, ends: Wall, now: Wall, expires_soon: bool) -> Html {
     let left = format::between(now, ends);
     let days = (left.as_secs() / DAY.as_secs()) as usize;
     html! {

@@ -3,7 +3,7 @@
 use agent::handle::NodeHandle;
 use base::{Duration, Wall};
 use health::OpenRow;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::{encode_segment, encode_target};
 use probes::target::target_to_json;
 use serde_json::json;
@@ -25,7 +25,7 @@ pub(super) fn card(
     shown: &Source<'_>,
     drawn: &[Source<'_>],
     window: &Window,
-) -> Markup {
+) -> Html {
     let is_job = row.definition.probe.is_push();
     html! {
         details.card #details {
@@ -55,7 +55,7 @@ pub(super) fn card(
     }
 }
 
-fn uptime_table(shown: &Source<'_>, window: &Window) -> Markup {
+fn uptime_table(shown: &Source<'_>, window: &Window) -> Html {
     let has_chart = !shown.details.row.definition.probe.is_push();
     let first_record = shown.history.first_record(Wall(0));
     html! {
@@ -89,7 +89,7 @@ fn unseen(uptime: &Uptime, first_record: Option<Wall>) -> String {
     }
 }
 
-fn response_times(drawn: &[Source<'_>], uptime: &Uptime) -> Markup {
+fn response_times(drawn: &[Source<'_>], uptime: &Uptime) -> Html {
     let shown = |time: Option<Duration>| time.map_or_else(|| "–".to_owned(), rounded);
 
     // Use the same samples as the chart. The history alone lacks the latest checks, and has one zone per period.
@@ -110,7 +110,7 @@ fn response_times(drawn: &[Source<'_>], uptime: &Uptime) -> Markup {
     }
 }
 
-fn facts(handle: &NodeHandle, row: &OpenRow) -> Markup {
+fn facts(handle: &NodeHandle, row: &OpenRow) -> Html {
     let rule = row.definition.rule;
     html! {
         dt { "Source" } dd { (origin(handle, row)) }
@@ -123,7 +123,7 @@ fn facts(handle: &NodeHandle, row: &OpenRow) -> Markup {
     }
 }
 
-fn links(name: &str) -> Markup {
+fn links(name: &str) -> Html {
     let api = format!("/v1/targets/{}", encode_target(name));
     html! {
         p.quiet {

@@ -7,7 +7,7 @@ use base::Wall;
 use config::Role;
 use health::OpenRow;
 use health::alerting::{AlertKind, Kind, Patterns, Quieting, Scope, Silence};
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::targets::alerts::{quiet as suppression, scope_on, warnings};
 use service::targets::detail::TargetDetails;
 
@@ -18,7 +18,7 @@ use crate::ui::{Viewer, maintenance};
 const SHOWN: usize = 20;
 const PATTERNS: Patterns = Patterns(notify::pattern_matches);
 
-pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
+pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Html {
     let handle = &*viewer.app.handle;
     let row = &details.row;
     let now = details.wall;
@@ -66,7 +66,7 @@ pub(super) fn windows(handle: &NodeHandle, row: &OpenRow, now: Wall) -> Vec<Arc<
     covering.cloned().collect()
 }
 
-fn one(viewer: &Viewer, target: &str, silence: &Silence) -> Markup {
+fn one(viewer: &Viewer, target: &str, silence: &Silence) -> Html {
     let is_silence = silence.kind == Quieting::Silence;
     let kind = Scope::of(silence).map(|it| it.alert.kind);
     let is_own =

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use api::Incident;
 use health::alerting::Silence;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use super::source::Source;
@@ -88,7 +88,7 @@ impl Plot {
         }
     }
 
-    pub(super) fn render(&self) -> Markup {
+    pub(super) fn render(&self) -> Html {
         html! {
             div #chart data-chart=(serde_json::to_string(self).unwrap_or_default()) {
                 div #plot data-keep {}
@@ -98,7 +98,7 @@ impl Plot {
         }
     }
 
-    fn legend(&self) -> Markup {
+    fn legend(&self) -> Html {
         let has_shade = |class| self.shades.iter().any(|span| span.class == class);
         html! {
             ul.key aria-label="Legend" {

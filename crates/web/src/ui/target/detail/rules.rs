@@ -5,7 +5,7 @@
 
 use agent::telemetry::statistics::Reading;
 use health::{Audience, CheckResult, Definition, Detail, Reason};
-use maud::{Markup, html};
+use maud::{Html, html};
 use probes::Probe;
 use probes::http::{BodyRule, Expect, HeaderCondition, JsonRule};
 use service::targets::failure::last_detail;
@@ -19,7 +19,7 @@ struct Rule {
 }
 
 /// Empty unless the target has rules beyond the default one for the status.
-pub(super) fn list(definition: &Definition, reading: &Reading, audience: Audience) -> Markup {
+pub(super) fn list(definition: &Definition, reading: &Reading, audience: Audience) -> Html {
     let (Probe::Http(http), Some(last)) = (Probe::of(definition), reading.last) else {
         return html! {};
     };

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use api::Incident;
 use base::{Duration, Wall};
 use health::{Audience, JobRun, Reason, text};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::parse_rfc3339;
 use service::targets::detail::{TargetDetails, missing};
 
@@ -69,7 +69,7 @@ impl<'a> Run<'a> {
     }
 }
 
-pub(super) fn card(details: &TargetDetails, incidents: &[Incident]) -> Markup {
+pub(super) fn card(details: &TargetDetails, incidents: &[Incident]) -> Html {
     let reported = details.job.iter().flat_map(|job| &job.runs);
     let reported = reported.map(|run| Run::reported(run, details.audience));
     let missed = incidents.iter().filter_map(Run::missed_in);
@@ -92,7 +92,7 @@ pub(super) fn card(details: &TargetDetails, incidents: &[Incident]) -> Markup {
     }
 }
 
-fn table(runs: &[Run<'_>]) -> Markup {
+fn table(runs: &[Run<'_>]) -> Html {
     html! {
         table {
             thead { tr { @for title in ["When", "Result", "Duration", "Message"] { th scope="col" { (title) } } } }

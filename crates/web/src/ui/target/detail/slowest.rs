@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use base::{Duration, Wall};
 use health::Phase;
 use health::history::Ring;
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::rfc3339;
 use service::reports::uptime::Uptime;
 
@@ -41,7 +41,7 @@ impl Entry<'_> {
     }
 }
 
-pub(super) fn show(sources: &[Source<'_>], window: &Uptime) -> Markup {
+pub(super) fn show(sources: &[Source<'_>], window: &Uptime) -> Html {
     let mut entries = entries(sources, window);
     entries.sort_by_key(|entry| entry.sample.slowest);
     let Some(slowest) = entries.pop() else {
@@ -94,14 +94,14 @@ fn entries<'a>(sources: &[Source<'a>], window: &Uptime) -> Vec<Entry<'a>> {
 }
 
 /// Lists the newest period first.
-fn list(entries: &[Entry<'_>], window: &Uptime) -> Markup {
+fn list(entries: &[Entry<'_>], window: &Uptime) -> Html {
     let mut entries = entries.to_vec();
     entries.sort_by_key(|entry| Reverse(entry.sample.span));
     html! { ul { @for entry in &entries { li { (describe(entry, window)) } } } }
 }
 
 /// "3.0 s at 02:14, of which 2.9 s waiting for the server."
-fn describe(entry: &Entry<'_>, window: &Uptime) -> Markup {
+fn describe(entry: &Entry<'_>, window: &Uptime) -> Html {
     let sample = &entry.sample;
     let now = window.until;
     html! {
@@ -160,7 +160,7 @@ pub(super) fn rounded(time: Duration) -> String {
 }
 
 /// A time with its date unless that is today. `target.js` converts it to the reader's zone.
-fn time_of_day(at: Wall, now: Wall) -> Markup {
+fn time_of_day(at: Wall, now: Wall) -> Html {
     let moment = format::moment(at);
     let date = &moment[..10];
     let is_today = format::moment(now).starts_with(date);

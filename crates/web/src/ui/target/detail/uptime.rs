@@ -1,7 +1,7 @@
 //! The card with a target's chart, and the choice of the period that it shows.
 
 use base::{Duration, Wall};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use service::reports::uptime::Uptime;
 
@@ -64,12 +64,7 @@ pub(super) fn link(shown: &Source<'_>, index: usize) -> String {
 }
 
 /// `drawn` are the sources that have a line in `plot`.
-pub(super) fn card(
-    shown: &Source<'_>,
-    drawn: &[Source<'_>],
-    window: &Window,
-    plot: &Plot,
-) -> Markup {
+pub(super) fn card(shown: &Source<'_>, drawn: &[Source<'_>], window: &Window, plot: &Plot) -> Html {
     html! {
         section.card #response aria-label="Response time" {
             header {

@@ -4,7 +4,7 @@ use agent::handle::{NodeHandle, latency};
 use base::{Duration, Wall};
 use health::text;
 use health::{Audience, Row};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::text::encode_segment;
 use service::reports::uptime::History;
 use service::targets::order;
@@ -21,7 +21,7 @@ pub(super) fn card(
     (key, window): (&str, Duration),
     wall: Wall,
     audience: Audience,
-) -> Markup {
+) -> Html {
     let now = handle.clock().now();
     let has_peers = has_peers(handle);
     html! {

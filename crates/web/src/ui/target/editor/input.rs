@@ -2,7 +2,7 @@
 
 use config_reader::escape;
 use config_reader::expand::expand;
-use maud::Markup;
+use maud::Html;
 use probes::profile::Profile;
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ impl Input {
         }
     }
 
-    pub(super) fn show(&self, form: &Form) -> Markup {
+    pub(super) fn show(&self, form: &Form) -> Html {
         self.setting(&[], self.control()).show(form)
     }
 

@@ -7,7 +7,7 @@ use axum::response::Response;
 use config::list::{Effect, HEARTBEAT_NOTE, List};
 use config_reader::Diagnostic;
 use health::{Definition, Row, redact};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::Guard;
 use service::Error;
 use service::edits::{hosts, targets};
@@ -149,7 +149,7 @@ fn causes(list: &List) -> Vec<Cause> {
     all.map(|(text, items)| Cause { text, items }).collect()
 }
 
-fn preview(list: &List, outcome: &str) -> Markup {
+fn preview(list: &List, outcome: &str) -> Html {
     html! {
         div #preview {
             p role="status" {
@@ -178,7 +178,7 @@ fn preview(list: &List, outcome: &str) -> Markup {
     }
 }
 
-fn page(viewer: &Viewer, form: &Form, preview: &Markup) -> Response {
+fn page(viewer: &Viewer, form: &Form, preview: &Html) -> Response {
     let fields = html! {
         (form.alert())
         (form.textarea(LIST, 10))

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use axum::response::Response;
 use health::redact::HIDDEN;
 use health::{Definition, ProbeSpec};
-use maud::{Markup, html};
+use maud::{Html, html};
 use probes::profile::Profile;
 use service::state::overview::Freshness;
 
@@ -29,12 +29,7 @@ const SUGGESTIONS_MAX: usize = 200;
 const RENAMING: &str = "A new name keeps the history, notifications and heartbeat URL.";
 
 /// `edited` is the name of the target that the form replaces, and `result` that of a test or of cloning.
-pub(super) fn show(
-    viewer: &Viewer,
-    edited: Option<&str>,
-    form: &Form,
-    result: &Markup,
-) -> Response {
+pub(super) fn show(viewer: &Viewer, edited: Option<&str>, form: &Form, result: &Html) -> Response {
     let view = viewer.app.handle.view();
     let (title, action, back) = match edited {
         Some(name) => (
@@ -139,7 +134,7 @@ fn is_used(form: &Form, name: &str) -> bool {
     !form.get(name).is_empty() || form.invalid(name).is_some()
 }
 
-fn kind(form: &Form) -> Markup {
+fn kind(form: &Form) -> Html {
     let inferred = address::kind(form.get(ADDRESS.name)).unwrap_or("http");
     let options = html! {
         option value="" data-kind=(inferred) { "Automatic" }
@@ -177,7 +172,7 @@ fn outline(form: &Form) -> Definition {
 }
 
 /// Warns of the status pages that would show a new target without a tick.
-fn publication(viewer: &Viewer, target: &Definition) -> Markup {
+fn publication(viewer: &Viewer, target: &Definition) -> Html {
     let name = &*target.name;
     html! {
         @for page in viewer.app.handle.pages() {
@@ -194,7 +189,7 @@ fn publication(viewer: &Viewer, target: &Definition) -> Markup {
 }
 
 /// `timeout` is what the field of that name stands for while it is empty.
-fn grid(viewer: &Viewer, form: &Form, section: &Section, timeout: &'static str) -> Markup {
+fn grid(viewer: &Viewer, form: &Form, section: &Section, timeout: &'static str) -> Html {
     // Targets are published on the Status page. One that has the label must still be able to lose it.
     let is_shown = |it: &&Input| it.field.name != "public" || is_used(form, "public");
     html! {

@@ -6,7 +6,7 @@ use config_reader::Remedy;
 use config_reader::{Decoder, duration_text, escape, message};
 use discovery::config::FOUND_BY;
 use health::Definition;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use service::targets::routing::Routing;
 
@@ -70,7 +70,7 @@ pub(super) fn defaults(handle: &NodeHandle) -> Form {
 
 /// The form for an unpublished copy of the target `name`, and a note on what that leaves out. Its placeholders must be
 /// replaced before it can be saved.
-pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<(Form, Markup), Problem> {
+pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<(Form, Html), Problem> {
     let view = handle.view();
     let row = view.resolve(name).ok_or_else(|| Problem::no_target(name))?;
     let kind = probes::kind_of(row.probe_tag());
@@ -109,7 +109,7 @@ pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<(Form, Markup), P
 }
 
 /// Removes from `keys` the group and the labels by which a status page selects `original`, and lists them.
-fn unselect(handle: &NodeHandle, original: &Definition, keys: &mut Value) -> Markup {
+fn unselect(handle: &NodeHandle, original: &Definition, keys: &mut Value) -> Html {
     let mut pages = handle.pages();
     let selects = |page: &StatusPage, target: &Definition| {
         page.selection.as_ref().is_some_and(|it| it.selects(target))

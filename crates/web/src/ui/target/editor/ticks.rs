@@ -4,7 +4,7 @@ use agent::handle::NodeHandle;
 use config_reader::escape;
 use health::Definition;
 use health::alerting::Sink;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use service::targets::routing::{Routing, is_matched};
 
@@ -35,7 +35,7 @@ pub(super) fn read(form: &mut Form, document: &mut Document) {
 }
 
 /// `target` has the name, group and labels to which the filters of the sinks are applied.
-pub(super) fn show(handle: &NodeHandle, form: &Form, target: &Definition) -> Markup {
+pub(super) fn show(handle: &NodeHandle, form: &Form, target: &Definition) -> Html {
     let routing = Routing::of(handle);
     let sinks = routing.sinks();
     let is_gone = |name: &&str| sinks.iter().all(|sink| escape(&sink.name) != *name);
@@ -59,7 +59,7 @@ pub(super) fn show(handle: &NodeHandle, form: &Form, target: &Definition) -> Mar
     }
 }
 
-fn checkbox(handle: &NodeHandle, form: &Form, sink: &Sink, target: &Definition) -> Markup {
+fn checkbox(handle: &NodeHandle, form: &Form, sink: &Sink, target: &Definition) -> Html {
     let name = format!("{PREFIX}{}", escape(&sink.name));
     let is_ticked = form.has(&name);
     let is_matched = is_matched(sink, target);

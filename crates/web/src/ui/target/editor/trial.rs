@@ -6,7 +6,7 @@ use agent::handle::Settings;
 use axum::http::StatusCode;
 use base::Duration;
 use health::{CheckResult, Definition, Outcome, Reason};
-use maud::{Markup, html};
+use maud::{Html, html};
 use net::guard::{Guard, Trust};
 use probes::{Shared, prepare, probe_once};
 use service::Service;
@@ -23,7 +23,7 @@ use crate::ui::target::{chart, verdict};
 const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// Returns the result as HTML.
-pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup, Problem> {
+pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Html, Problem> {
     targets::reject_reserved_label(&definition)?;
     if definition.probe.is_push() {
         return Err(Problem::bad_request(
@@ -89,7 +89,7 @@ fn cannot_run(why: impl std::fmt::Display) -> Problem {
 }
 
 /// `node` is `None` for a standalone node, whose name tells the reader nothing.
-fn show(node: Option<&str>, outcome: &Outcome, labels: &Labels, is_shortened: bool) -> Markup {
+fn show(node: Option<&str>, outcome: &Outcome, labels: &Labels, is_shortened: bool) -> Html {
     let detail = outcome.detail.as_deref().map(|it| labels.advise(it));
     let is_status_named = matches!(outcome.result, CheckResult::Failed(Reason::Status(_)));
     let status = outcome.http_status.filter(|_| !is_status_named);

@@ -2,7 +2,7 @@
 //! picture fits any width without distorting its text.
 
 use base::Wall;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Plot;
 use super::line::{Line, Point};
@@ -19,7 +19,7 @@ const HEIGHT: f64 = 190.0;
 const STRIP: f64 = 8.0;
 const STRIP_TOP: f64 = HEIGHT + 6.0;
 
-pub(super) fn draw(plot: &Plot) -> Markup {
+pub(super) fn draw(plot: &Plot) -> Html {
     html! {
         svg height=(HEIGHT + STRIP + 26.0) role="img" aria-label="Response time and uptime, in UTC" {
             @for span in &plot.shades { (rect(plot, span, &format!("shade {}", span.class), 0.0, HEIGHT)) }
@@ -49,7 +49,7 @@ fn x(plot: &Plot, at: i64) -> f64 {
     (at - plot.from).clamp(0, length) as f64 * 100.0 / length as f64
 }
 
-fn rect(plot: &Plot, span: &Span, class: &str, y: f64, height: f64) -> Markup {
+fn rect(plot: &Plot, span: &Span, class: &str, y: f64, height: f64) -> Html {
     let left = x(plot, span.from);
     let width = (x(plot, span.until) - left).max(0.15);
     html! {
@@ -59,7 +59,7 @@ fn rect(plot: &Plot, span: &Span, class: &str, y: f64, height: f64) -> Markup {
 }
 
 /// The band of a line, and its median on top of that.
-fn paths(plot: &Plot, line: &Line) -> Markup {
+fn paths(plot: &Plot, line: &Line) -> Html {
     let position = |at, value| {
         let y = 100.0 * (1.0 - plot.axis.share(value));
         format!("{:.2} {y:.1}", x(plot, at))
