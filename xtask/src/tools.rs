@@ -243,10 +243,8 @@ const NODE_VERSION_MIN: u32 = 26;
 
 /// A package that Debian and conda-forge lack.
 struct NpmPackage {
-    /// The name and the version.
+    /// The name and the version, which are also its folder under `target/tools`.
     release: &'static str,
-    /// Its folder under `target/tools`.
-    folder: &'static str,
     /// The file that tests load, below `node_modules`.
     file: &'static str,
     /// The environment variable from which tests read the path of that file.
@@ -256,13 +254,11 @@ struct NpmPackage {
 const NPM_PACKAGES: [NpmPackage; 2] = [
     NpmPackage {
         release: "axe-core@4.14.2",
-        folder: "axe",
         file: "axe-core/axe.min.js",
         variable: "ROUNDSMAN_TEST_AXE",
     },
     NpmPackage {
         release: "oidc-provider@9.17.0",
-        folder: "oidc",
         file: "oidc-provider/lib/index.js",
         variable: "ROUNDSMAN_TEST_OIDC",
     },
@@ -270,7 +266,7 @@ const NPM_PACKAGES: [NpmPackage; 2] = [
 
 impl NpmPackage {
     fn prefix(&self) -> PathBuf {
-        root().join("target/tools").join(self.folder)
+        root().join("target/tools").join(self.release)
     }
 
     fn path(&self) -> PathBuf {
