@@ -89,9 +89,7 @@ impl Disk {
     pub(super) fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Failure> {
         let table = self.database.begin_read()?.open_table(ABOUT)?;
         let bytes = table.get(name)?;
-        Ok(bytes
-            .map(|bytes| postcard::from_bytes(bytes.value()))
-            .transpose()?)
+        bytes.map(|bytes| decode(bytes.value())).transpose()
     }
 
     /// Keeps a value; it is on the disk when this returns.
@@ -151,9 +149,7 @@ impl Disk {
         let Some((_, bytes)) = table.last()? else {
             return Ok(None);
         };
-        Ok(Some(
-            postcard::from_bytes::<Entry<Types>>(bytes.value())?.log_id,
-        ))
+        Ok(Some(decode::<Entry<Types>>(bytes.value())?.log_id))
     }
 
     /// Reads entries until `budget` bytes are exceeded, but at least one.
@@ -167,7 +163,7 @@ impl Disk {
         let bounds = (range.start_bound().cloned(), range.end_bound().cloned());
         for row in table.range(bounds)? {
             let bytes = row?.1;
-            entries.push(postcard::from_bytes(bytes.value())?);
+            entries.push(decode(bytes.value())?);
             budget = budget.saturating_sub(bytes.value().len());
             if budget == 0 {
                 break;
@@ -175,6 +171,12 @@ impl Disk {
         }
         Ok(entries)
     }
+}
+
+/// Decodes a stored record. The library's errors alone do not say what has failed.
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
+    let decoded = postcard::from_bytes(bytes);
+    decoded.map_err(|error| format!("cannot decode a record of the log ({error})").into())
 }
 
 /// Opens the file, waiting for a server that was just stopped to close it.

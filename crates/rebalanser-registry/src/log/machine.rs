@@ -13,7 +13,7 @@ use openraft::{
 use tokio::sync::watch;
 
 use super::Types;
-use super::disk::{Disk, aside};
+use super::disk::{Disk, aside, decode};
 use super::store::Store;
 use crate::replica::Replica;
 use crate::{Reply, State};
@@ -40,7 +40,7 @@ impl Machine {
     /// Goes on from the last snapshot.
     pub(super) fn open(disk: Disk) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
         let (meta, state) = match disk.read::<(Meta, Vec<u8>)>("snapshot")? {
-            Some((meta, bytes)) => (meta, postcard::from_bytes(&bytes)?),
+            Some((meta, bytes)) => (meta, decode(&bytes)?),
             None => (Meta::default(), State::new()),
         };
         let replica = Replica::new(state);
@@ -68,7 +68,7 @@ impl Machine {
     async fn install(&self, meta: Meta, bytes: Vec<u8>) -> Result<State, AnyError> {
         let last = meta.last_log_id;
         let decoded = aside(move || {
-            let state: State = postcard::from_bytes(&bytes)?;
+            let state: State = decode(&bytes)?;
             Ok((state, postcard::to_vec(&(meta, bytes))?))
         });
         let (state, encoded) = decoded.await?;

@@ -250,6 +250,10 @@ pub(super) fn invalid(why: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why.to_string())
 }
 
+fn undecodable(error: DecodeError) -> io::Error {
+    invalid(format!("cannot decode the message ({error})"))
+}
+
 pub(super) fn encode(message: &impl Message) -> io::Result<Vec<u8>> {
     let mut frame = vec![0; 4];
     postcard::to_extend(message.body(), &mut frame).map_err(io::Error::other)?;
@@ -288,9 +292,9 @@ pub(super) async fn receive<T: Message>(stream: &mut (impl AsyncRead + Unpin)) -
     if body.read_to_end(&mut frame).await? < length as usize {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    let (mut message, trailer) = postcard::take_from_bytes::<T>(&frame).map_err(invalid)?;
+    let (mut message, trailer) = postcard::take_from_bytes::<T>(&frame).map_err(undecodable)?;
     if !trailer.is_empty() {
-        message.read_trailer(trailer).map_err(invalid)?;
+        message.read_trailer(trailer).map_err(undecodable)?;
     }
     Ok(message)
 }

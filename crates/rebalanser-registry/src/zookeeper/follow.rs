@@ -440,8 +440,9 @@ fn decode(
         let Some((bytes, stat)) = got else {
             return Ok(None);
         };
-        let mut events: Vec<Event> = postcard::from_bytes(&bytes)
-            .map_err(|error| Failure::Unknown(format!("{}: {error}", names::log(folder))))?;
+        let mut events: Vec<Event> = postcard::from_bytes(&bytes).map_err(|error| {
+            Failure::Unknown(format!("cannot decode {} ({error})", names::log(folder)))
+        })?;
         for event in &mut events {
             match event {
                 Event::Put(Entry { revision, .. }) | Event::Deleted { revision, .. } => {
