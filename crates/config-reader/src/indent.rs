@@ -1,8 +1,8 @@
 //! Accepts lists, mappings and quoted strings whose further lines are indented too little.
 //!
 //! The YAML specification and our parser reject those, but the Go library of Prometheus and Gatus
-//! ignores indentation inside brackets and quotes, so many files rely on that. Our parser also
-//! rejects a tab after a key, which is valid.
+//! ignores indentation inside brackets and quotes, so many files rely on that. The repair also
+//! replaces a tab after a key with a space.
 
 use saphyr_parser::Parser;
 

@@ -454,7 +454,8 @@ fn request(
         let name: HeaderName = name
             .parse()
             .map_err(|_| format!("'{name}' is not a valid header name"))?;
-        let value = HeaderValue::from_str(value);
+        // Unlike `from_str`, this accepts text that is not ASCII.
+        let value = HeaderValue::from_bytes(value.as_bytes());
         headers.insert(
             name.clone(),
             value.map_err(|_| format!("the value of the header '{name}' is invalid"))?,

@@ -176,6 +176,21 @@ fn a_restricted_client_hides_a_generated_host_name() {
 }
 
 #[test]
+fn a_header_that_is_not_ascii_is_sent_as_it_is() {
+    let server = Server::accepting();
+    let keys = json!({ "url": server.url, "headers": { "Title": "Störung" } });
+
+    assert_eq!(send(&format!("webhook: {keys}")), Answer::Delivered);
+    assert_eq!(server.last().header("Title"), Some("Störung"));
+}
+
+#[test]
+fn a_mail_address_may_have_an_underscore_in_its_domain() {
+    let keys = "mail: { server: relay, from: ops@mon_01.example, to: ops@mail_relay }";
+    parse(keys).unwrap();
+}
+
+#[test]
 fn invalid_sinks_and_templates_are_config_errors() {
     assert!(parse_list("[{ webhook: 'http://x/' }]").is_err());
     for (keys, expected) in [

@@ -186,7 +186,8 @@ impl Endpoint {
             };
             name.parse::<HeaderName>().map_err(invalid)?;
             let error = |_| message!("header '{name}' contains a line break or control character");
-            HeaderValue::from_str(value.expose())
+            // Unlike `from_str`, this accepts text that is not ASCII.
+            HeaderValue::from_bytes(value.expose().as_bytes())
                 .map(drop)
                 .map_err(error)
         })

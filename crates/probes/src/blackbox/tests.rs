@@ -409,7 +409,7 @@ fn a_websocket_dialogue_matches_each_message_in_turn() {
 #[test]
 fn grpc_sends_metadata_and_has_no_certificate_metrics_without_tls() {
     let (address, requests) = serve_recording("127.0.0.1:0", None, |_| (0, Some(1)));
-    let module = "{ prober: grpc, grpc: { metadata: { Key: [a, b], id-bin: [x], te: [no] } } }";
+    let module = "{ prober: grpc, grpc: { metadata: { Key: [a, ü], id-bin: [x], te: [no] } } }";
     let output = exporter(module, &format!("http://{address}/path"));
     assert!(
         output.contains(PASSED) && !output.contains("probe_ssl"),
@@ -417,7 +417,7 @@ fn grpc_sends_metadata_and_has_no_certificate_metrics_without_tls() {
     );
     let (authority, headers) = requests.recv().unwrap();
     assert_eq!(authority, address.to_string());
-    assert!(headers.get_all("key").iter().eq(["a", "b"].iter()));
+    assert!(headers.get_all("key").iter().eq(["a", "ü"].iter()));
     assert_eq!(headers["id-bin"], "eA");
     assert!(headers.get_all("te").iter().eq(["trailers"].iter()));
 }

@@ -114,7 +114,7 @@ async fn send(
             concat!("grpc-roundsman/", env!("CARGO_PKG_VERSION")),
         );
     for (name, value) in &grpc.metadata {
-        request = request.header(name, value);
+        request = request.header(name, value.as_bytes());
     }
     let request = request.body(());
     let request = request
