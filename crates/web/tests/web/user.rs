@@ -104,7 +104,7 @@ impl User {
             .uri(path)
             .header("host", "node:7717")
             .header("accept", "text/html")
-            .header("cookie", &self.cookie);
+            .header("cookie", self.cookie.as_bytes());
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
