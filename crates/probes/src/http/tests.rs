@@ -499,6 +499,18 @@ fn non_ascii_location_bytes_are_preserved() {
 }
 
 #[test]
+fn a_caret_in_a_path_is_not_encoded() {
+    let address = route(|request| match request.split(' ').nth(1) {
+        Some("/quote/^ABC") => redirect(302, "/chart/^ABC"),
+        Some("/chart/^ABC") => ok(""),
+        _ => "HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n".to_owned(),
+    });
+
+    let target = Target::new(&format!("http: 'http://{address}/quote/^ABC'"));
+    assert_passed(&target.check());
+}
+
+#[test]
 fn circular_and_endless_redirects_fail() {
     let circle = route(|request| {
         if request.starts_with("GET / ") {
