@@ -3,6 +3,7 @@
 //! Only a handshake reveals a replaced certificate. Replacing the connection would also do that, but every
 //! check with a long interval would then have the latency of a new connection.
 
+use std::pin::pin;
 use std::time::Instant;
 
 use model::Reason;
@@ -12,10 +13,12 @@ use tokio::time::timeout;
 
 use crate::Run;
 
+/// The kept connection is closed once the handshake has taken the timeout divided by this.
+const PATIENCE_DIVISOR: u32 = 4;
+
 /// Makes a handshake on a separate connection if one is due, and fails if the certificate is invalid.
 ///
-/// Any other problem is ignored, because the target has just responded. A small device, for example,
-/// may accept only one connection at a time.
+/// Any other problem is ignored, because the target has just responded.
 pub(super) async fn verify_if_due(run: &Run<'_>) -> Result<(), ProbeError> {
     let Some((idle, slot, _)) = run.idle else {
         return Ok(());
@@ -29,8 +32,20 @@ pub(super) async fn verify_if_due(run: &Run<'_>) -> Result<(), ProbeError> {
     let naming_period = run.trace.cert_naming_period.get();
     trace.cert_naming_period.set(naming_period);
 
-    let separate = Run::new(run.options, run.shared, &trace, Instant::now(), run.timeout);
-    let attempt = timeout(run.timeout, connect_and_close(&separate));
+    let patience = run.timeout / PATIENCE_DIVISOR;
+    let limit = patience + run.timeout;
+    let separate = Run::new(run.options, run.shared, &trace, Instant::now(), limit);
+    let attempt = timeout(limit, async {
+        let mut handshake = pin!(connect_and_close(&separate));
+        if let Ok(result) = timeout(patience, &mut handshake).await {
+            return result;
+        }
+
+        // A small device may serve one connection at a time. If this handshake were abandoned, it
+        // would stay in the device's queue, and delay the next connection of a check.
+        idle.forget(slot);
+        handshake.await
+    });
 
     match run.trace.untimed(attempt).await {
         Ok(Err(error)) if is_about_certificate(&error) => {

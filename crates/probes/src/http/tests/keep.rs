@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::net::TcpStream;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use base::{Slot, Ticket};
@@ -252,8 +252,14 @@ async fn a_server_that_closes_a_second_connection_stays_up() {
 #[tokio::test]
 async fn a_server_that_ignores_a_second_connection_stays_up() {
     let authority = Authority::default();
-    let ignore = |_stream| std::thread::sleep(Duration::from_secs(60));
-    let (http, connections) = server_with_one_connection(&authority, ignore);
+    let ignored = AtomicUsize::new(0);
+    let (http, _) = server_with_one_connection(&authority, move |mut stream| {
+        if ignored.fetch_add(1, Ordering::SeqCst) == 0 {
+            return std::thread::sleep(Duration::from_secs(60));
+        }
+        read_request(&mut stream);
+        let _ = stream.write_all(ok("hi").as_bytes());
+    });
     let timeout = Duration::from_secs(4);
 
     let outcomes = outcomes_after(http, timeout, &[0, 45, 0]).await;
@@ -262,7 +268,30 @@ async fn a_server_that_ignores_a_second_connection_stays_up() {
         assert_eq!(outcome.result, CheckResult::Passed);
     }
     assert!(outcomes[1].phases.total() < timeout / 2);
-    assert_eq!(connections.load(Ordering::SeqCst), 2);
+}
+
+#[tokio::test]
+async fn a_server_that_serves_its_connections_in_turn_gets_to_finish_the_separate_handshake() {
+    let authority = Authority::default();
+    let right = authority.leaf(|_| {}).config();
+    let wrong = authority.issue("other.test").config();
+    let next_config = Mutex::new(right);
+    let address = serve(move |stream| {
+        // The lock is held until the client closes the connection.
+        let mut config = next_config.lock().unwrap();
+        let mut stream = accept_tls(&config, stream);
+        *config = wrong.clone();
+        while !read_request(&mut stream).is_empty() {
+            let _ = stream.write_all(ok("hi").as_bytes());
+        }
+    });
+    let mut http = Http::get(&format!("https://{address}/"));
+    http.tls = trusting(&authority);
+    http.keep_alive = true;
+
+    let results = results_after(http, &[0, 45]).await;
+
+    assert_eq!(results, [CheckResult::Passed, WRONG_HOST]);
 }
 
 #[tokio::test]
