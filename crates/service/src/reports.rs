@@ -19,7 +19,7 @@ use agent::handle::NodeHandle;
 use api::Report;
 use base::{Duration, Wall};
 use config_reader::message;
-use health::history::ledger::{Profile, Record, Span, Status, Timelines};
+use health::history::ledger::{Profile, Span, Status, Timelines};
 use health::journal::{Incident, IncidentKind, Selection};
 use health::text::thousands;
 use health::zone_check_name;
@@ -139,9 +139,7 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
     if range.until > now.0 {
         // The ledger lists a new target a moment later.
         for row in &rows {
-            if !timelines.knows(row.name()) {
-                timelines.add(Record::Assume(Wall(now.0 - 1), Arc::new(Profile::of(row))));
-            }
+            timelines.assume_present(row, now);
         }
     }
 

@@ -116,11 +116,16 @@ impl Timelines {
         self.selected.as_ref()
     }
 
-    /// Whether a profile of this target has been read.
-    #[must_use]
-    pub fn knows(&self, name: &str) -> bool {
-        let timeline = self.targets.get(&name_of(name));
-        timeline.is_some_and(|it| !it.changes.is_empty())
+    /// Makes a present target count, although the ledger lists it only from `now` on, or not yet.
+    pub fn assume_present(&mut self, row: &Row, now: Wall) {
+        let timeline = self.targets.get(&name_of(row.name()));
+        let changes = timeline.map_or(&[][..], |timeline| &timeline.changes);
+        let was_listed = changes.iter().any(|(at, _)| *at < now);
+
+        if !was_listed {
+            let profile = Arc::new(Profile::of(row));
+            self.add(Record::Assume(Wall(now.0 - 1), profile));
+        }
     }
 
     /// Whether records were left out, because there are more than [`Self::RECORDS_MAX`].
@@ -366,5 +371,40 @@ impl Timelines {
             let eras = eras::resolve(timeline.changes, &self.lists);
             (!eras.is_empty()).then(|| Course::resolve(timeline.pieces, &eras, now))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::Slot;
+    use model::{Source, Status};
+
+    use super::*;
+    use crate::OpenRow;
+    use crate::targets::testing::definition;
+
+    #[test]
+    fn a_target_that_is_listed_while_a_report_is_read_has_a_row() {
+        let now = Wall(60_000);
+        let status = Status::new(Wall(0));
+        let open = OpenRow::new(
+            Slot(0),
+            definition("a"),
+            (Source::File, false),
+            status,
+            None,
+        );
+        let row = open.row();
+
+        for listed_at in [now.0 - 10, now.0, now.0 + 10] {
+            let mut timelines = Timelines::default();
+            timelines.add(Record::Reset(Wall(listed_at)));
+            timelines.add(Record::Define(Wall(listed_at), Arc::new(Profile::of(row))));
+            timelines.assume_present(row, now);
+
+            let course = timelines.finish(now).next().unwrap();
+            let account = course.account(Span::ALWAYS, |_| Some(()));
+            assert_eq!(account.rows.len(), 1, "listed at {listed_at}");
+        }
     }
 }
