@@ -74,6 +74,7 @@ pub(super) fn buckets(last_run: Option<LastRun>, cell_store: &mut CellStore, now
         is_ahead: cell_store.pager.index.keys().any(is_future),
         stopped: stopped_at(last_run, cell_store, now),
         marker,
+        is_stop_estimated: last_run.is_none(),
         oldest: periods.clone().map(end).min(),
         newest: periods
             .filter(|(ring, _)| *ring == Ring::Minutes)

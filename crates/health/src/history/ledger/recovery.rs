@@ -20,7 +20,9 @@ pub(in crate::history) struct Buckets {
     /// When the previous process last ran, and the marker of its log.
     pub(in crate::history) stopped: Wall,
     pub(in crate::history) marker: Marker,
-    /// The file has later times than the clock, so those two may be missing.
+    /// That process did not say when it last ran, so `stopped` is only the end of its last period.
+    pub(in crate::history) is_stop_estimated: bool,
+    /// The file has later times than the clock, so the time and the marker may be missing.
     pub(in crate::history) is_ahead: bool,
     /// The ends of the oldest period, and of the newest one that has begun.
     pub(in crate::history) oldest: Option<Wall>,
@@ -52,12 +54,19 @@ impl Ledger {
         let is_lost = self.archive.spans().next().is_none();
         // A release with a ledger leaves a marker, even if a full disk or a wrong clock hides its log.
         let is_older = buckets.marker == NO_MARKER && !buckets.is_ahead;
+        // A period ends after its last record. A first process that ran only briefly leaves a period and
+        // a log, but no marker.
+        let period = Ring::Minutes.period_ms();
+        let slack = if buckets.is_stop_estimated {
+            2 * period
+        } else {
+            0
+        };
         if !self.complete(stopped, buckets.marker) && (is_older || is_lost) {
-            self.note_older(stopped, 0);
+            self.note_older(stopped, slack);
         }
 
-        // The first release recorded periods, but not when it last ran. A period ends after its last record.
-        let period = Ring::Minutes.period_ms();
+        // The first release recorded periods, but not when it last ran.
         if let Some(newest) = buckets.newest.filter(|at| at.0 > stopped.0 + 2 * period) {
             self.note_older(newest, 2 * period);
         }

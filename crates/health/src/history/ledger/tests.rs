@@ -9,7 +9,7 @@ use model::{DownIf, Locations, State};
 
 use super::{Caveat, Month, Span, Tally};
 use crate::history::{Input, Note, name_of};
-use fleet::{Fleet, INTERVAL, month};
+use fleet::{Fleet, INTERVAL, Node, month};
 
 const HOUR: i64 = 3_600_000;
 
@@ -184,7 +184,7 @@ fn an_open_outage_survives_a_crash_of_all_nodes_that_destroys_its_owners_disk() 
     (0..20).for_each(|_| fleet.settle());
     let range = fleet.so_far();
     fleet.nodes.iter_mut().for_each(|it| it.history = None);
-    fleet.nodes[0] = fleet::Node::default();
+    fleet.nodes[0] = Node::default();
     (0..3).for_each(|at| fleet.boot(at));
     fleet.settle();
     for at in 0..3 {
@@ -306,7 +306,7 @@ fn the_outage_of_a_site_that_is_cut_off_stays_if_one_zone_takes_the_target_down(
 fn the_list_of_a_node_that_ran_by_itself_applies_only_while_it_ran() {
     let mut fleet = Fleet::start(1, 2, 2);
     fleet.stay(State::Up, Duration::from_mins(10));
-    fleet.nodes.push(fleet::Node::default());
+    fleet.nodes.push(Node::default());
     fleet.nodes[2].side = 1;
     fleet.nodes[2].is_trial = true;
     fleet.nodes[2].outdated = Some(vec![Some(fleet::Target::new("trial"))]);
@@ -357,6 +357,28 @@ fn a_wrong_clock_or_a_full_disk_converts_nothing_that_the_ledger_covers() {
             let older = fleet.ledger(0).status().older;
             assert!(older.is_empty(), "{is_full}, {shift}: {older:?}");
         }
+    }
+}
+
+#[test]
+fn a_first_run_that_never_reported_that_it_runs_is_not_taken_for_an_older_release() {
+    for is_older in [false, true] {
+        let mut fleet = Fleet::start(1, 0, 1);
+        fleet.nodes.push(Node::default());
+        fleet.nodes[0].is_older = is_older;
+        fleet.boot(0);
+        fleet.check();
+
+        fleet.wall.0 += 500;
+        fleet.feed(0, Input::Checkpoint);
+        fleet.nodes[0].history = None;
+
+        fleet.wall.0 += 24 * HOUR;
+        fleet.nodes[0].is_older = false;
+        fleet.boot(0);
+
+        let older = fleet.ledger(0).status().older;
+        assert_eq!(!older.is_empty(), is_older, "{older:?}");
     }
 }
 
@@ -475,7 +497,7 @@ fn the_time_of_an_older_release_is_known_after_a_rollback_and_in_a_mixed_cluster
     let rollback = (restart(&mut fleet, true), Some(restart(&mut fleet, false)));
     assert_eq!(older(&mut fleet), [rollback]);
 
-    fleet.nodes.push(fleet::Node::default());
+    fleet.nodes.push(Node::default());
     fleet.nodes[1].is_older = true;
     let joined = fleet.wall.0;
     fleet.boot(1);
