@@ -22,7 +22,7 @@ pub(in crate::history) struct Buckets {
     pub(in crate::history) marker: Marker,
     /// That process did not say when it last ran, so `stopped` is only the end of its last period.
     pub(in crate::history) is_stop_estimated: bool,
-    /// The file has later times than the clock, so the time and the marker may be missing.
+    /// The file has later times than the clock, so `stopped` and `marker` may be missing.
     pub(in crate::history) is_ahead: bool,
     /// The ends of the oldest period, and of the newest one that has begun.
     pub(in crate::history) oldest: Option<Wall>,
@@ -54,8 +54,9 @@ impl Ledger {
         let is_lost = self.archive.spans().next().is_none();
         // A release with a ledger leaves a marker, even if a full disk or a wrong clock hides its log.
         let is_older = buckets.marker == NO_MARKER && !buckets.is_ahead;
-        // A period ends after its last record. A first process that ran only briefly leaves a period and
-        // a log, but no marker.
+
+        // A first process that ran only briefly leaves no marker either. Its log ends before the estimated
+        // stop, by up to one period, or a little more after a crash.
         let period = Ring::Minutes.period_ms();
         let slack = if buckets.is_stop_estimated {
             2 * period

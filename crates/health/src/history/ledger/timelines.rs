@@ -116,7 +116,7 @@ impl Timelines {
         self.selected.as_ref()
     }
 
-    /// Makes a present target count, although the ledger lists it only from `now` on, or not yet.
+    /// Includes a target that exists, even if the ledger lists it only from `now` on, or not yet.
     pub fn assume_present(&mut self, row: &Row, now: Wall) {
         let timeline = self.targets.get(&name_of(row.name()));
         let changes = timeline.map_or(&[][..], |timeline| &timeline.changes);
