@@ -23,7 +23,6 @@ use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::http::certificate::is_about_certificate;
 use crate::http::excerpt;
 use crate::http::idle::Idle;
 use crate::{Prepared, PreparedKind, Run, Shared};
@@ -381,6 +380,12 @@ impl Worker {
     fn at(&self, instant: Instant) -> Time {
         self.clock.at(instant)
     }
+}
+
+/// Whether the server's certificate was rejected, so that a kept connection to it must not be reused.
+fn is_about_certificate(error: &ProbeError) -> bool {
+    let reason = error.reason().unwrap_or_default();
+    Reason::CERTIFICATE_FAILURES.contains(&reason)
 }
 
 /// The place in which a probe updates the memory of a container.

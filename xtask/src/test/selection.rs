@@ -94,7 +94,6 @@ const BASIC: &[(&str, Tests)] = &[
             // These have deadlines that a busy machine can miss.
             "capacity::",
             "silent::",
-            "a_server_that_ignores_a_second",
             "a_loop_that_stood_still",
             "a_reset_does_not_end",
             "a_short_timeout_does_not_fail",

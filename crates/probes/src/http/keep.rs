@@ -44,7 +44,7 @@ pub(crate) async fn reuse(
     run.trace.reuse_peer(kept.peer);
     let mut old = pin!(async {
         let mut response = http.response(http.read_options());
-        let result = send_and_keep(run, http, (kept.socket, kept.age), &mut response).await;
+        let result = send_and_keep(run, http, (kept.socket, kept.opened), &mut response).await;
         (response, result)
     });
 

@@ -4,7 +4,6 @@
 //! CPU for each new connection, and hides the phase timings.
 
 pub mod auth;
-pub(crate) mod certificate;
 mod codec;
 pub mod config;
 pub(crate) mod content;
@@ -330,11 +329,6 @@ impl ProbeKind for Http {
                 "'cert_valid_for' requires a certificate, but http:// has none; use https://";
             return Err(ProbeError::new(Reason::CertInvalid, detail));
         }
-        run.trace.check_latency(slowest)?;
-
-        if prepared.keeps_alive() {
-            Box::pin(certificate::verify_if_due(run)).await?;
-        }
-        Ok(())
+        run.trace.check_latency(slowest)
     }
 }

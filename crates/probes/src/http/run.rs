@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use model::{InconclusiveReason, Reason};
 use net::connect::connect;
@@ -9,7 +10,7 @@ use net::{ProbeError, Socket};
 
 use super::discard::STREAM_TIMEOUT;
 use super::expect::check_status;
-use super::idle::{Age, Connection};
+use super::idle::Connection;
 use super::prepare::PreparedHttp;
 use super::response::{Body, ReadOptions, Response, Sampling};
 use super::{excerpt, exchange, follow, http2, keep, redirect};
@@ -98,7 +99,7 @@ pub(crate) async fn over_new_connection(
         ))
         .await?;
     } else {
-        send_and_keep(run, http, (socket, Age::new()), &mut response).await?;
+        send_and_keep(run, http, (socket, Instant::now()), &mut response).await?;
     }
     Ok(response)
 }
@@ -107,14 +108,19 @@ pub(crate) async fn over_new_connection(
 pub(crate) async fn send_and_keep(
     run: &Run<'_>,
     http: &PreparedHttp,
-    (mut socket, age): (Socket, Age),
+    (mut socket, opened): (Socket, Instant),
     response: &mut Response,
 ) -> Result<(), ProbeError> {
     exchange::http1(run, &mut socket, &http.request, response).await?;
     match run.idle {
         Some((idle, slot, owner)) if http.keep_alive && response.is_reusable() => {
             let peer = run.trace.peer();
-            idle.keep(slot, owner, Connection { socket, age, peer });
+            let connection = Connection {
+                socket,
+                opened,
+                peer,
+            };
+            idle.keep(slot, owner, connection);
         }
         _ => socket.close(run.options.close),
     }

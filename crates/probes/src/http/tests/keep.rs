@@ -1,16 +1,14 @@
 //! Keep-alive connections are reused, and replaced without a failure when the server closes them.
 
 use std::io::Write;
-use std::net::TcpStream;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use base::{Slot, Ticket};
-use model::{CheckResult, Outcome, Phase, Reason};
+use model::{CheckResult, Phase, Reason};
 use net::Trace;
-use rustls::{ServerConnection, StreamOwned};
 use testkit::fixtures::{Authority, accept_tls, ok, read_request, serve, serve_tls};
 
 use crate::http::Http;
@@ -156,54 +154,45 @@ fn server_with_replaced_certificate(authority: &Authority) -> Http {
 }
 
 /// Runs one check after each of the `pauses`, which are in seconds and only simulated.
-async fn outcomes_after(http: Http, timeout: Duration, pauses: &[u64]) -> Vec<Outcome> {
+async fn results_after(http: Http, pauses: &[u64]) -> Vec<CheckResult> {
     let shared = Shared::new();
     let target = Arc::new(prepared(Probe::Http(Box::new(http)), &shared).unwrap());
     // A connection is kept only while the target has another reference.
     let _defined = Arc::clone(&target);
     let idle = Idle::new(1);
 
-    let mut outcomes = Vec::new();
+    let mut results = Vec::new();
     for pause in pauses {
         idle.age_by(Duration::from_secs(*pause));
         let trace = Trace::start();
-        let mut run = Run::new(&target.options, &shared, &trace, Instant::now(), timeout);
+        let mut run = Run::new(&target.options, &shared, &trace, Instant::now(), TIMEOUT);
         run.idle = Some((&idle, Slot(1), &target));
         let found = trace.until(run.until, pin!(target.run(&run))).await;
-        let found = found.unwrap_or_else(|| Err(trace.timed_out(timeout)));
-        outcomes.push(trace.outcome(found));
+        let found = found.unwrap_or_else(|| Err(trace.timed_out(TIMEOUT)));
+        results.push(trace.outcome(found).result);
     }
-    outcomes
-}
-
-/// The results of [`outcomes_after`].
-async fn results_after(http: Http, pauses: &[u64]) -> Vec<CheckResult> {
-    let outcomes = outcomes_after(http, TIMEOUT, pauses).await;
-    outcomes.iter().map(|outcome| outcome.result).collect()
+    results
 }
 
 #[tokio::test]
-async fn a_replaced_certificate_is_noticed_30_seconds_after_the_last_handshake() {
+async fn a_replaced_certificate_is_noticed_two_minutes_after_the_last_handshake() {
     let authority = Authority::default();
     let http = server_with_replaced_certificate(&authority);
 
-    let results = results_after(http, &[0, 15, 15, 0]).await;
+    let results = results_after(http, &[0, 60, 60, 0]).await;
     assert_eq!(results[..2], [CheckResult::Passed; 2]);
     assert_eq!(results[2..], [WRONG_HOST; 2]);
 }
 
-/// A server that responds only on its first connection, and passes the later ones to `later`.
+/// A server that responds only on its first connection, and closes the later ones.
 /// Also returns the number of connections.
-fn server_with_one_connection(
-    authority: &Authority,
-    later: impl Fn(StreamOwned<ServerConnection, TcpStream>) + Send + Sync + 'static,
-) -> (Http, Arc<AtomicUsize>) {
+fn server_with_one_connection(authority: &Authority) -> (Http, Arc<AtomicUsize>) {
     let config = authority.leaf(|_| {}).config();
     let connections = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&connections);
     let address = serve_tls(config, move |mut stream| {
         if count.fetch_add(1, Ordering::SeqCst) > 0 {
-            return later(stream);
+            return;
         }
         while !read_request(&mut stream).is_empty() {
             let _ = stream.write_all(ok("hi").as_bytes());
@@ -217,81 +206,14 @@ fn server_with_one_connection(
 }
 
 #[tokio::test]
-async fn verifying_the_certificate_again_adds_no_latency_and_no_request() {
+async fn a_server_gets_no_second_connection_while_one_is_kept() {
     let authority = Authority::default();
-    let requests = Arc::new(AtomicUsize::new(0));
-    let count = Arc::clone(&requests);
-    let (http, connections) = server_with_one_connection(&authority, move |mut stream| {
-        if !read_request(&mut stream).is_empty() {
-            count.fetch_add(1, Ordering::SeqCst);
-        }
-    });
+    let (http, connections) = server_with_one_connection(&authority);
 
-    let outcomes = outcomes_after(http, TIMEOUT, &[0, 45, 0, 45]).await;
+    let results = results_after(http, &[0, 30, 30, 30]).await;
 
-    for outcome in &outcomes[1..] {
-        assert_eq!(outcome.result, CheckResult::Passed);
-        assert_eq!(outcome.phases.get(Phase::Connect), Duration::ZERO);
-        assert_eq!(outcome.phases.get(Phase::Tls), Duration::ZERO);
-    }
-    assert_eq!(connections.load(Ordering::SeqCst), 3);
-    assert_eq!(requests.load(Ordering::SeqCst), 0);
-}
-
-#[tokio::test]
-async fn a_server_that_closes_a_second_connection_stays_up() {
-    let authority = Authority::default();
-    let (http, connections) = server_with_one_connection(&authority, drop);
-
-    let results = results_after(http, &[0, 45, 0]).await;
-
-    assert_eq!(results, [CheckResult::Passed; 3]);
-    assert!(connections.load(Ordering::SeqCst) > 1);
-}
-
-#[tokio::test]
-async fn a_server_that_ignores_a_second_connection_stays_up() {
-    let authority = Authority::default();
-    let ignored = AtomicUsize::new(0);
-    let (http, _) = server_with_one_connection(&authority, move |mut stream| {
-        if ignored.fetch_add(1, Ordering::SeqCst) == 0 {
-            return std::thread::sleep(Duration::from_secs(60));
-        }
-        read_request(&mut stream);
-        let _ = stream.write_all(ok("hi").as_bytes());
-    });
-    let timeout = Duration::from_secs(4);
-
-    let outcomes = outcomes_after(http, timeout, &[0, 45, 0]).await;
-
-    for outcome in &outcomes {
-        assert_eq!(outcome.result, CheckResult::Passed);
-    }
-    assert!(outcomes[1].phases.total() < timeout / 2);
-}
-
-#[tokio::test]
-async fn a_server_that_serves_its_connections_in_turn_gets_to_finish_the_separate_handshake() {
-    let authority = Authority::default();
-    let right = authority.leaf(|_| {}).config();
-    let wrong = authority.issue("other.test").config();
-    let next_config = Mutex::new(right);
-    let address = serve(move |stream| {
-        // The lock is held until the client closes the connection.
-        let mut config = next_config.lock().unwrap();
-        let mut stream = accept_tls(&config, stream);
-        *config = wrong.clone();
-        while !read_request(&mut stream).is_empty() {
-            let _ = stream.write_all(ok("hi").as_bytes());
-        }
-    });
-    let mut http = Http::get(&format!("https://{address}/"));
-    http.tls = trusting(&authority);
-    http.keep_alive = true;
-
-    let results = results_after(http, &[0, 45]).await;
-
-    assert_eq!(results, [CheckResult::Passed, WRONG_HOST]);
+    assert_eq!(results, [CheckResult::Passed; 4]);
+    assert_eq!(connections.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test]
@@ -326,7 +248,7 @@ fn a_vote_makes_a_handshake_and_its_rejected_certificate_ends_the_kept_connectio
 fn a_vote_that_fails_for_another_reason_leaves_the_kept_connection_open() {
     let crew = Crew::of(1);
     let authority = Authority::default();
-    let (http, _) = server_with_one_connection(&authority, drop);
+    let (http, _) = server_with_one_connection(&authority);
     let result = |job: &crate::Job| crew.run(vec![job.clone()])[0].outcome.result;
     let check = crew.job(1, http);
     let mut vote = check.clone();
