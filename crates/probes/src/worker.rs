@@ -295,11 +295,7 @@ impl Worker {
             pending.started,
             job.timeout,
         );
-        // The owner may have failed a handshake, which an earlier connection cannot refute.
-        let needs_handshake = job.check.ticket.is_vote() && job.prepared.options.starts_secure;
-        if !needs_handshake {
-            run.idle = Some((&self.idle, job.check.slot, &job.prepared));
-        }
+        run.idle = Some((&self.idle, job.check.slot, &job.prepared));
         run.down_with = job.down_with;
         run.container = pending.container.as_deref();
 
@@ -308,9 +304,6 @@ impl Worker {
             let probe = pin!(job.prepared.run(&run));
             self.within(&pending, job.timeout, probe).await
         };
-        if found.as_ref().is_err_and(is_about_certificate) {
-            self.idle.forget(job.check.slot);
-        }
         // A response that breaks off is recorded before the reason is known.
         if found.as_ref().is_err_and(|error| run.is_known(error)) {
             excerpt::forget(&run);
@@ -380,12 +373,6 @@ impl Worker {
     fn at(&self, instant: Instant) -> Time {
         self.clock.at(instant)
     }
-}
-
-/// Whether the server's certificate was rejected, so that a kept connection to it must not be reused.
-fn is_about_certificate(error: &ProbeError) -> bool {
-    let reason = error.reason().unwrap_or_default();
-    Reason::CERTIFICATE_FAILURES.contains(&reason)
 }
 
 /// The place in which a probe updates the memory of a container.

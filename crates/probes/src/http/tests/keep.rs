@@ -227,34 +227,17 @@ async fn a_connection_is_replaced_after_two_minutes() {
 }
 
 #[test]
-fn a_vote_makes_a_handshake_and_its_rejected_certificate_ends_the_kept_connection() {
+fn votes_and_tests_of_the_network_use_the_kept_connection() {
     let crew = Crew::of(2);
     let authority = Authority::default();
-    let result = |job: &crate::Job| crew.run(vec![job.clone()])[0].outcome.result;
-
-    for first in [Ticket(1), Ticket(Ticket::VOTE)] {
-        let check = crew.job(1, server_with_replaced_certificate(&authority));
-        let mut other = check.clone();
-        other.check.ticket = first;
-        assert_eq!(result(&other), CheckResult::Passed);
-
-        other.check.ticket = Ticket(Ticket::VOTE + 1);
-        assert_eq!(result(&other), WRONG_HOST);
-        assert_eq!(result(&check), WRONG_HOST);
-    }
-}
-
-#[test]
-fn a_vote_that_fails_for_another_reason_leaves_the_kept_connection_open() {
-    let crew = Crew::of(1);
-    let authority = Authority::default();
-    let (http, _) = server_with_one_connection(&authority);
-    let result = |job: &crate::Job| crew.run(vec![job.clone()])[0].outcome.result;
+    let (http, connections) = server_with_one_connection(&authority);
     let check = crew.job(1, http);
     let mut vote = check.clone();
     vote.check.ticket = Ticket(Ticket::VOTE);
 
-    assert_eq!(result(&check), CheckResult::Passed);
-    assert_ne!(result(&vote), CheckResult::Passed);
-    assert_eq!(result(&check), CheckResult::Passed);
+    for job in [&check, &vote, &vote, &check] {
+        let finished = crew.run(vec![job.clone()]);
+        assert_eq!(finished[0].outcome.result, CheckResult::Passed);
+    }
+    assert_eq!(connections.load(Ordering::SeqCst), 1);
 }
