@@ -31,12 +31,6 @@ pub struct Ticket(pub u32);
 impl Ticket {
     /// The bit that is set in the tickets of votes.
     pub const VOTE: u32 = 1 << 31;
-
-    /// Whether the check confirms another node's failure, instead of being scheduled.
-    #[must_use]
-    pub const fn is_vote(self) -> bool {
-        self.0 & Self::VOTE != 0
-    }
 }
 
 /// Identifies a process as a writer of the replicated store or of its event log. Generated randomly
