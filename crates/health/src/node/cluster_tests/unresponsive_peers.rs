@@ -56,10 +56,11 @@ fn a_late_job_is_reported_within_a_minute_although_its_live_voters_never_respond
     }
     assert!(has_requested_votes(&cluster));
 
-    cluster.run(5);
+    // Each round waits for 9 s, so the owner is still waiting only if it has repeated the round three times.
+    cluster.run(30);
     assert!(!cluster.row(owner, "job").is_outage());
 
-    cluster.run(55);
+    cluster.run(30);
     assert!(cluster.row(owner, "job").is_outage());
 }
 
