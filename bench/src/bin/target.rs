@@ -278,7 +278,7 @@ fn tls_config(path: &std::path::Path) -> Result<Arc<ServerConfig>> {
     fs::write(path, &authority.pem).with_context(|| path.display().to_string())?;
     let leaf = authority.issue("bench.test");
     let mut config = leaf.config_with(&[&rustls::version::TLS13], None);
-    // No check resumes a session.
+    // The benchmark measures full handshakes.
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
 }

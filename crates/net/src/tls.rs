@@ -2,8 +2,8 @@
 //!
 //! Every connection tries rustls first. If the server rejects it, the connection is opened again
 //! with OpenSSL. Nothing about this is remembered between checks, so the fallback ends as soon as
-//! the server is upgraded. Both libraries use the same certificate verifier, and neither resumes
-//! a session, which would hide a replaced certificate.
+//! the server is upgraded. Both libraries use the same certificate verifier. Only rustls resumes
+//! sessions, which `tickets.rs` keeps.
 
 mod certificate;
 mod chain;
@@ -15,17 +15,21 @@ pub mod options;
 mod setup;
 mod signature;
 mod stream;
+mod tickets;
 pub mod trust;
 mod verified;
 
 use std::borrow::Cow;
 use std::future::poll_fn;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use config_reader::duration_text;
 use model::{Phase, Reason};
+use rustls::HandshakeKind;
+use rustls::client::Resumption;
 use rustls::pki_types::{ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -82,6 +86,8 @@ impl TlsTarget {
 
 /// Why a handshake did not produce a usable connection.
 enum Failure {
+    /// A resumed session has an expiring certificate, which may have been renewed since.
+    StaleSession,
     /// The server may accept a different offer.
     Rejected(ProbeError),
     Fatal(ProbeError),
@@ -116,6 +122,8 @@ pub(crate) async fn connect(
                 return Ok(Socket::Tls(stream));
             }
             Err(Failure::Fatal(error)) => return Err(error),
+            // The session has been forgotten, so the next handshake is a full one.
+            Err(Failure::StaleSession) => {}
             Err(Failure::Rejected(error)) => {
                 offer = match offer {
                     None => Some(Offer::Full),
@@ -172,18 +180,43 @@ async fn rustls_handshake(
     stream: TcpStream,
 ) -> Result<Box<TlsStream>, Failure> {
     connector.enter(Phase::Tls);
-    let config = Arc::clone(&target.setup.config);
-    let stream = TlsConnector::from(config)
+    let unknown = SocketAddr::from(([0; 4], 0));
+    let address = connector.trace.address().unwrap_or(unknown);
+    let tickets = target.setup.tickets.at(address);
+    let is_deferred = target.setup.verifier.is_deferred;
+
+    // The clone shares everything except the session store.
+    let mut config = target.setup.config.clone();
+    config.resumption = if is_deferred {
+        // The session of a rejected certificate would outlast its replacement.
+        Resumption::disabled()
+    } else {
+        Resumption::store(Arc::clone(&tickets) as _)
+    };
+
+    let stream = TlsConnector::from(Arc::new(config))
         .connect(target.name.clone(), stream)
         .await
         .map_err(|error| error::classify(connector, target, &error))?;
-    if target.setup.verifier.is_deferred {
+    if is_deferred {
         return verify_deferred(connector, target, Box::new(TlsStream::Rustls(stream)));
     }
 
     let (_, session) = stream.get_ref();
-    let leaf = session.peer_certificates().and_then(<[_]>::first);
-    let validity = leaf.and_then(|leaf| target.setup.verifier.ends.of(leaf));
+    let validity = if session.handshake_kind() == Some(HandshakeKind::Resumed) {
+        let validity = tickets.validity(&target.name);
+        if check_expiry(target, validity).is_err() {
+            tickets.forget(&target.name);
+            return Err(Failure::StaleSession);
+        }
+        validity
+    } else {
+        let leaf = session.peer_certificates().and_then(<[_]>::first);
+        let validity = leaf.and_then(|leaf| target.setup.verifier.ends.of(leaf));
+        tickets.record_full_handshake(&target.name, validity);
+        validity
+    };
+
     accept(
         connector,
         target,
@@ -269,8 +302,8 @@ fn check_requirements(
     )))
 }
 
-/// Checks that a chain remains valid for long enough. Reused connections need this because no
-/// handshake verifies their chain again.
+/// Checks that a chain remains valid for long enough. Resumed sessions and reused connections need
+/// this because no handshake verifies their chain again.
 pub fn check_expiry(target: &TlsTarget, validity: Option<Validity>) -> Result<(), ProbeError> {
     let Some(validity) = validity else {
         return Ok(());

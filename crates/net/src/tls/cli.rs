@@ -19,7 +19,8 @@ pub fn config() -> Result<Arc<ClientConfig>, String> {
         names: NameRule::WebOrPinned,
         ..TlsOptions::new(Alpn::None)
     };
-    Ok(TlsConfig::with_roots(&options, Some(roots))?.config)
+    let setup = TlsConfig::with_roots(&options, Some(roots))?;
+    Ok(Arc::new(setup.config))
 }
 
 /// The cause and the remedy, if `error` is the rejection of a certificate.

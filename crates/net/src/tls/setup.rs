@@ -8,8 +8,8 @@ use config_reader::expand_env;
 use openssl::error::ErrorStack;
 use openssl::ssl::SslContext;
 use rustls::ClientConfig;
-use rustls::client::Resumption;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::{self, kx_group};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -18,13 +18,15 @@ use x509_parser::prelude::FromDer;
 
 use super::chain::{ExpiryCache, Roots, Verifier};
 use super::options::{Tls, TlsVersion};
+use super::tickets::Tickets;
 use super::{NameRule, fallback, signature, trust};
 use crate::lock;
 
-/// The client configuration for one set of [`TlsOptions`].
+/// The client configuration and session cache for one set of [`TlsOptions`].
 pub struct TlsConfig {
-    pub(super) config: Arc<ClientConfig>,
+    pub(super) config: ClientConfig,
     pub(super) verifier: Arc<Verifier>,
+    pub(super) tickets: Arc<Tickets>,
     pub(super) max_version: Option<TlsVersion>,
     pub(super) identity: Option<Identity>,
     /// Created on first use, so that most processes never initialize OpenSSL.
@@ -161,12 +163,11 @@ impl TlsConfig {
             Alpn::Grpc => vec![b"h2".to_vec()],
             Alpn::None => Vec::new(),
         };
-        // A resumed session reports its original certificate, even if the server has replaced it.
-        config.resumption = Resumption::disabled();
 
         Ok(Self {
-            config: Arc::new(config),
+            config,
             verifier,
+            tickets: Arc::default(),
             max_version: options.max_version,
             identity,
             openssl: OnceLock::new(),
@@ -184,7 +185,8 @@ pub(crate) fn client_config(tls: &Tls, alpn: Alpn) -> Result<Arc<ClientConfig>, 
         verify: tls.verify,
         ..TlsOptions::new(alpn)
     };
-    Ok(TlsConfig::new(&options)?.config)
+    let setup = TlsConfig::new(&options)?;
+    Ok(Arc::new(setup.config))
 }
 
 /// The cryptography of every rustls client and server.
@@ -194,7 +196,12 @@ pub(crate) fn client_config(tls: &Tls, alpn: Alpn) -> Result<Arc<ClientConfig>, 
 )]
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    // A client sends a key only for the first group. The default is P-384, which is slow, and costs
+    // a round trip with servers that do not offer it, such as Caddy.
+    Arc::new(CryptoProvider {
+        kx_groups: vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1],
+        ..ring::default_provider()
+    })
 }
 
 /// Reads a file named in the config, after expanding variables in its path.

@@ -10,6 +10,7 @@ mod old;
 mod proxy;
 mod reach;
 mod secure;
+mod sessions;
 mod silent;
 
 use std::io::Write;

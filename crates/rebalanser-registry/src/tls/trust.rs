@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::{self, kx_group};
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -43,7 +44,12 @@ pub(crate) enum Check {
     reason = "`ring` has no post-quantum algorithms, but deny.toml explains why it is kept"
 )]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    // A client sends a key only for the first group. The default is P-384, which is slow, and costs
+    // a round trip with servers that do not offer it.
+    Arc::new(CryptoProvider {
+        kx_groups: vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1],
+        ..ring::default_provider()
+    })
 }
 
 /// Builds a client configuration from the current files. An error names the unusable file.
@@ -388,5 +394,33 @@ fn refused(alert: AlertDescription, tls: &Tls) -> String {
             cert.display()
         ),
         _ => format!("the server rejected the connection: {alert:?}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpStream;
+
+    use rustls::{ClientConnection, HandshakeKind};
+    use testkit::fixtures::{Authority, serve_https};
+
+    use super::*;
+
+    #[test]
+    fn a_server_that_offers_only_x25519_needs_no_further_round_trip() {
+        let authority = Authority::default();
+        let server = authority.leaf(|_| {}).config_with_group(kx_group::X25519);
+        let mut socket = TcpStream::connect(serve_https(server)).unwrap();
+        let tls = Tls {
+            cacert: Some(authority.file.path().into()),
+            ..Tls::default()
+        };
+        let client = Arc::new(config(&tls).unwrap());
+        let name = ServerName::try_from("shop.test").unwrap();
+
+        let mut connection = ClientConnection::new(client, name).unwrap();
+        connection.complete_io(&mut socket).unwrap();
+
+        assert_eq!(connection.handshake_kind(), Some(HandshakeKind::Full));
     }
 }

@@ -1,16 +1,14 @@
-//! Tests invalid certificates and replaced ones.
+//! Tests valid and invalid certificates.
 
 use std::io::{Read, Write};
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 use model::{CheckResult, Outcome, Reason};
 use net::tls::options::{Tls, TlsVersion};
 use testkit::fixtures::{
-    Authority, Identity, TempFile, accept_tls, as_authority, as_client, ok, params, params_for,
-    read_request, respond_ok, respond_with, response, serve, serve_https, serve_tls,
+    Authority, Identity, TempFile, as_authority, as_client, ok, params, read_request, respond_with,
+    response, serve, serve_https, serve_tls,
 };
 
 use crate::http::Http;
@@ -22,7 +20,7 @@ use crate::{Probe, Shared};
 
 const DAY: Duration = Duration::from_hours(24);
 
-fn https(address: SocketAddr, tls: Tls) -> Http {
+pub(super) fn https(address: SocketAddr, tls: Tls) -> Http {
     let mut http = Http::get(&format!("https://{address}/"));
     http.tls = tls;
     http
@@ -30,17 +28,6 @@ fn https(address: SocketAddr, tls: Tls) -> Http {
 
 fn check(identity: &Identity, tls: Tls) -> Outcome {
     run_http(https(serve_https(identity.config()), tls))
-}
-
-/// A server that presents `first` once and then `renewed`, and can resume the first session.
-fn renewing(first: &Identity, renewed: &Identity) -> SocketAddr {
-    let (first, mut renewed) = (first.config(), renewed.config());
-    renewed.session_storage = Arc::clone(&first.session_storage);
-    let served = AtomicUsize::new(0);
-    serve(move |stream| {
-        let is_first = served.fetch_add(1, Ordering::SeqCst) == 0;
-        respond_ok(accept_tls(if is_first { &first } else { &renewed }, stream));
-    })
 }
 
 #[test]
@@ -252,7 +239,11 @@ fn the_lifetime_is_that_of_the_certificate_that_expires_first() {
         identity.chain.push(issuer.der);
 
         let http = https(serve_https(identity.config()), trusting(&root));
-        assert_eq!(run_http(http).cert_lifetime, Some(lifetime_days * DAY));
+        let target = Target::of(Probe::Http(Box::new(http)), Shared::new());
+        for handshake in ["full", "resumed"] {
+            let lifetime = target.check().cert_lifetime;
+            assert_eq!(lifetime, Some(lifetime_days * DAY), "{handshake}");
+        }
     }
 }
 
@@ -303,21 +294,6 @@ fn the_server_hears_that_http_will_be_spoken() {
         let _ = stream.read(&mut [0; 16]);
     });
     assert_passed(&run_http(https(address, trusting(&authority))));
-}
-
-#[test]
-fn a_wrong_certificate_after_a_renewal_fails_the_next_check() {
-    let authority = Authority::default();
-    let mut wrong = params_for("", &["other.test"]);
-    wrong.distinguished_name = Default::default();
-    let address = renewing(
-        &authority.leaf(|_| {}),
-        &Identity::new(&wrong, Some(&authority)),
-    );
-    let probe = Probe::Http(Box::new(https(address, trusting(&authority))));
-    let target = Target::of(probe, Shared::new());
-    assert_passed(&target.check());
-    assert_failed(&target.check(), Reason::CertWrongHost, "other.test");
 }
 
 #[test]

@@ -1,0 +1,207 @@
+//! The TLS session cache.
+//!
+//! Resumption saves a round trip with TLS 1.2, and up to seconds on a small device, which a check
+//! with redirects may need to meet its timeout. However, a resumed session reports its original
+//! certificate, so it ends [`SESSION_AGE_MAX`] after its full handshake.
+//!
+//! rustls' own cache evicts by age, so a round over more targets than it holds resumes nothing.
+//! Here each server has its own entry, which also remembers its key exchange group.
+
+use std::collections::{HashMap, VecDeque};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use rustls::NamedGroup;
+use rustls::client::{ClientSessionStore, Tls12ClientSessionValue, Tls13ClientSessionValue};
+use rustls::pki_types::ServerName;
+
+use super::Validity;
+use crate::lock;
+
+/// The maximum number of servers per TLS setup: 100 MiB at about 3 KiB each. Sessions with further
+/// servers are not resumed.
+const SERVERS: usize = 32_768;
+/// Tickets kept per server: one is used up per check, and several targets may share a server.
+const TICKETS: usize = 4;
+/// How long after a full handshake its sessions are resumed, and can hide a replaced certificate.
+const SESSION_AGE_MAX: Duration = Duration::from_secs(30);
+/// A server without a full handshake for this long is no longer checked, or only rarely.
+const UNUSED_AFTER: Duration = Duration::from_mins(15);
+
+/// A server: two machines behind one name may present different certificates.
+type Key = (ServerName<'static>, SocketAddr);
+
+/// Sessions by server; shared by all targets with equal TLS settings.
+#[derive(Debug, Default)]
+pub(crate) struct Tickets(Mutex<Servers>);
+
+#[derive(Debug, Default)]
+struct Servers {
+    all: HashMap<Key, Server>,
+    swept_at: Option<Instant>,
+}
+
+impl Servers {
+    /// The entry for `key`, which is created unless the cache is full.
+    fn entry(&mut self, key: Key, now: Instant) -> Option<&mut Server> {
+        if now - *self.swept_at.get_or_insert(now) >= UNUSED_AFTER {
+            self.swept_at = Some(now);
+            self.all
+                .retain(|_, server| now - server.since < UNUSED_AFTER);
+        }
+        let has_room = self.all.len() < SERVERS || self.all.contains_key(&key);
+        has_room.then(|| self.all.entry(key).or_insert_with(|| Server::new(now)))
+    }
+}
+
+/// The sessions for one address, keyed by name as rustls requires.
+#[derive(Debug)]
+pub(crate) struct TicketsAt {
+    tickets: Arc<Tickets>,
+    address: SocketAddr,
+}
+
+#[derive(Debug)]
+struct Server {
+    /// When the last full handshake was.
+    since: Instant,
+    /// When the verified path expires.
+    end: Option<Validity>,
+    group: Option<NamedGroup>,
+    tls12: Option<Tls12ClientSessionValue>,
+    tls13: VecDeque<Tls13ClientSessionValue>,
+}
+
+impl Tickets {
+    /// The sessions with the servers at `address`.
+    pub(crate) fn at(self: &Arc<Self>, address: SocketAddr) -> Arc<TicketsAt> {
+        let tickets = Arc::clone(self);
+        Arc::new(TicketsAt { tickets, address })
+    }
+}
+
+impl TicketsAt {
+    /// Makes the next handshake with `name` a full one.
+    pub(crate) fn forget(&self, name: &ServerName<'static>) {
+        self.with_entry(name, Server::drop_sessions);
+    }
+
+    /// Records a full handshake and when its verified path expires.
+    pub(crate) fn record_full_handshake(&self, name: &ServerName<'static>, end: Option<Validity>) {
+        self.change(name, |server| {
+            server.since = Instant::now();
+            server.end = end;
+        });
+    }
+
+    /// The validity of the path that the last full handshake has verified.
+    pub(crate) fn validity(&self, name: &ServerName<'static>) -> Option<Validity> {
+        self.with_entry(name, |server| server.end)?
+    }
+
+    fn key(&self, name: &ServerName<'_>) -> Key {
+        (name.to_owned(), self.address)
+    }
+
+    /// Accesses the entry for `name`, if it exists.
+    fn with_entry<T>(
+        &self,
+        name: &ServerName<'_>,
+        with_entry: impl FnOnce(&mut Server) -> T,
+    ) -> Option<T> {
+        lock(&self.tickets.0)
+            .all
+            .get_mut(&self.key(name))
+            .map(with_entry)
+    }
+
+    /// Updates the entry for `name`, creating it if the cache is not full.
+    fn change(&self, name: &ServerName<'_>, change: impl FnOnce(&mut Server)) {
+        if let Some(server) = lock(&self.tickets.0).entry(self.key(name), Instant::now()) {
+            change(server);
+        }
+    }
+}
+
+impl Server {
+    const fn new(since: Instant) -> Self {
+        Self {
+            since,
+            end: None,
+            group: None,
+            tls12: None,
+            tls13: VecDeque::new(),
+        }
+    }
+
+    fn drop_sessions(&mut self) {
+        self.tls12 = None;
+        self.tls13.clear();
+    }
+
+    fn drop_stale(&mut self) {
+        if self.since.elapsed() >= SESSION_AGE_MAX {
+            self.drop_sessions();
+        }
+    }
+}
+
+impl ClientSessionStore for TicketsAt {
+    fn set_kx_hint(&self, name: ServerName<'static>, group: NamedGroup) {
+        self.change(&name, |server| server.group = Some(group));
+    }
+
+    fn kx_hint(&self, name: &ServerName<'_>) -> Option<NamedGroup> {
+        self.with_entry(name, |server| server.group)?
+    }
+
+    fn set_tls12_session(&self, name: ServerName<'static>, value: Tls12ClientSessionValue) {
+        self.change(&name, |server| server.tls12 = Some(value));
+    }
+
+    fn tls12_session(&self, name: &ServerName<'_>) -> Option<Tls12ClientSessionValue> {
+        self.with_entry(name, |server| {
+            server.drop_stale();
+            server.tls12.clone()
+        })?
+    }
+
+    fn remove_tls12_session(&self, name: &ServerName<'static>) {
+        self.with_entry(name, |server| server.tls12 = None);
+    }
+
+    fn insert_tls13_ticket(&self, name: ServerName<'static>, value: Tls13ClientSessionValue) {
+        self.change(&name, |server| {
+            if server.tls13.len() == TICKETS {
+                server.tls13.pop_front();
+            }
+            server.tls13.push_back(value);
+        });
+    }
+
+    fn take_tls13_ticket(&self, name: &ServerName<'static>) -> Option<Tls13ClientSessionValue> {
+        self.with_entry(name, |server| {
+            server.drop_stale();
+            server.tls13.pop_back()
+        })?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn servers_that_are_no_longer_checked_are_dropped() {
+        let mut servers = Servers::default();
+        let start = Instant::now();
+        for minute in 0..600 {
+            let name = ServerName::try_from("pod.test").unwrap();
+            let key = (name, SocketAddr::from(([127, 0, 0, 1], minute)));
+            servers.entry(key, start + Duration::from_mins(minute.into()));
+            assert!(servers.all.len() <= 30);
+        }
+        assert!(servers.all.len() >= 15);
+    }
+}
