@@ -9,7 +9,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use rustls::NamedGroup;
@@ -55,11 +55,26 @@ impl Servers {
     }
 }
 
-/// The sessions for one address, keyed by name as rustls requires.
+/// One connection's access to the sessions for its address, keyed by name as rustls requires.
 #[derive(Debug)]
 pub(crate) struct TicketsAt {
     tickets: Arc<Tickets>,
     address: SocketAddr,
+    /// The time of the full handshake. If the connection offers a session, it inherits that one's.
+    verified_at: OnceLock<Instant>,
+}
+
+/// Each session has its own age, because a proxy or a load balancer has several servers behind one address.
+#[derive(Clone, Debug)]
+struct Session<T> {
+    verified_at: Instant,
+    value: T,
+}
+
+impl<T> Session<T> {
+    fn is_stale(&self) -> bool {
+        self.verified_at.elapsed() >= SESSION_AGE_MAX
+    }
 }
 
 #[derive(Debug)]
@@ -69,15 +84,18 @@ struct Server {
     /// When the verified path expires.
     end: Option<Validity>,
     group: Option<NamedGroup>,
-    tls12: Option<Tls12ClientSessionValue>,
-    tls13: VecDeque<Tls13ClientSessionValue>,
+    tls12: Option<Session<Tls12ClientSessionValue>>,
+    tls13: VecDeque<Session<Tls13ClientSessionValue>>,
 }
 
 impl Tickets {
     /// The sessions with the servers at `address`.
     pub(crate) fn at(self: &Arc<Self>, address: SocketAddr) -> Arc<TicketsAt> {
-        let tickets = Arc::clone(self);
-        Arc::new(TicketsAt { tickets, address })
+        Arc::new(TicketsAt {
+            tickets: Arc::clone(self),
+            address,
+            verified_at: OnceLock::new(),
+        })
     }
 }
 
@@ -89,8 +107,11 @@ impl TicketsAt {
 
     /// Records a full handshake and when its verified path expires.
     pub(crate) fn record_full_handshake(&self, name: &ServerName<'static>, end: Option<Validity>) {
+        let now = Instant::now();
+        self.verified_at.get_or_init(|| now);
+
         self.change(name, |server| {
-            server.since = Instant::now();
+            server.since = now;
             server.end = end;
         });
     }
@@ -98,6 +119,18 @@ impl TicketsAt {
     /// The validity of the path that the last full handshake has verified.
     pub(crate) fn validity(&self, name: &ServerName<'static>) -> Option<Validity> {
         self.with_entry(name, |server| server.end)?
+    }
+
+    /// Gives a session that the server has issued the age of this connection's certificate.
+    fn issued<T>(&self, value: T) -> Session<T> {
+        let verified_at = *self.verified_at.get_or_init(Instant::now);
+        Session { verified_at, value }
+    }
+
+    /// Notes the age of the session that this connection offers, so that resuming it does not renew it.
+    fn offer<T>(&self, session: Session<T>) -> T {
+        self.verified_at.get_or_init(|| session.verified_at);
+        session.value
     }
 
     fn key(&self, name: &ServerName<'_>) -> Key {
@@ -141,9 +174,8 @@ impl Server {
     }
 
     fn drop_stale(&mut self) {
-        if self.since.elapsed() >= SESSION_AGE_MAX {
-            self.drop_sessions();
-        }
+        self.tls12.take_if(|session| session.is_stale());
+        self.tls13.retain(|session| !session.is_stale());
     }
 }
 
@@ -157,13 +189,13 @@ impl ClientSessionStore for TicketsAt {
     }
 
     fn set_tls12_session(&self, name: ServerName<'static>, value: Tls12ClientSessionValue) {
-        self.change(&name, |server| server.tls12 = Some(value));
+        self.change(&name, |server| server.tls12 = Some(self.issued(value)));
     }
 
     fn tls12_session(&self, name: &ServerName<'_>) -> Option<Tls12ClientSessionValue> {
         self.with_entry(name, |server| {
             server.drop_stale();
-            server.tls12.clone()
+            server.tls12.clone().map(|session| self.offer(session))
         })?
     }
 
@@ -176,14 +208,14 @@ impl ClientSessionStore for TicketsAt {
             if server.tls13.len() == TICKETS {
                 server.tls13.pop_front();
             }
-            server.tls13.push_back(value);
+            server.tls13.push_back(self.issued(value));
         });
     }
 
     fn take_tls13_ticket(&self, name: &ServerName<'static>) -> Option<Tls13ClientSessionValue> {
         self.with_entry(name, |server| {
             server.drop_stale();
-            server.tls13.pop_back()
+            server.tls13.pop_back().map(|session| self.offer(session))
         })?
     }
 }

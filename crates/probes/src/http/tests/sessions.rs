@@ -59,14 +59,27 @@ fn renewing(
     renewed: &Identity,
     version: &'static SupportedProtocolVersion,
 ) -> SocketAddr {
+    in_turn(sharing_sessions(first, renewed, version).into())
+}
+
+fn sharing_sessions(
+    first: &Identity,
+    renewed: &Identity,
+    version: &'static SupportedProtocolVersion,
+) -> [ServerConfig; 2] {
     let first = first.config_with(&[version], None);
     let mut renewed = renewed.config_with(&[version], None);
     renewed.session_storage = Arc::clone(&first.session_storage);
+    [first, renewed]
+}
 
+/// A server that uses the next config for each connection, and then keeps the last one.
+fn in_turn(configs: Vec<ServerConfig>) -> SocketAddr {
     let served = AtomicUsize::new(0);
     serve(move |stream| {
-        let is_first = served.fetch_add(1, Ordering::SeqCst) == 0;
-        respond_ok(accept_tls(if is_first { &first } else { &renewed }, stream));
+        let turn = served.fetch_add(1, Ordering::SeqCst);
+        let config = &configs[turn.min(configs.len() - 1)];
+        respond_ok(accept_tls(config, stream));
     })
 }
 
@@ -135,8 +148,19 @@ fn a_replaced_certificate_is_noticed_30_s_after_the_full_handshake() {
     let authority = Authority::default();
     let right = authority.leaf(|_| {});
     let wrong = authority.issue("other.test");
-    let addresses = [&TLS12, &TLS13].map(|version| renewing(&right, &wrong, version));
-    let targets = addresses.map(|address| target(address, &authority));
+    let mut addresses = Vec::new();
+    for version in [&TLS12, &TLS13] {
+        addresses.push(renewing(&right, &wrong, version));
+
+        // A load balancer sends the second connection to a healthy server that issues no sessions.
+        let [first, renewed] = sharing_sessions(&right, &wrong, version);
+        let mut other = right.config_with(&[version], None);
+        other.session_storage = Arc::new(NoServerSessionStorage {});
+        addresses.push(in_turn(vec![first, other, renewed]));
+    }
+
+    let targets = addresses.iter().map(|address| target(*address, &authority));
+    let targets = Vec::from_iter(targets);
     for target in &targets {
         assert_passed(&target.check());
     }
