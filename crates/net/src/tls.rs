@@ -204,7 +204,7 @@ async fn rustls_handshake(
 
     let (_, session) = stream.get_ref();
     let validity = if session.handshake_kind() == Some(HandshakeKind::Resumed) {
-        let validity = tickets.validity(&target.name);
+        let validity = tickets.record_resumption(&target.name);
         if check_expiry(target, validity).is_err() {
             tickets.forget(&target.name);
             return Err(Failure::StaleSession);

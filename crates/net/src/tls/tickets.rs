@@ -2,7 +2,7 @@
 //!
 //! Resumption saves a round trip with TLS 1.2, and up to seconds on a small device, which a check
 //! with redirects may need to meet its timeout. However, a resumed session reports its original
-//! certificate, so it ends [`SESSION_AGE_MAX`] after its full handshake.
+//! certificate, so a full handshake follows after [`SESSION_AGE_MAX`] or [`RESUMED_MAX`] resumptions.
 //!
 //! rustls' own cache evicts by age, so a round over more targets than it holds resumes nothing.
 //! Here each server has its own entry, which also remembers its key exchange group.
@@ -26,6 +26,8 @@ const SERVERS: usize = 32_768;
 const TICKETS: usize = 4;
 /// How long after a full handshake its sessions are resumed, and can hide a replaced certificate.
 const SESSION_AGE_MAX: Duration = Duration::from_secs(30);
+/// The most resumptions between two full handshakes, so that frequent checks notice it sooner.
+const RESUMED_MAX: u32 = 9;
 /// A server without a full handshake for this long is no longer checked, or only rarely.
 const UNUSED_AFTER: Duration = Duration::from_mins(15);
 
@@ -81,6 +83,8 @@ impl<T> Session<T> {
 struct Server {
     /// When the last full handshake was.
     since: Instant,
+    /// The number of resumptions since then.
+    resumed: u32,
     /// When the verified path expires.
     end: Option<Validity>,
     group: Option<NamedGroup>,
@@ -112,13 +116,17 @@ impl TicketsAt {
 
         self.change(name, |server| {
             server.since = now;
+            server.resumed = 0;
             server.end = end;
         });
     }
 
-    /// The validity of the path that the last full handshake has verified.
-    pub(crate) fn validity(&self, name: &ServerName<'static>) -> Option<Validity> {
-        self.with_entry(name, |server| server.end)?
+    /// Counts a resumption, and returns the validity of the path that the last full handshake has verified.
+    pub(crate) fn record_resumption(&self, name: &ServerName<'static>) -> Option<Validity> {
+        self.with_entry(name, |server| {
+            server.resumed += 1;
+            server.end
+        })?
     }
 
     /// Gives a session that the server has issued the age of this connection's certificate.
@@ -161,6 +169,7 @@ impl Server {
     const fn new(since: Instant) -> Self {
         Self {
             since,
+            resumed: 0,
             end: None,
             group: None,
             tls12: None,
@@ -174,6 +183,9 @@ impl Server {
     }
 
     fn drop_stale(&mut self) {
+        if self.resumed >= RESUMED_MAX {
+            self.drop_sessions();
+        }
         self.tls12.take_if(|session| session.is_stale());
         self.tls13.retain(|session| !session.is_stale());
     }

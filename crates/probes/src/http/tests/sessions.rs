@@ -178,6 +178,23 @@ fn a_replaced_certificate_is_noticed_30_s_after_the_full_handshake() {
 }
 
 #[test]
+fn a_wrong_certificate_after_a_renewal_fails_the_tenth_check() {
+    for version in [&TLS12, &TLS13] {
+        let authority = Authority::default();
+        let right = authority.leaf(|_| {});
+        let wrong = authority.issue("other.test");
+        let target = target(renewing(&right, &wrong, version), &authority);
+        assert_passed(&target.check());
+
+        for _ in 0..9 {
+            target.check();
+        }
+
+        assert_failed(&target.check(), Reason::CertWrongHost, "other.test");
+    }
+}
+
+#[test]
 fn a_resumed_session_never_fails_a_renewed_certificate() {
     let authority = Authority::default();
     let ending_in = |left: Duration| {
