@@ -44,6 +44,8 @@ pub enum Feature {
     Retries,
     /// The passwords of people. An older member would accept the sessions that a change of password has ended.
     Passwords,
+    /// Changing the role of a person. An older member would grant the previous role.
+    Roles,
 }
 
 impl Feature {
@@ -61,6 +63,7 @@ impl Feature {
             Self::Exclusions | Self::PageLayout | Self::Routing => 7,
             Self::Retries => Definition::RETRY_WIRE,
             Self::Passwords => 8,
+            Self::Roles => 9,
         }
     }
 }
@@ -90,6 +93,7 @@ fn wire_of_release(release: &str) -> u8 {
         "0.2.0" => 5,
         "0.3.0" => 6,
         "0.4.0" => 7,
+        "0.5.0" => 8,
         _ => health::WIRE,
     }
 }

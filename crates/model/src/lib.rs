@@ -41,7 +41,7 @@ pub use status::{Event, Onset, State, Status, Transition};
 pub use transit::{Connection, Dial, Distance, PROMPT, Proxy, Server, Subnet, Transit, host_id};
 
 /// The newest wire version that this build supports.
-pub const WIRE: u8 = 8;
+pub const WIRE: u8 = 9;
 /// The maximum length of a cluster member's name, in bytes.
 pub const NODE_NAME_MAX: usize = 128;
 /// The maximum length of a zone name, in bytes.

@@ -15,6 +15,7 @@
 //! | 6 | the header says 3; signals support for the probe tags 600 to 699 and the settings of 0.3.0 |
 //! | 7 | the header says 3; signals support for the probe tags 700 to 799, excluded outages and the settings of 0.4.0 |
 //! | 8 | the header says 3; signals support for `retry_interval` |
+//! | 9 | the header says 3; signals support for changing the role of a person |
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
