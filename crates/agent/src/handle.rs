@@ -364,14 +364,11 @@ impl NodeHandle {
         self.applied.publish_config_warnings(Arc::new(warnings));
     }
 
-    /// The warnings about the config, without those that the Access page has resolved.
+    /// The warnings about the config.
     pub fn config_warnings(&self) -> Vec<Private> {
         let all = self.applied.config_warnings();
-        let is_closed = self.are_reads_closed();
-        let applies = |it: &&Private| !is_closed || !it.for_node().contains(config::CLOSE_READS);
         let missing_secrets = self.applied.missing_secrets();
-        let warnings = missing_secrets.iter().chain(all.iter().filter(applies));
-        warnings.cloned().collect()
+        missing_secrets.iter().chain(all.iter()).cloned().collect()
     }
 
     /// Reloads the config file. On any error, the previous config stays in effect. With

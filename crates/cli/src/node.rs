@@ -69,6 +69,8 @@ pub(crate) struct RunOptions {
     pub(crate) join: Vec<Address>,
     /// The node's name.
     pub(crate) node: Option<String>,
+    /// Whether reads are open if neither the file nor the Access page decides.
+    pub(crate) opens_reads_by_default: bool,
     /// Docker daemons, which replace those with the same names in the file.
     pub(crate) docker: Daemons,
     /// Whether the containers of all daemons become targets.
@@ -110,6 +112,10 @@ impl RunOptions {
             (
                 "docker",
                 Some(self.docker.to_string()).filter(|it| !it.is_empty()),
+            ),
+            (
+                "default-read",
+                self.opens_reads_by_default.then(|| "open".to_owned()),
             ),
             ("wire-version", self.wire.map(|it| it.to_string())),
         ];
@@ -416,6 +422,7 @@ fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunE
     if let Some(listen) = options.listen {
         config.api.listen = listen;
     }
+    config.api.opens_reads_by_default = options.opens_reads_by_default;
     config.cluster.listen = options.cluster_listen.clone().or(config.cluster.listen);
     config.cluster.advertise = options
         .cluster_advertise

@@ -26,6 +26,36 @@ impl DockerFlag {
     }
 }
 
+/// Who may read if neither the config file nor the Access page decides.
+#[derive(Debug, Args)]
+pub(crate) struct ReadFlag {
+    /// Who may read if neither api.read nor the Access page decides
+    #[arg(
+        long,
+        value_name = "WHO",
+        value_enum,
+        default_value_t,
+        env = "ROUNDSMAN_READ",
+        hide_env_values = true
+    )]
+    default_read: Readers,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+enum Readers {
+    // Compose passes on a variable that is not set as empty text.
+    #[default]
+    #[value(alias = "")]
+    Tokens,
+    Open,
+}
+
+impl ReadFlag {
+    pub(crate) fn is_open(&self) -> bool {
+        self.default_read == Readers::Open
+    }
+}
+
 /// The node to connect to, and the API token.
 #[derive(Debug, Args)]
 pub(crate) struct NodeAddress {

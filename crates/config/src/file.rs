@@ -71,6 +71,7 @@ impl Default for Config {
                 tokens: Vec::new(),
                 readers: None,
                 is_read_open: false,
+                opens_reads_by_default: false,
                 oidc: None,
                 tls: None,
                 allow_targets: Vec::new(),

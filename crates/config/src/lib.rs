@@ -58,7 +58,7 @@ pub use replicated::SharedSections;
 pub use replicated::outline::Outline;
 pub use schema::schema;
 pub use secrets::hide_credentials;
-pub use sections::api_access::{CLOSE_READS, ReadCredentials, open_reads_warning};
+pub use sections::api_access::ReadCredentials;
 pub use sections::oidc::Oidc;
 pub use sections::settings::{Api, Cluster, Metrics, Node};
 pub use sections::tokens::{Role, Token};

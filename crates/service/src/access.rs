@@ -8,10 +8,10 @@ pub mod named;
 pub mod page_keys;
 pub mod passwords;
 pub mod people;
-pub mod reads;
 pub mod tokens;
 
 use agent::handle::NodeHandle;
+use agent::handle::access::Reads;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config::{Role, Token};
@@ -28,27 +28,18 @@ pub const USER_PREFIX: &str = "sso:";
 pub struct Principal {
     /// `None` for a visitor, and for a reader with the credentials of `api.read`.
     pub token: Option<Token>,
-    /// Whether reads are open, or the request has the credentials of `api.read`.
-    is_reader: bool,
+    /// Whether the request has the credentials of `api.read`.
+    has_read_credentials: bool,
     are_reads_open: bool,
 }
 
 impl Principal {
     /// `has_read_credentials` is whether the client has presented those of `api.read`.
-    pub fn new(tokens: &Tokens, token: Option<Token>, has_read_credentials: bool) -> Self {
-        let are_reads_open = !tokens.settings.closes_reads(&tokens.items);
+    pub const fn new(tokens: &Tokens, token: Option<Token>, has_read_credentials: bool) -> Self {
         Self {
             token,
-            is_reader: are_reads_open || has_read_credentials,
-            are_reads_open,
-        }
-    }
-
-    /// The same principal, on a node that does not know yet whether reads are open.
-    pub fn undecided(self) -> Self {
-        Self {
-            is_reader: self.is_reader && !self.are_reads_open,
-            ..self
+            has_read_credentials,
+            are_reads_open: tokens.are_reads_open,
         }
     }
 
@@ -56,13 +47,13 @@ impl Principal {
     pub fn may(&self, role: Role) -> bool {
         match &self.token {
             Some(token) => token.role >= role,
-            None => role == Role::Read && self.is_reader,
+            None => role == Role::Read && (self.has_read_credentials || self.are_reads_open),
         }
     }
 
     /// Decides which private text the response may contain.
     pub const fn audience(&self) -> Audience {
-        if self.token.is_some() || self.is_reader && !self.are_reads_open {
+        if self.token.is_some() || self.has_read_credentials {
             Audience::Authenticated
         } else {
             Audience::Visitor
@@ -76,11 +67,10 @@ impl Principal {
     }
 
     /// Whether the token has been removed or changed, or open reads have been closed, since the request began.
-    pub async fn is_revoked(&self, handle: &NodeHandle) -> bool {
+    pub fn is_revoked(&self, handle: &NodeHandle) -> bool {
         match &self.token {
             Some(token) => !Tokens::of(handle).signers().any(|it| it == *token),
-            None if self.are_reads_open => !reads::wait(handle).await || handle.are_reads_closed(),
-            None => false,
+            None => self.are_reads_open && handle.reads() != Reads::Open,
         }
     }
 }

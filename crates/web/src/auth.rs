@@ -8,7 +8,7 @@ mod hints;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use agent::telemetry::liveness::Liveness;
+use agent::handle::access::Reads;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -17,7 +17,6 @@ use axum::response::{IntoResponse, Response};
 use config::Role;
 use config::status_page::Access;
 use config_reader::{Remedy, message};
-use service::access::reads;
 use service::access::tokens::Tokens;
 use service::published::public_name;
 
@@ -27,7 +26,7 @@ use crate::caller::session::session_cookies;
 use crate::caller::{BEARER, Caller, bearer_token, is_cross_site, lacks_role};
 use crate::once::BodySize;
 use crate::problem::{self, Problem};
-use crate::state::{self, AppState};
+use crate::state::AppState;
 
 /// The route that a request has matched, with the role that it requires.
 #[derive(Clone, Copy, Debug)]
@@ -43,18 +42,9 @@ pub(super) async fn admit(
     mut request: Request,
     next: Next,
 ) -> Response {
-    // The document is the same on every node, and is served while the node loads.
-    let is_private = !matches!(route, Route::Api("/openapi.json", _));
-    // The order matters: a node that has loaded has all its tokens and settings.
-    let mut is_undecided = is_private && app.handle.are_reads_undecided();
-    if is_undecided
-        && required(&app.handle, route, &request) == Some(Role::Read)
-        && state::is_anonymous(&app, request.headers())
-    {
-        is_undecided = !reads::wait(&app.handle).await;
-    }
-
-    let is_loading = matches!(app.handle.liveness(), Liveness::Loading(..));
+    // The order matters: a node that lacks no items has all its tokens and settings.
+    let is_early = app.handle.may_lack_items();
+    let is_undecided = app.handle.reads() == Reads::Undecided;
     let is_catching_up = app.handle.is_catching_up();
     let tokens = Tokens::of(&app.handle);
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
@@ -68,9 +58,6 @@ pub(super) async fn admit(
     let mut caller = Caller::of(&tokens, request.headers());
     if accepts_session && caller.token.is_none() {
         caller = caller.with(app.sessions.find(&app.handle, request.headers()));
-    }
-    if is_undecided {
-        caller = caller.undecided();
     }
 
     // The token may have been revoked while this node was down.
@@ -104,7 +91,6 @@ pub(super) async fn admit(
         if is_undecided && role == Role::Read {
             return loading::undecided(&viewer, &request);
         }
-        let is_early = is_loading || is_catching_up;
         if is_early && viewer.caller.token.is_none() && may_be_known_later(&tokens, &request) {
             return problem::retry();
         }
@@ -242,17 +228,21 @@ fn refusal(
             "reads require basic authentication or a token",
             "Basic realm=\"roundsman\", charset=\"UTF-8\"",
         ),
-        None if role == Role::Read => unauthorized(
-            "reads require the header 'Authorization: Bearer TOKEN'",
+        None if role == Role::Read && bearer_token(headers).is_none() => unauthorized(
+            "reads require the header 'Authorization: Bearer TOKEN'; create a token with the role 'read' \
+             on the Access page of the web UI",
             BEARER,
         ),
-        None if tokens.all().next().is_none() => Problem::new(
+        None if role > Role::Read && tokens.all().next().is_none() => Problem::new(
             StatusCode::FORBIDDEN,
             "writes are disabled because the node has no token; set api.token_file in the config, \
              because another member has disabled the generated token",
         )
         .with_remedy(Remedy::AddToFile),
-        None if bearer_token(headers).is_some() => unauthorized("invalid token", BEARER),
+        None if bearer_token(headers).is_some() => unauthorized(
+            "invalid token; create one on the Access page of the web UI",
+            BEARER,
+        ),
         None => unauthorized(
             "writes require the node's token in the header 'Authorization: Bearer TOKEN'",
             BEARER,

@@ -57,14 +57,6 @@ impl Caller {
         }
     }
 
-    /// The same caller, on a node that does not know yet whether reads are open.
-    pub(crate) fn undecided(self) -> Self {
-        Self {
-            principal: self.principal.undecided(),
-            ..self
-        }
-    }
-
     pub(crate) fn with(mut self, session: Option<Session>) -> Self {
         self.principal.token = session.as_ref().map(|session| session.token.clone());
         self.session = session;
@@ -83,11 +75,11 @@ impl Caller {
     }
 
     /// Whether the caller has lost its access since the request began.
-    pub(crate) async fn is_revoked(&self, handle: &NodeHandle) -> bool {
+    pub(crate) fn is_revoked(&self, handle: &NodeHandle) -> bool {
         let session = self.session.as_ref();
         match session.and_then(|it| it.has_valid_user(handle)) {
             Some(is_valid) => !is_valid,
-            None => self.principal.is_revoked(handle).await,
+            None => self.principal.is_revoked(handle),
         }
     }
 }

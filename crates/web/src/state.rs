@@ -6,26 +6,14 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use axum::http::HeaderMap;
 use service::Service;
 use service::access::passwords;
-use service::access::tokens::Tokens;
 use service::incidents::notices::ServicesCache;
 use service::targets::{inventory, survey};
 use tokio::sync::Semaphore;
 
-use crate::caller::{bearer_token, session};
+use crate::caller::session;
 use crate::oidc::provider;
-
-/// Whether a request can succeed only if reads are open. A proxy may add a token that means nothing here.
-pub(crate) fn is_anonymous(app: &AppState, headers: &HeaderMap) -> bool {
-    let handle = &*app.handle;
-    let tokens = Tokens::of(&app.handle);
-    let session = app.sessions.find(handle, headers);
-    let token = bearer_token(headers).and_then(|it| tokens.find(it));
-    token.is_none()
-        && session.is_none_or(|it| handle.is_catching_up() && tokens.depends_on_peers(&it.token))
-}
 
 /// The service, and the state that only HTTP needs.
 #[derive(Debug)]

@@ -77,6 +77,13 @@ impl NodeHandle {
         self.awaits_peers() && !self.is_marked_ready()
     }
 
+    /// Whether the node is starting, and has yet to read its items from the disk or from its peers. They may
+    /// end a session or close reads.
+    pub fn may_lack_items(&self) -> bool {
+        let is_behind = (self.awaits_peers() || self.is_syncing()) && !self.is_marked_ready();
+        is_behind || matches!(self.liveness(), Liveness::Loading(..))
+    }
+
     /// Whether the node may have some of its peers' targets, but not yet their settings.
     pub fn is_syncing(&self) -> bool {
         let deadline = self.readiness.sync_deadline.load();

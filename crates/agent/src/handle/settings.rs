@@ -34,10 +34,12 @@ pub struct Settings {
     pub token: Option<Secret>,
     /// The named tokens.
     pub tokens: Vec<Token>,
-    /// The file's credentials for reads. See [`Self::closes_reads`] for whether reads need any.
+    /// The file's credentials for reads. See [`NodeHandle::reads`](super::NodeHandle::reads) for whether reads need any.
     pub readers: Option<ReadCredentials>,
     /// Whether the file has `api.read: open`.
     pub is_read_open: bool,
+    /// Whether `ROUNDSMAN_READ` is `open`.
+    pub opens_reads_by_default: bool,
     /// The provider for single sign-on.
     pub oidc: Option<Arc<Oidc>>,
     /// The TLS settings of the API port.
@@ -89,6 +91,7 @@ impl Settings {
             tokens: api.tokens.clone(),
             readers: api.readers.clone(),
             is_read_open: api.is_read_open,
+            opens_reads_by_default: api.opens_reads_by_default,
             oidc: api.oidc.clone(),
             secured: api.tls.clone(),
             allow_targets: api.allow_targets.clone(),

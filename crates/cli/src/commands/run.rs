@@ -12,7 +12,7 @@ use transport::Address;
 
 use crate::failure::Failure;
 use crate::node::{self, EarlySignals, RunError, RunOptions};
-use crate::options::DockerFlag;
+use crate::options::{DockerFlag, ReadFlag};
 use crate::out;
 
 #[derive(Debug, Args)]
@@ -49,6 +49,9 @@ pub(crate) struct Run {
     node: Option<String>,
 
     #[command(flatten)]
+    read: ReadFlag,
+
+    #[command(flatten)]
     docker: DockerFlag,
 
     /// Monitor all containers of this node's Docker daemons, without a source in the config file
@@ -83,6 +86,7 @@ pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<
         cluster_advertise: run.cluster_advertise.clone(),
         join: run.join.clone(),
         node: run.node.clone(),
+        opens_reads_by_default: run.read.is_open(),
         docker: run.docker.daemons(),
         docker_sd: run.docker_sd,
         wire: run.wire_version,
@@ -155,13 +159,7 @@ pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result
         ),
     }
 
-    // `--strict` does not count this, because the Access page may have closed reads.
-    let api = &config.api;
-    let warning = config::open_reads_warning(api.listen);
-    if let Some(warning) = warning.filter(|_| api.readers.is_none() && !api.is_read_open) {
-        out::print_line(format!("warning: {warning}"));
-    }
-    // Nor does it count this, because a node may be read-only on purpose.
+    // `--strict` does not count this, because a node may be read-only on purpose.
     if let Some(note) = config.write_access_note() {
         out::print_line(note);
     }

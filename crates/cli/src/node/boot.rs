@@ -55,7 +55,6 @@ impl Boot {
 
         let address = self.handle.identity().address;
         let data_dir = self.options.data_dir();
-        let is_first_start = !disk::path_in(&data_dir).exists();
         let (store, records) = disk::open(&data_dir)?;
         let is_member = self.config.cluster.listen.is_some();
         if is_member {
@@ -68,12 +67,7 @@ impl Boot {
             .spawn(service::reports::compat::keep_converting(Arc::clone(
                 &self.handle,
             )));
-        service::access::generated_token::start(
-            &self.runtime,
-            &self.handle,
-            &data_dir,
-            is_first_start,
-        );
+        service::access::generated_token::start(&self.runtime, &self.handle, &data_dir);
 
         let urgent = Arc::default();
         let transport = transport(&self.config, &self.handle, &self.queue, &urgent)?;

@@ -31,6 +31,8 @@ pub(crate) struct Node {
     wrapper: Vec<String>,
     /// More arguments of `run`.
     flags: Vec<String>,
+    /// Whether the process gets `ROUNDSMAN_READ=open`, so that a test needs no credentials to look at it.
+    pub(crate) opens_reads: bool,
 }
 
 impl Node {
@@ -42,6 +44,7 @@ impl Node {
             directory: tempfile::tempdir().expect("a directory"),
             wrapper: Vec::new(),
             flags: Vec::new(),
+            opens_reads: true,
         }
     }
 
@@ -59,7 +62,15 @@ impl Node {
         Self::start_under(&[], config)
     }
 
-    /// The same under a wrapping command.
+    /// The same with the default for reads, which requires credentials.
+    pub(crate) fn start_private(config: &str) -> Self {
+        let mut node = Self::prepare(&[], &[], config);
+        node.opens_reads = false;
+        node.boot();
+        node
+    }
+
+    /// Like [`Self::start`], under a wrapping command.
     pub(crate) fn start_under(wrapper: &[&str], config: &str) -> Self {
         let mut node = Self::prepare(wrapper, &[], config);
         node.boot();
@@ -199,6 +210,9 @@ impl Node {
 
     pub(crate) fn spawn_as(&mut self, mut command: Command, log: Stdio) {
         assert!(!self.is_running(), "{} runs", self.name);
+        if self.opens_reads {
+            command.env("ROUNDSMAN_READ", "open");
+        }
         let command = command.stdin(Stdio::null()).stdout(Stdio::null());
         self.process = Some(Process(
             command.stderr(log).spawn().expect("the node starts"),

@@ -294,11 +294,11 @@ impl<'a> Known<'a> {
                 warn(format!("{subject}: {text}"));
             }
         }
-        if page.access != Access::Open && self.config.api.readers.is_none() {
+        if page.access != Access::Open && self.config.api.is_read_open {
             warn(format!(
                 "{subject} has a password, but the web UI and the API show its targets and notices \
                  without one; {}",
-                crate::CLOSE_READS
+                crate::sections::api_access::CLOSE_READS
             ));
         }
     }

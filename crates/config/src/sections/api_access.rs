@@ -1,7 +1,5 @@
 //! The `api.read` and `api.tls` sections.
 
-use std::net::SocketAddr;
-
 use config_reader::values::secret;
 use config_reader::{Decoder, Fields, Kind, Node, Secret};
 use model::SecretSource;
@@ -10,7 +8,7 @@ use crate::Api;
 use crate::sections::tls::ServerTls;
 
 /// The end of each warning that applies only while reads are open.
-pub const CLOSE_READS: &str = "require sign-in on the Access page, or set 'api.read: tokens'";
+pub(crate) const CLOSE_READS: &str = "remove 'api.read: open'";
 
 /// The credentials for reading the API, besides the API tokens. Any one is sufficient.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,17 +17,6 @@ pub struct ReadCredentials {
     pub token: Option<Secret>,
     /// A user name and password for basic authentication.
     pub basic: Option<(String, Secret)>,
-}
-
-/// The warning for a node that listens on `address`, and whose reads are open by default.
-#[must_use]
-pub fn open_reads_warning(address: SocketAddr) -> Option<String> {
-    (!address.ip().to_canonical().is_loopback()).then(|| {
-        format!(
-            "anyone who can reach {address} can read all targets without signing in; \
-             {CLOSE_READS} ('api.read: open' accepts this)"
-        )
-    })
 }
 
 /// Reads `api.read`.

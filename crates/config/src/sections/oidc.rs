@@ -153,7 +153,7 @@ pub(crate) fn warnings(api: &Api) -> Vec<String> {
     let has_readers = oidc.roles.iter().any(|(_, role)| *role == Role::Read);
     let open_reads = format!(
         "'api.oidc.roles' grants the role read, but reads need no credentials; {}",
-        crate::CLOSE_READS
+        crate::sections::api_access::CLOSE_READS
     );
 
     let warnings = [
@@ -162,7 +162,7 @@ pub(crate) fn warnings(api: &Api) -> Vec<String> {
             oidc.roles.is_empty(),
             "'api.oidc.roles' has no groups, so no user can sign in through the provider",
         ),
-        (has_readers && api.readers.is_none(), &open_reads),
+        (has_readers && api.is_read_open, &open_reads),
         (
             secret.len() < SECRET_MIN && !secret.starts_with(stand_in::PREFIX),
             "the client secret of 'api.oidc' is short enough to be guessed from a cookie, which \

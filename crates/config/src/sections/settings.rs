@@ -49,10 +49,12 @@ pub struct Api {
     pub token: Option<Secret>,
     /// The named tokens. Their names and values are unique.
     pub tokens: Vec<Token>,
-    /// The credentials for reads. Without them, reads are public.
+    /// Set if `read` requires credentials, with those that it accepts besides the API tokens.
     pub readers: Option<ReadCredentials>,
     /// Whether `read` is `open`, which overrides the setting of the Access page.
     pub is_read_open: bool,
+    /// Whether reads are open if neither the file nor the Access page decides. `ROUNDSMAN_READ` sets this.
+    pub opens_reads_by_default: bool,
     /// The provider for single sign-on. Default none.
     pub oidc: Option<Arc<Oidc>>,
     /// The server certificate. Without one, the API uses plain HTTP.

@@ -147,9 +147,9 @@ fn duplicate(api: &Api, token: &Token) -> Option<String> {
 /// Warns about a token that grants nothing, because its owner probably expects private reads.
 pub(crate) fn warning(api: &Api) -> Option<String> {
     let reader = api.tokens.iter().find(|token| token.role == Role::Read);
-    let name = &reader.filter(|_| api.readers.is_none())?.name;
+    let name = &reader.filter(|_| api.is_read_open)?.name;
     Some(format!(
         "the token '{name}' has the role read, but reads need no credentials; {}",
-        crate::CLOSE_READS
+        crate::sections::api_access::CLOSE_READS
     ))
 }

@@ -13,10 +13,10 @@ use config_reader::Secret;
 use health::MemberState;
 use tokio::time::Instant;
 
+use super::credentials;
 use super::links::{self, Kind};
 use super::named::{for_browsers, owner};
 use super::tokens::Tokens;
-use super::{credentials, reads};
 use crate::random::fresh_secret;
 
 /// The name of the file in the data directory that has the generated token.
@@ -85,26 +85,20 @@ fn write(data_dir: &Path, token: &Secret) -> io::Result<()> {
 }
 
 /// Loads the token, ends the wait of a member's tokens once it is ready, and then logs how to sign in. Also keeps
-/// the member's declaration of its credentials up to date, and warns about open reads and missing write access.
-pub fn start(
-    runtime: &tokio::runtime::Handle,
-    handle: &Arc<NodeHandle>,
-    data_dir: &Path,
-    is_first_start: bool,
-) {
+/// the member's declaration of its credentials up to date, and warns about missing write access.
+pub fn start(runtime: &tokio::runtime::Handle, handle: &Arc<NodeHandle>, data_dir: &Path) {
     if is_missing(handle) {
         handle.init_generated_token(|| load_or_create(data_dir));
     }
     runtime.spawn(watch_write_access(Arc::clone(handle), data_dir.to_owned()));
     runtime.spawn(keep_declared(Arc::clone(handle)));
-    runtime.spawn(reads::watch(Arc::clone(handle)));
     let handle = Arc::clone(handle);
     runtime.spawn(async move {
         until(|| !matches!(handle.liveness(), Liveness::Loading(..))).await;
         wait(READY_WITHIN, || handle.is_ready()).await;
         handle.set_awaits_peers(false);
         // A log that is kept or collected has more readers than the node has administrators.
-        announce(&handle, is_first_start || io::stderr().is_terminal()).await;
+        announce(&handle, io::stderr().is_terminal()).await;
     });
 }
 

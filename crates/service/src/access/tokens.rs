@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use agent::handle::access::Reads;
 use agent::handle::items::{ApiItems, StoredItem};
 use agent::handle::{NodeHandle, Settings};
 use config::{Role, Token};
@@ -31,6 +32,8 @@ pub struct Tokens {
     pub items: Arc<ApiItems>,
     /// Whether the token `owner` is valid.
     pub(crate) has_owner: bool,
+    /// Whether reads need no token.
+    pub(crate) are_reads_open: bool,
 }
 
 impl Tokens {
@@ -50,6 +53,7 @@ impl Tokens {
         Self {
             generated,
             has_owner,
+            are_reads_open: handle.reads() == Reads::Open,
             items,
             settings,
         }

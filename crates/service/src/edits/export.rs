@@ -101,7 +101,7 @@ impl Export<'_> {
     fn settings(&mut self) -> Vec<String> {
         let own = self.handle.settings();
         let running = self.handle.applied().running();
-        let read = if self.handle.are_reads_closed() {
+        let read = if self.handle.are_reads_set_to_closed() == Some(true) {
             Some("tokens")
         } else {
             own.is_read_open.then_some("open")

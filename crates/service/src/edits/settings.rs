@@ -35,7 +35,7 @@ pub fn is_in_file(handle: &NodeHandle, key: &str) -> bool {
     key == READ && file.sets_read() || key == URL && file.url.is_some()
 }
 
-/// Validates new settings. Returns them without the keys that have their default.
+/// Validates new settings. Returns them as they are stored.
 pub(super) fn admit(handle: &NodeHandle, settings: &Value) -> Result<Value, Error> {
     let before = stored(handle);
     let mut after = Map::new();
@@ -43,8 +43,9 @@ pub(super) fn admit(handle: &NodeHandle, settings: &Value) -> Result<Value, Erro
     for (key, value) in settings.as_object().into_iter().flatten() {
         let value = match (key.as_str(), value.as_str()) {
             (READ | URL, _) if value.is_null() => continue,
-            (READ, Some("open")) => continue,
-            (READ, Some("tokens")) => value.clone(),
+            // A client may send back the settings in effect, and that must not open the reads of other nodes.
+            (READ, Some("open")) if handle.settings().is_read_open => continue,
+            (READ, Some("open" | "tokens")) => value.clone(),
             (READ, _) => return Err(invalid("'read' must be 'open' or 'tokens'".to_owned())),
             (URL, text) => (address(handle, text.unwrap_or_default()).map_err(invalid)?).into(),
             _ => {

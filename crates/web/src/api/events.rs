@@ -104,7 +104,7 @@ async fn send(
     reader.send(head.into()).await?;
 
     loop {
-        if caller.is_revoked(handle).await {
+        if caller.is_revoked(handle) {
             return Ok(());
         }
         changed.mark_unchanged();

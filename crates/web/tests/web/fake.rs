@@ -60,6 +60,7 @@ pub(crate) fn started_with(source: ConfigSource, rows: Vec<OpenRow>) -> Arc<Node
     };
     let settings = Settings {
         token: Some(Secret::new(TOKEN)),
+        opens_reads_by_default: true,
         retention_months: 25,
         ..Settings::default()
     };

@@ -27,6 +27,7 @@ pub(crate) fn configure(handle: &NodeHandle, change: impl FnOnce(&mut Settings))
     let mut settings = Settings {
         token: Some(Secret::new(TOKEN)),
         tokens: tokens.into(),
+        opens_reads_by_default: true,
         retention_months: 25,
         ..Settings::default()
     };

@@ -27,8 +27,8 @@ const READ: Field = Field::new(
     settings::READ,
     "Require sign-in to read",
     "",
-    "Prometheus, the CLI on other machines and other API clients then need a token, and so do the jobs of \
-     heartbeats that have no token of their own. Status pages stay public.",
+    "Otherwise, anyone who can reach a node sees all targets, and can send the heartbeats of jobs that have \
+     no token. Status pages are public either way.",
 );
 const URL: Field = Field::new(
     settings::URL,

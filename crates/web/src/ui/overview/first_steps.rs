@@ -21,7 +21,7 @@ const COOKIE: &str = "roundsman_first_steps";
 const HIDDEN_SECONDS: i64 = 400 * 86_400;
 
 /// The path, title and explanation of each step.
-const STEPS: [(&str, &str, &str); 5] = [
+const STEPS: [(&str, &str, &str); 4] = [
     (
         "/new-target",
         "Add a target",
@@ -38,11 +38,6 @@ const STEPS: [(&str, &str, &str); 5] = [
         "Show your users what works.",
     ),
     (
-        "/access#access-settings",
-        "Require sign-in to read",
-        "Otherwise, anyone who can reach this node sees its targets.",
-    ),
-    (
         "/access",
         "Invite a colleague",
         "Send a link that lets them read, operate or administer.",
@@ -50,14 +45,13 @@ const STEPS: [(&str, &str, &str); 5] = [
 ];
 
 /// Which of [`STEPS`] are done.
-fn progress(handle: &NodeHandle, view: &View) -> [bool; 5] {
+fn progress(handle: &NodeHandle, view: &View) -> [bool; 4] {
     let page = handle.status_page();
     let tokens = Tokens::of(handle);
     [
         view.rows(None).any(|row| row.name() != SELF_CHECK),
         handle.has_sink_for_alerts(),
         view.rows(None).any(|row| public_name(&page, row).is_some()),
-        handle.are_reads_closed() || tokens.settings.is_read_open,
         // The owner is the user of the generated token.
         tokens.all().filter(|it| *it.name != *OWNER).count() > 1,
     ]
@@ -67,7 +61,7 @@ fn progress(handle: &NodeHandle, view: &View) -> [bool; 5] {
 pub(super) fn show(viewer: &Viewer, view: &View, headers: &HeaderMap) -> Html {
     let done = match view.len() {
         ..=TARGETS_MAX => progress(&viewer.app.handle, view),
-        _ => [true; 5],
+        _ => [true; 4],
     };
     let is_hidden = cookies(headers).any(|(name, _)| name == COOKIE);
     // A visitor gets to the steps by signing in.
@@ -91,7 +85,7 @@ pub(super) fn show(viewer: &Viewer, view: &View, headers: &HeaderMap) -> Html {
     }
 }
 
-fn steps(done: [bool; 5]) -> Html {
+fn steps(done: [bool; 4]) -> Html {
     html! {
         ul {
             @for ((path, title, text), is_done) in STEPS.into_iter().zip(done) {

@@ -8,11 +8,12 @@ use axum::body::Bytes;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
+use base::Duration;
 use config::status_page::{Access, Logo, StatusPage};
 use percent_encoding::percent_decode_str;
 use service::Parameters;
-use service::access::reads;
 use service::status_pages::topic::Topic;
+use tokio::time::Instant;
 
 use super::document::Document;
 use super::password::Lock;
@@ -24,6 +25,9 @@ use crate::ui::{POLICY, html_response};
 
 /// An SVG in an `img` runs no scripts. This policy covers one that is opened by its URL.
 const SANDBOX: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; sandbox";
+
+/// The longest delay of the default page. A member that finds no peer becomes ready after 5 s.
+const DELAY_MAX: Duration = Duration::from_secs(6);
 
 /// A request for a file of a page.
 #[derive(Debug)]
@@ -119,14 +123,14 @@ impl Visit {
     /// Returns whether this node knows the page well enough to serve it. The page may have got a password,
     /// or lost targets, while the node was down.
     ///
-    /// An open default page is delayed like an open read, and not refused, because visitors need it most
+    /// An open default page is delayed, and not refused, because visitors need it most
     /// when a node starts without its peers.
     async fn settle(&mut self, handle: &NodeHandle) -> bool {
         let is_open_default = self.page.name.is_none() && self.page.access == Access::Open;
         if !is_open_default || matches!(self.file, File::Asset(_) | File::Unknown) {
             return !is_starting(handle);
         }
-        let is_known = reads::wait_while(handle, |it| is_starting(it) || it.is_syncing()).await;
+        let is_known = wait_for_settings(handle).await;
         self.page = handle.status_page_owned();
         is_known
     }
@@ -200,6 +204,22 @@ impl Visit {
             File::Logo | File::Icon | File::Asset(_) | File::Unknown => not_found(),
         }
     }
+}
+
+/// Waits while the node catches up, and returns whether the settings that it then has apply. If the wait
+/// ends early, they do only for a restarted node, which has them on its disk.
+async fn wait_for_settings(handle: &NodeHandle) -> bool {
+    let deadline = Instant::now() + DELAY_MAX;
+    while is_starting(handle) || handle.is_syncing() {
+        if matches!(handle.liveness(), Liveness::Loading(..)) {
+            return false;
+        }
+        if Instant::now() >= deadline {
+            return !handle.is_syncing();
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    true
 }
 
 fn is_starting(handle: &NodeHandle) -> bool {
