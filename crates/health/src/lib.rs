@@ -51,6 +51,7 @@ pub use cluster::view::{
     Accusation, ClusterView, Freshness, MemberView, Vote, Votes, format_votes,
 };
 pub use cluster::{ClusterConfig, ClusterError, Dropped, LogEvent, WIRE, WIRE_OLDEST};
+pub use config::items::at_rest::{ItemRecord, ItemsAtRest};
 pub use config::items::{ApiItem, ItemId};
 pub use defect::{Defect, HAS_DEFECTS};
 pub use explain::requests::StatsQuery;

@@ -1,7 +1,4 @@
-//! Rewrites a replica under a new origin, and forgets all others.
-//!
-//! The result has no memory of what was deleted, so it must never meet a replica of the old store. The caller
-//! ensures that.
+//! Writes to the disk of a replica that is not running: a few entries, or all of them under a new origin.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +8,26 @@ use crate::message::Sent;
 use crate::{Record, Store, record};
 
 impl Store {
+    /// The disk records to add to this store's, so that the new `origin` has made these writes. `None` deletes
+    /// a key. Each key must occur only once.
+    #[must_use]
+    pub fn appended(&self, origin: Origin, writes: &[(Vec<u8>, Option<Vec<u8>>)]) -> Vec<Record> {
+        let entries = (1..).zip(writes).map(|(seq, (key, value))| {
+            let context = self.context_of_new_write(key);
+            record::entry(
+                origin,
+                &self.wire_form(seq, key, value.as_deref(), &context),
+            )
+        });
+        let seen = record::prefix(origin, writes.len() as u64);
+        entries.chain([seen, record::own(origin)]).collect()
+    }
+
     /// The disk records of a store that has this one's values, written by `origin`. Each value passes through
     /// `edit`, which also gets its key.
+    ///
+    /// The result has no memory of what was deleted, so it must never meet a replica of the old store. The caller
+    /// ensures that.
     ///
     /// One origin cannot hold concurrent writes, and only their reader knows how to merge them. A key's
     /// further siblings therefore go to the origins that follow `origin`, in their present order.
@@ -79,6 +94,26 @@ mod tests {
             copy_of: None,
         };
         record::entry(Origin(origin), &entry)
+    }
+
+    #[test]
+    fn appended_writes_replace_all_siblings_of_their_keys() {
+        let mut records = vec![
+            write(10, "replaced", Some("one"), &[]),
+            write(11, "replaced", Some("other"), &[]),
+            write(12, "deleted", Some("old"), &[]),
+        ];
+        let writes = [
+            ("replaced".into(), Some("new".into())),
+            ("deleted".into(), None),
+        ];
+
+        records.extend(store(records.clone()).appended(Origin(5), &writes));
+
+        let new = store(records);
+        assert_eq!(new.get(b"replaced"), Some(&b"new"[..]));
+        assert_eq!(new.entries(b"replaced").len(), 1);
+        assert_eq!(new.get(b"deleted"), None);
     }
 
     #[test]

@@ -125,7 +125,7 @@ impl Store {
 
     /// Builds the causal context for a new write to `key`. It covers the key's current entries, and
     /// all writes that those entries or pending local writes replace.
-    fn context_of_new_write(&self, key: &[u8]) -> Context {
+    pub(crate) fn context_of_new_write(&self, key: &[u8]) -> Context {
         let mut context = Context::default();
         for entry_id in self.table.under(key) {
             context.add_replaced(self.table.dot(entry_id));

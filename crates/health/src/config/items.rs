@@ -3,11 +3,14 @@
 //! Does not know what an item means. Each item has its own key in the store, so concurrent writes of different
 //! items never conflict. See `docs/internals/items.md`.
 
+pub(crate) mod at_rest;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
+use store::Store;
 
 use crate::cluster::{Answer, Reply};
 use crate::context::Context;
@@ -94,10 +97,7 @@ impl Items {
 
     /// Reads an item that has changed in the store.
     pub(crate) fn item_stored(&mut self, cx: &Context<'_>, id: &ItemId) -> Option<Arc<ApiItem>> {
-        let held = cx.cluster.store.entries(&item_key(id));
-        let items = held.iter().filter_map(|it| ApiItem::decode(it.value?).ok());
-        // The store's versions do not order concurrent writes in time, and change when an entry is copied.
-        let item = items.max_by(|a, b| (a.at, &a.content, &a.by).cmp(&(b.at, &b.content, &b.by)));
+        let item = in_effect(&cx.cluster.store, id);
         self.set_exists(id, item.is_some());
         item.map(Arc::new)
     }
@@ -110,6 +110,24 @@ impl Items {
             names.remove(&id.name);
         }
     }
+}
+
+/// The latest of an item's concurrent writes.
+fn in_effect(store: &Store, id: &ItemId) -> Option<ApiItem> {
+    let held = store.entries(&item_key(id));
+    let items = held.iter().filter_map(|it| ApiItem::decode(it.value?).ok());
+    // The store's versions do not order concurrent writes in time, and change when an entry is copied.
+    items.max_by(|a, b| (a.at, &a.content, &a.by).cmp(&(b.at, &b.content, &b.by)))
+}
+
+/// The inverse of [`item_key`].
+fn item_id(key: &[u8]) -> Option<ItemId> {
+    let text = str::from_utf8(key.strip_prefix(b"e")?).ok()?;
+    let (section, name) = text.split_once('\0')?;
+    Some(ItemId {
+        section: section.into(),
+        name: name.into(),
+    })
 }
 
 pub(crate) fn item_key(id: &ItemId) -> Vec<u8> {
