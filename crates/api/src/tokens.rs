@@ -26,6 +26,19 @@ pub struct Token {
     pub created_at: Option<Time>,
     /// The name of the author's token; null unless the token was created through the API.
     pub created_by: Option<String>,
+    /// The name of the person who holds the token; null for a program's token.
+    pub person: Option<String>,
+    /// When the person's invitation expires; null unless it can still be accepted.
+    pub invitation_expires_at: Option<Time>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct PutPerson {
+    /// The new role. Without it, the token keeps its role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["read", "operate", "admin", null]))]
+    pub role: Option<String>,
 }
 
 #[derive(Clone, Debug, Deserialize, JsonSchema, Serialize)]
@@ -49,7 +62,7 @@ pub struct CreatedToken {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct PostedLink {
-    /// The token to create an invitation for. Requires the role admin.
+    /// The person to create an invitation for. Requires the role admin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
 }

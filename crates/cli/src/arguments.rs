@@ -54,8 +54,8 @@ pub(crate) enum Command {
     /// The link works once, within an hour. The session has the role of the token, and ends after
     /// 30 days without use.
     SignIn {
-        /// Print an invitation for the token with this name instead, valid for 7 days (requires
-        /// the role admin)
+        /// Print an invitation for the person with this name instead, valid for 7 days. It replaces
+        /// the person's earlier one (requires the role admin)
         name: Option<String>,
     },
     /// Validate a config file and report every error with its line and column

@@ -1,13 +1,16 @@
-//! Who may do what: principals, their tokens, and the passwords, links and keys with which they sign in.
+//! Who may do what: principals, their tokens and sessions, and the passwords, links and keys with which they sign in.
 
 pub mod credentials;
 pub mod generated_token;
+pub mod invitations;
 pub mod keys;
 pub mod links;
 pub mod named;
 pub mod page_keys;
 pub mod passwords;
 pub mod people;
+pub mod restore;
+pub mod sessions;
 pub mod tokens;
 
 use agent::handle::NodeHandle;
@@ -87,7 +90,7 @@ pub fn author(tokens: &Tokens, token: &Token, given: &str) -> String {
     let is_user = tokens.settings.oidc.is_some() && given.starts_with(USER_PREFIX);
     let is_free = is_unnamed && !is_user && !tokens.all().any(|other| begins_with(&other.name));
     let is_other_person = !given.is_empty()
-        && people::token_name_of(&tokens.items, given).is_some_and(|other| other != name);
+        && people::names::token_name_of(&tokens.items, given).is_some_and(|other| other != name);
     match given {
         "" => name.to_owned(),
         _ if is_other_person => format!("{name} ({given})"),

@@ -22,7 +22,7 @@ use service::published::public_name;
 
 use super::ui::{self, Form, Viewer, kept};
 use super::{accepts_html, loading, once};
-use crate::caller::session::session_cookies;
+use crate::caller::session::{Session, session_cookies};
 use crate::caller::{BEARER, Caller, bearer_token, is_cross_site, lacks_role};
 use crate::once::BodySize;
 use crate::problem::{self, Problem};
@@ -56,19 +56,13 @@ pub(super) async fn admit(
         Route::Unknown => is_read,
     };
     let mut caller = Caller::of(&tokens, request.headers());
-    if accepts_session && caller.token.is_none() {
-        caller = caller.with(app.sessions.find(&app.handle, request.headers()));
+    // A session may have ended, or a token may have been revoked, while this node was down.
+    if accepts_session && caller.token.is_none() && !is_early {
+        caller = caller.with(Session::find(&app.handle, request.headers()));
     }
-
-    // The token may have been revoked while this node was down.
-    if is_catching_up
-        && caller
-            .token
-            .as_ref()
-            .is_some_and(|it| tokens.depends_on_peers(it))
-    {
-        let is_health = matches!(route, Route::Api("/healthz" | "/-/healthy" | "/readyz", _));
-        if caller.session.is_none() && !is_health {
+    let may_be_revoked = |token| is_catching_up && tokens.depends_on_peers(token);
+    if caller.token.as_ref().is_some_and(may_be_revoked) {
+        if !matches!(route, Route::Api("/healthz" | "/-/healthy" | "/readyz", _)) {
             return problem::retry();
         }
         caller = caller.with(None);
@@ -88,11 +82,10 @@ pub(super) async fn admit(
 
     let mut refused = None;
     if let Some(role) = role.filter(|role| !viewer.may(*role)) {
-        if is_undecided && role == Role::Read {
+        let may_be_admitted = is_undecided && role == Role::Read
+            || is_early && viewer.caller.token.is_none() && may_be_known_later(&tokens, &request);
+        if may_be_admitted {
             return loading::undecided(&viewer, &request);
-        }
-        if is_early && viewer.caller.token.is_none() && may_be_known_later(&tokens, &request) {
-            return problem::retry();
         }
         let problem = refusal(&tokens, &viewer.caller, role, is_page, request.headers());
         if !is_page {
@@ -223,6 +216,13 @@ fn refusal(
     // The browser's password dialog would hide the button for single sign-on.
     let asks_basic = has_basic && !(is_page && tokens.settings.oidc.is_some());
     match &caller.token {
+        Some(_) if is_page => {
+            let allowed = match role {
+                Role::Admin => "administrators",
+                Role::Read | Role::Operate => "operators and administrators",
+            };
+            Problem::new(StatusCode::FORBIDDEN, format!("only {allowed} can do this"))
+        }
         Some(token) => lacks_role(token, role),
         None if role == Role::Read && asks_basic => unauthorized(
             "reads require basic authentication or a token",

@@ -77,6 +77,9 @@ impl Caller {
     /// Whether the caller has lost its access since the request began.
     pub(crate) fn is_revoked(&self, handle: &NodeHandle) -> bool {
         let session = self.session.as_ref();
+        if session.is_some_and(|it| it.has_ended(&handle.items())) {
+            return true;
+        }
         match session.and_then(|it| it.has_valid_user(handle)) {
             Some(is_valid) => !is_valid,
             None => self.principal.is_revoked(handle),

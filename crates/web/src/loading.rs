@@ -27,14 +27,12 @@ pub(super) async fn gate(viewer: &Viewer, request: Request, next: Next) -> Respo
     }
 }
 
-/// The response to a read without credentials while the node does not know whether it needs any. It
-/// reveals no more than `/healthz`.
+/// The response to a request that the node may admit once it has all its items. It reveals no more than `/healthz`.
 pub(super) fn undecided(viewer: &Viewer, request: &Request) -> Response {
     let text = match viewer.app.handle.liveness() {
         liveness @ Liveness::Loading(..) => loading(liveness),
         Liveness::Running | Liveness::Stalled(_) => {
-            "the node is catching up with its peers, and does not know yet whether reads require a token"
-                .to_owned()
+            "the node is catching up with its peers".to_owned()
         }
     };
     progress(viewer, request, text)

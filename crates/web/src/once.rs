@@ -15,7 +15,7 @@ use url::form_urlencoded;
 use crate::loading;
 use crate::problem::Problem;
 use crate::state::submissions::{Effect, Reply, Turn};
-use crate::ui::password::{self, PASSWORD};
+use crate::ui::password::{self, OLD_PASSWORD, PASSWORD};
 use crate::ui::{Form, Viewer};
 
 /// The length of the longest path that the record of a submission keeps.
@@ -84,7 +84,7 @@ fn has_password(uri: &Uri, body: &[u8]) -> bool {
     password::is_posted_to(uri.path()) && fields.any(|(name, _)| name == PASSWORD)
 }
 
-/// Identifies a form. A person's password is set apart, so that no stored ID is derived from it.
+/// Identifies a form. A person's passwords are set apart, so that no stored ID is derived from them.
 fn identify(author: &str, uri: &Uri, body: &[u8]) -> Submission {
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     if !has_password(uri, body) {
@@ -92,17 +92,17 @@ fn identify(author: &str, uri: &Uri, body: &[u8]) -> Submission {
     }
 
     let mut other_fields = form_urlencoded::Serializer::new(String::new());
-    let mut password = String::new();
+    let mut passwords = form_urlencoded::Serializer::new(String::new());
     for (name, value) in form_urlencoded::parse(body) {
-        if name == PASSWORD {
-            password = value.into_owned();
+        if name == PASSWORD || name == OLD_PASSWORD {
+            passwords.append_pair(&name, &value);
         } else {
             other_fields.append_pair(&name, &value);
         }
     }
 
     // The author is left out, because a duplicate has none once the password has ended its session.
-    Submission::of("", path, other_fields.finish().as_bytes()).with_password(&password)
+    Submission::of("", path, other_fields.finish().as_bytes()).with_password(&passwords.finish())
 }
 
 async fn read_body(body: Body, size: BodySize) -> Result<Bytes, Problem> {

@@ -12,14 +12,12 @@ use service::incidents::notices::ServicesCache;
 use service::targets::{inventory, survey};
 use tokio::sync::Semaphore;
 
-use crate::caller::session;
 use crate::oidc::provider;
 
 /// The service, and the state that only HTTP needs.
 #[derive(Debug)]
 pub(crate) struct AppState {
     pub(crate) service: Arc<Service>,
-    pub(crate) sessions: session::Sessions,
     pub(crate) passwords: passwords::Limits,
     pub(crate) submissions: submissions::Submissions,
     pub(crate) provider: provider::Provider,
@@ -34,7 +32,6 @@ impl AppState {
     pub(crate) fn new(handle: Arc<NodeHandle>, streams: usize) -> Self {
         Self {
             service: Arc::new(Service::new(handle)),
-            sessions: session::Sessions::default(),
             passwords: passwords::Limits::default(),
             submissions: submissions::Submissions::default(),
             provider: provider::Provider::default(),

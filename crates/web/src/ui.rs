@@ -134,7 +134,11 @@ pub(super) fn routes() -> Vec<Route> {
         // The handlers require a session even if reads are open.
         GET    "/access/account"               READ    sign_in::account::show,
         POST   "/access/account"               READ    sign_in::account::submit,
-        POST   "/access/invite"                ADMIN   access::invite,
+        POST   "/access/invite"                ADMIN   access::people::invite,
+        POST   "/access/cancel"                ADMIN   access::people::cancel,
+        POST   "/access/role"                  ADMIN   access::people::change_role,
+        GET    "/access/person"                ADMIN   access::people::confirm,
+        POST   "/access/person"                ADMIN   access::people::turn,
         GET    "/access/revoke"                ADMIN   access::confirm,
         POST   "/access/revoke"                ADMIN   access::revoke,
         GET    "/access/backup"                ADMIN   backup::show,

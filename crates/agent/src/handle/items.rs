@@ -1,6 +1,7 @@
 //! The config items that were created through the API, as the driver publishes them.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use base::Wall;
@@ -54,6 +55,28 @@ impl ApiItems {
         section: &str,
     ) -> impl DoubleEndedIterator<Item = (&Arc<str>, &Arc<StoredItem>)> + use<'_> {
         self.0.get(section).into_iter().flat_map(|it| it.iter())
+    }
+
+    /// The items of one section whose names begin with `prefix`.
+    pub fn with_prefix<'a, 'p>(
+        &'a self,
+        section: &str,
+        prefix: &'p str,
+    ) -> impl Iterator<Item = (&'a Arc<str>, &'a Arc<StoredItem>)> + use<'a, 'p> {
+        let from = (Bound::Included(prefix), Bound::Unbounded);
+        let rest = self.0.get(section).map(|it| it.range::<str, _>(from));
+        (rest.into_iter().flatten()).take_while(move |(name, _)| name.starts_with(prefix))
+    }
+}
+
+impl FromIterator<(ItemId, ApiItem)> for ApiItems {
+    fn from_iter<I: IntoIterator<Item = (ItemId, ApiItem)>>(items: I) -> Self {
+        let mut all = Self::default();
+        for (id, item) in items {
+            let item = Arc::new(StoredItem::parse(&id, &item));
+            Arc::make_mut(all.0.entry(id.section).or_default()).insert(id.name, item);
+        }
+        all
     }
 }
 

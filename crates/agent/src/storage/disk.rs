@@ -6,6 +6,7 @@
 //! If the disk fails, checks continue, API writes are refused, and the commit is retried every
 //! second. Start reading at [`Disk`]; `disk/file.rs` opens and verifies the file.
 
+mod amend;
 mod backend;
 mod file;
 mod loss;
@@ -31,6 +32,7 @@ use tokio::sync::oneshot;
 use file::RECORDS;
 use pacer::Pacer;
 
+pub use amend::{Amendments, RestoredItems};
 pub use file::path_in;
 pub use file::{OpenError, Store, open};
 pub use reset::{AdmissionError, ResetTag, admit};

@@ -121,6 +121,7 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
     let options = RestoreOptions {
         is_forced: arguments.force,
         resets_origins: arguments.reset_origins,
+        amend: service::access::restore::amendments,
     };
     let restored = disk::restore(&arguments.data_dir, &arguments.file, options);
     let restored = restored.map_err(|error| match error {
@@ -149,8 +150,10 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
         ));
     }
 
+    out::print_line(format!("access: {}", access_line(&restored)));
     out::print_line(
-        "tokens that were revoked after the backup may be valid again; review the Access page",
+        "access: all sessions and invitations have ended; start the node, and sign in with your \
+         password or with the link that `roundsman sign-in` prints",
     );
     if let Some(tag) = &restored.reset {
         out::print_line(format!(
@@ -167,6 +170,15 @@ const fn store_line(restored: &Restored) -> &'static str {
             "restored; statuses, silences and changes through the API are those of the backup"
         }
         None => "restored; the previous store is unreadable and was skipped",
+    }
+}
+
+const fn access_line(restored: &Restored) -> &'static str {
+    if restored.had_items {
+        "kept the revocations and the later passwords of the previous store"
+    } else {
+        "tokens and passwords are those of the backup; repeat later revocations and changes, \
+         unless other nodes have them"
     }
 }
 

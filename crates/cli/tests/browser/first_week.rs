@@ -8,6 +8,7 @@ use testkit::webhook::Webhook;
 use testkit::{Nginx, free_address};
 
 use crate::support::node::Node;
+use crate::support::process::roundsman;
 use crate::support::targets::shop;
 
 const CAUSE: &str = "database pool exhausted";
@@ -24,6 +25,8 @@ fn cluster() -> Option<([Node; 3], String, Nginx)> {
              api: {{ listen: '{api}', url: '{url}', allow_targets: [127.0.0.1/32] }}\n\
              defaults: {{ interval: 1s, timeout: 1s }}\ntargets: []\n"
         ));
+        node.opens_reads = false;
+        node.uses_terminal = true;
         node.spawn();
         node
     });
@@ -108,7 +111,10 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
     let invitation = browser.text("#link code");
 
     first.kill();
-    second.wait("the node is dead", || second.members_in("dead").len() == 1);
+    second.wait("the node is dead", || {
+        let members = roundsman(&["members", "--api", &second.url("")]);
+        members.out.contains("dead")
+    });
     browser.open(&format!("{url}/incidents"));
     for text in [CAUSE, "503", "webhook"] {
         browser.until(&format!(
@@ -155,7 +161,7 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
     browser.until_text("header", "colleague");
     assert_eq!(browser.eval("document.querySelector('#add')"), json!(null));
     browser.open(&format!("{url}/new-target"));
-    browser.until_text("main", "has the role 'read'");
+    browser.until_text("main", "Only administrators can do this");
 
     assert_eq!(browser.script_errors(), [""; 0]);
 }

@@ -1,6 +1,8 @@
 //! A node without a configured token: its sign-in link, the CLI's lookup, and replicated tokens.
 
+mod ended;
 mod passwords;
+mod visitors;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -34,14 +36,16 @@ fn sign_in_with_cli(node: &Node) -> String {
     visit(node, &link, "").cookie()
 }
 
-/// Writes a config with private reads and no token.
-fn without_token(node: &Node) {
-    node.write_api_config("read: tokens", "targets: []");
+/// Gives the node the default settings, and a terminal.
+fn without_token(node: &mut Node) {
+    node.opens_reads = false;
+    node.uses_terminal = true;
+    node.write_api_config("", "targets: []");
 }
 
 fn start(flags: &[&str]) -> Node {
     let mut node = Node::prepare(IN_OWN_DIRECTORY, flags, "");
-    without_token(&node);
+    without_token(&mut node);
     node.boot();
     node
 }
@@ -103,6 +107,16 @@ fn may_read(node: &Node, token: &str) -> bool {
     call(node, token, ("GET", "/v1/summary"), "").status == 200
 }
 
+/// Turns the token `name` into a person, and returns the link of an invitation.
+fn invite(node: &Node, name: &str) -> String {
+    let path = format!("/v1/tokens/{name}/person");
+    assert_eq!(
+        call(node, &generated(node), ("PUT", &path), "{}").status,
+        204
+    );
+    link_in(&cli(node, &["sign-in", name]).success())
+}
+
 fn create(node: &Node, name: &str) -> String {
     let (admin, mut value) = (generated(node), Value::Null);
     let body = json!({ "name": name, "role": "read" }).to_string();
@@ -153,35 +167,35 @@ fn the_first_run_prints_a_link_that_works_once_even_after_a_restart() {
 #[test]
 fn a_link_expires_after_an_hour_and_an_invitation_after_a_week() {
     let node = start(&[]);
-    let key = hmac::Key::new(hmac::HMAC_SHA256, generated(&node).as_bytes());
     let now = || {
         SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap()
             .as_secs()
     };
-    for (kind, arguments, lifetime, valid) in [
-        ("sign-in", &["sign-in"][..], 3_600, 303),
-        ("invitation", &["sign-in", "admin"], 7 * 86_400, 200),
-    ] {
-        let before = now();
-        let printed = link_in(&cli(&node, arguments).success());
-        let expiry: u64 = printed.split('.').nth(1).unwrap().parse().unwrap();
-        assert!(
-            (before - 1..=now() + 1).contains(&(expiry - lifetime)),
-            "{printed}"
-        );
-        // The links that the node would have printed earlier.
-        let open = |expiry: u64| {
-            let claim = format!("{expiry}.{kind}{expiry}");
-            let tag = hmac::sign(&key, format!("roundsman {kind}\0admin\0{claim}").as_bytes());
-            let tag = URL_SAFE_NO_PAD.encode(tag);
-            visit(&node, &format!("/{kind}?code=admin.{claim}.{tag}"), "")
-        };
-        assert_eq!(open(now() + 600).status, valid);
-        let expired = open(now() - 2);
-        assert!(expired.status == 410 && expired.text.contains("This link has expired; "));
+    create(&node, "ben");
+    let before = now();
+    let sign_in = link_in(&cli(&node, &["sign-in"]).success());
+    for (link, lifetime) in [(sign_in, 3_600), (invite(&node, "ben"), 7 * 86_400)] {
+        let expiry: u64 = link.split('.').nth(1).unwrap().parse().unwrap();
+        let issued = expiry - lifetime;
+        assert!((before - 1..=now() + 1).contains(&issued), "{link}");
     }
+
+    // The links that the node would have printed earlier.
+    let key = hmac::Key::new(hmac::HMAC_SHA256, generated(&node).as_bytes());
+    let open = |expiry: u64| {
+        let claim = format!("{expiry}.nonce{expiry}");
+        let tag = hmac::sign(
+            &key,
+            format!("roundsman sign-in\0admin\0{claim}").as_bytes(),
+        );
+        let tag = URL_SAFE_NO_PAD.encode(tag);
+        visit(&node, &format!("/sign-in?code=admin.{claim}.{tag}"), "")
+    };
+    assert_eq!(open(now() + 600).status, 303);
+    let expired = open(now() - 2);
+    assert!(expired.status == 410 && expired.text.contains("This link has expired; "));
 }
 
 #[test]
@@ -229,9 +243,13 @@ fn a_revocation_on_one_node_ends_sessions_and_invitations_on_another() {
     let [a, b] = pair();
     let token = create(&a, "ben");
     b.wait("the token arrives", || may_read(&b, &token));
-    let [used, unused] = [(); 2].map(|()| link_in(&cli(&a, &["sign-in", "ben"]).success()));
+    let used = invite(&a, "ben");
+    b.wait("the invitation arrives", || {
+        visit(&b, &used, "").status == 200
+    });
     let (path, form) = used.split_once('?').unwrap();
     let cookie = request("POST", &b.url(path), &[("cookie", "")], form).cookie();
+    let unused = invite(&b, "ben");
     assert_eq!(
         (
             visit(&b, "/", &cookie).status,
@@ -256,18 +274,16 @@ fn a_revocation_on_one_node_ends_sessions_and_invitations_on_another() {
 }
 
 #[test]
-fn a_backup_restores_tokens_and_sessions_without_containing_a_token() {
+fn a_backup_restores_tokens_without_containing_one() {
     let mut node = start(&[]);
     let (old, token) = (generated(&node), create(&node, "ben"));
-    let cookie = visit(&node, &logged_link(&node), "").cookie();
     let file = node.path("backup");
     cli(&node, &["backup", &file]).success();
     let content = String::from_utf8_lossy(&fs::read(&file).unwrap()).into_owned();
     assert!(content.contains("sha256") && !content.contains(&token) && !content.contains(&old));
     node.kill();
-    assert!(node.recover(&file).contains("review the Access page"));
+    assert!(node.recover(&file).contains("repeat later revocations"));
     assert!(may_read(&node, &token) && !may_read(&node, &old));
-    assert_eq!(visit(&node, "/access", &cookie).status, 200);
 }
 
 #[test]
@@ -322,7 +338,7 @@ fn a_node_with_a_configured_token_generates_none() {
 #[test]
 fn a_token_file_that_cannot_be_written_is_a_warning() {
     let mut node = Node::prepare(&[], &[], "");
-    without_token(&node);
+    without_token(&mut node);
     fs::create_dir_all(node.data().join("token.new")).unwrap();
     node.boot();
     node.wait_log("token_file_unusable");
@@ -336,6 +352,7 @@ fn on_all_interfaces_the_link_is_for_localhost_also_in_a_json_log() {
     }
     let mut node = Node::prepare(&[], &["--log-format", "json"], "");
     node.client = Client::at(([127, 0, 0, 1], 7717));
+    node.uses_terminal = true;
     node.replace_config("api: { listen: \"0.0.0.0:7717\" }");
     node.boot();
     let link = logged_link(&node);
@@ -357,10 +374,11 @@ fn an_invalid_start_time_gets_an_example() {
 }
 
 #[test]
-fn a_log_has_a_link_only_at_the_first_start() {
-    let mut node = start(&[]);
-    logged_link(&node);
-    node.kill_and_restart();
+fn a_log_that_is_not_a_terminal_has_no_link() {
+    let mut node = Node::prepare(IN_OWN_DIRECTORY, &[], "");
+    without_token(&mut node);
+    node.uses_terminal = false;
+    node.boot();
     node.wait_log("sign_in_hint");
     assert!(!node.log().contains("/sign-in?code="));
     let link = link_in(&cli(&node, &["sign-in"]).success());
@@ -402,6 +420,7 @@ fn new_members_with_read_credentials_accept_their_generated_tokens_and_log_no_li
     let mut nodes = prepare_pair(&[], "");
     for (node, keys) in nodes.iter_mut().zip(READ_CREDENTIALS) {
         node.write_api_config(keys, "targets: []");
+        node.uses_terminal = true;
         node.boot();
     }
     for node in &nodes {
@@ -420,7 +439,7 @@ fn new_members_with_read_credentials_accept_their_generated_tokens_and_log_no_li
 
 #[test]
 fn the_log_and_validate_report_that_no_credential_can_write() {
-    let node = Node::start("");
+    let mut node = Node::start("");
     for (role, warning) in [
         ("read", "no credential can write"),
         ("operate", "no credential has the role admin"),
@@ -436,7 +455,7 @@ fn the_log_and_validate_report_that_no_credential_can_write() {
         node.wait_log(warning);
     }
 
-    without_token(&node);
+    without_token(&mut node);
     node.signal("HUP");
     node.wait("the reload generates a token", || {
         node.data().join("token").exists() && may_read(&node, &generated(&node))
@@ -475,7 +494,7 @@ fn a_bare_node_that_joins_a_cluster_with_credentials_gives_no_access_until_they_
     let mut a = member(&[], &[], "a", addresses[0], &addresses[..1], "targets: []");
     a.boot();
     let mut b = member(&[], &[], "b", addresses[1], &addresses[..1], "");
-    without_token(&b);
+    without_token(&mut b);
     b.boot();
     b.wait_log("generated_token_disabled");
     assert!(!may_read(&b, &generated(&b)) && !b.log().contains("/sign-in?code="));
@@ -497,7 +516,7 @@ fn the_generated_token_stays_valid_while_a_member_with_a_slow_disk_joins() {
     };
     let addresses = [free_address(), free_address()];
     let mut a = member(&[], &[], "a", addresses[0], &addresses[..1], "");
-    without_token(&a);
+    without_token(&mut a);
     a.boot();
     let token = generated(&a);
     let slow_disk = [
@@ -509,7 +528,7 @@ fn the_generated_token_stays_valid_while_a_member_with_a_slow_disk_joins() {
         "--inject=fdatasync:delay_enter=700ms",
     ];
     let mut b = member(&slow_disk, &[], "b", addresses[1], &addresses[..1], "");
-    without_token(&b);
+    without_token(&mut b);
     b.spawn();
     b.wait("both have declared their credentials", || {
         assert!(may_read(&a, &token));

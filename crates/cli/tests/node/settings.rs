@@ -1,13 +1,13 @@
-//! The settings of the Access page on real nodes, the warning about open reads, and a node without a config file.
+//! The settings of the Access page on real nodes, `ROUNDSMAN_READ`, and a node without a config file.
 
 use std::process::Command;
 
 use testkit::free_address;
 
 use crate::cluster::member;
-use crate::support::client::Client;
+use crate::support::client::{Client, TOKEN};
 use crate::support::node::Node;
-use crate::support::process::roundsman;
+use crate::support::process::{roundsman, roundsman_with};
 
 const CLOSED: &str = r#"{"read": "tokens"}"#;
 const TARGET: &str = "targets: [{ name: payroll, push: 1h }]";
@@ -53,7 +53,7 @@ fn reads_stay_closed_on_a_node_that_missed_the_setting_or_joins_or_is_restored()
 }
 
 #[test]
-fn a_node_without_a_config_file_says_so_and_warns_while_its_reads_are_open() {
+fn a_node_without_a_config_file_says_so() {
     if !testkit::enter_network() {
         return;
     }
@@ -61,9 +61,9 @@ fn a_node_without_a_config_file_says_so_and_warns_while_its_reads_are_open() {
     let mut command = Command::new(testkit::roundsman!());
     command.args(["run", "--listen", "0.0.0.0:7717"]);
     command.current_dir(node.directory.path());
+    node.opens_reads = false;
     node.spawn_command(command);
     node.wait_ready();
-    node.wait_log("reads_open");
 
     let data = node
         .directory
@@ -93,21 +93,34 @@ fn a_node_without_a_config_file_says_so_and_warns_while_its_reads_are_open() {
         roundsman(&["notices", "--json"]).success(),
         roundsman(&["notice", "list", "--json"]).success()
     );
-    assert_eq!(node.log().matches("reads_open").count(), 1);
-    assert!(!node.visit("/").unwrap().text.contains("Config warning"));
 }
 
 #[test]
-fn validate_warns_about_open_reads_beyond_loopback_without_failing() {
-    let node = Node::new(Client::at(free_address()));
-    for (api, warns) in [
-        ("listen: '0.0.0.0:7717'", true),
-        ("listen: '[::1]:7717'", false),
-        ("listen: '0.0.0.0:7717', read: tokens", false),
-        ("listen: '0.0.0.0:7717', read: open", false),
-    ] {
-        node.replace_config(&format!("api: {{ {api} }}"));
-        let printed = roundsman(&["validate", "--strict", &node.config()]).success();
-        assert_eq!(printed.contains("without signing in"), warns, "{api}");
+fn the_file_overrides_the_access_page_which_overrides_the_variable() {
+    for (variable, by_default) in [("open", 200), ("tokens", 401), ("", 401)] {
+        let setting = format!("ROUNDSMAN_READ={variable}");
+        let mut node = Node::prepare(&["env", &setting], &[], TARGET);
+        node.boot();
+        let status = || node.status("/v1/targets").unwrap();
+        assert_eq!(status(), by_default, "{setting}");
+
+        for (read, opposite, expected) in [("open", "tokens", 200), ("tokens", "open", 401)] {
+            let settings = format!(r#"{{"read": "{read}"}}"#);
+            assert_eq!(node.send("PUT", "/v1/settings", &settings).status, 200);
+            assert_eq!(status(), expected, "{setting}");
+
+            node.write_api_config(&format!("token: {TOKEN}, read: {opposite}"), TARGET);
+            node.cli(&["reload"]).success();
+            assert_ne!(status(), expected, "{setting}");
+            node.reload(TARGET);
+        }
+        assert_eq!(node.send("DELETE", "/v1/settings", "").status, 204);
+        assert_eq!(status(), by_default, "{setting}");
     }
+}
+
+#[test]
+fn a_misspelled_variable_is_an_error() {
+    let exit = roundsman_with(&["run", "missing.yaml"], &[("ROUNDSMAN_READ", "yes")]);
+    exit.assert_error(2, "open");
 }

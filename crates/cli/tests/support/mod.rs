@@ -6,6 +6,7 @@ pub(crate) mod client;
 pub(crate) mod node;
 pub(crate) mod process;
 pub(crate) mod targets;
+mod terminal;
 
 /// Asserts that `text` contains all of `parts`.
 #[track_caller]

@@ -13,6 +13,7 @@ use testkit::{Process, Wait};
 
 use super::client::{Client, TOKEN};
 use super::process::{Exit, run};
+use super::terminal::Terminal;
 
 /// A wrapper that runs a node in its own directory. It also ignores the signal with which
 /// [`Node::limit_file_size`] would end the process.
@@ -33,6 +34,9 @@ pub(crate) struct Node {
     flags: Vec<String>,
     /// Whether the process gets `ROUNDSMAN_READ=open`, so that a test needs no credentials to look at it.
     pub(crate) opens_reads: bool,
+    /// Whether the log goes through a terminal, where the node prints a sign-in link.
+    pub(crate) uses_terminal: bool,
+    terminal: Option<Terminal>,
 }
 
 impl Node {
@@ -45,6 +49,8 @@ impl Node {
             wrapper: Vec::new(),
             flags: Vec::new(),
             opens_reads: true,
+            uses_terminal: false,
+            terminal: None,
         }
     }
 
@@ -194,9 +200,17 @@ impl Node {
     }
 
     /// The same with a changed [`Self::command`].
-    pub(crate) fn spawn_command(&mut self, command: Command) {
+    pub(crate) fn spawn_command(&mut self, mut command: Command) {
+        self.terminal = None;
         let log = File::create(self.path("node.log")).expect("a log");
-        self.spawn_as(command, log.into());
+        let log = if self.uses_terminal {
+            command.env("NO_COLOR", "1");
+            let terminal = Terminal::open(self.directory.path(), log);
+            self.terminal.insert(terminal).output()
+        } else {
+            log.into()
+        };
+        self.spawn_as(command, log);
     }
 
     /// Starts the process with `program`, and appends to its log in JSON.

@@ -96,7 +96,7 @@ pub(super) fn allow_owner(handle: &NodeHandle) -> bool {
 
 /// Updates the declarations, and revokes `owner` if it must not be valid, because older members would accept
 /// it. The next call repeats a write that fails.
-pub(super) async fn reconcile(handle: &NodeHandle) {
+pub(super) async fn reconcile(handle: &Arc<NodeHandle>) {
     let items = handle.items_owned();
     let name = &*handle.identity().name;
     let settings = handle.settings_owned();

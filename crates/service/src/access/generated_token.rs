@@ -14,7 +14,7 @@ use health::MemberState;
 use tokio::time::Instant;
 
 use super::credentials;
-use super::links::{self, Kind};
+use super::links;
 use super::named::{for_browsers, owner};
 use super::tokens::Tokens;
 use crate::random::fresh_secret;
@@ -179,14 +179,14 @@ fn has_peer(handle: &NodeHandle) -> bool {
     })
 }
 
-async fn announce(handle: &NodeHandle, may_log_link: bool) {
+async fn announce(handle: &NodeHandle, is_on_terminal: bool) {
     if handle.generated_token().is_none() {
         return;
     }
 
     let are_configured = || credentials::are_configured(handle, &handle.items());
     // A node that is alone may join a cluster later, and its `owner` could end that cluster's sessions.
-    if may_log_link && !are_configured() && handle.view().cluster_view().is_some() {
+    if is_on_terminal && !are_configured() && handle.view().cluster_view().is_some() {
         wait(FIRST_PEER, || owner(handle).is_some() || has_peer(handle)).await;
     }
 
@@ -207,7 +207,7 @@ async fn announce(handle: &NodeHandle, may_log_link: bool) {
         );
     };
 
-    if !may_log_link || are_configured() {
+    if !is_on_terminal || are_configured() {
         return tracing::info!(
             target: "roundsman_agent::run::token", event = "sign_in_hint",
             "to sign in, run `roundsman sign-in` on this machine"
@@ -220,7 +220,7 @@ async fn announce(handle: &NodeHandle, may_log_link: bool) {
     } else {
         owner(handle).unwrap_or(token)
     };
-    let url = links::issue(handle, &token, Kind::SignIn, None).url;
+    let url = links::issue(handle, &token, None).url;
     // The message is named so that it comes last, and the link has a line of its own.
     tracing::info!(
         target: "roundsman_agent::run::token", event = "sign_in_link",

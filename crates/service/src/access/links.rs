@@ -1,11 +1,12 @@
 //! Single-use links that sign a browser in.
 //!
-//! A link's code is `NAME.EXPIRY.NONCE.TAG`, signed with the token `NAME` like a session. Creating
-//! one stores nothing. Using one records its nonce in the replicated store until it has expired.
+//! A link's code is `NAME.EXPIRY.NONCE.TAG`, signed with the token `NAME` like a session.
+//! Using one records its nonce in the replicated store until it has expired.
 
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
+use agent::handle::items::StoredItem;
 use api::SignInLink;
 use base::Wall;
 use base64::Engine as _;
@@ -13,11 +14,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config::Token;
 use config_reader::message;
 use net::text::encode_segment;
-use tokio::task::JoinSet;
 
-use super::named::{for_browsers, not_found};
-use super::tokens::Tokens;
-use super::{constant_time_eq, sign};
+use super::named::for_browsers;
+use super::sessions::until_restore;
+use super::tokens::{Tokens, in_effect};
+use super::{constant_time_eq, invitations, passwords, people, sign};
 use crate::error::{Error, ErrorKind};
 use crate::format::time;
 use crate::items::records::{USED_LINKS, UsedLink};
@@ -30,6 +31,8 @@ const HOUR_MS: i64 = 3_600_000;
 const SKEW_MS: i64 = HOUR_MS;
 /// How long the form that has used a link may use it again.
 const REPEAT_MS: u64 = 60_000;
+/// The start of the nonce of a link that a browser has asked for. No random nonce has this character.
+const FROM_SESSION: &str = "~";
 
 /// The purpose of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,13 +44,23 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The link's path without the slash. It is also the purpose of the tag, so that a code of
-    /// one kind is not valid for the other.
-    const fn name(self) -> &'static str {
+    const fn path(self) -> &'static str {
         match self {
             Self::SignIn => "sign-in",
             Self::Invitation => "invitation",
         }
+    }
+
+    /// The tag of a link. A code of one kind is not valid for the other.
+    fn sign(self, tokens: &Tokens, token: &Token, claim: &str) -> String {
+        let (signer, purpose) = match self {
+            Self::SignIn => (None, "sign-in"),
+            // Its record ends it, so the tag need not change with the password. The purpose keeps a member that does
+            // not look for the record from accepting it.
+            Self::Invitation => (tokens.as_issued(token), "stored invitation"),
+        };
+        let purpose = until_restore(&tokens.items, purpose);
+        sign(signer.as_ref().unwrap_or(token), &purpose, claim)
     }
 
     const fn lifetime_ms(self) -> i64 {
@@ -58,18 +71,40 @@ impl Kind {
     }
 }
 
-/// Creates a link. `origin` is where the client has reached this node, such as `https://host`, if that is known.
-pub fn issue(handle: &NodeHandle, token: &Token, kind: Kind, origin: Option<&str>) -> SignInLink {
-    let expiry = (handle.clock().wall().0 + kind.lifetime_ms()) / 1_000;
-    let claim = format!("{expiry}.{}", URL_SAFE_NO_PAD.encode(random::<12>()));
-    let base = base_url(handle, origin);
-    let path = kind.name();
-    let name = encode_segment(&token.name);
-    let tag = sign(token, path, &claim);
-    SignInLink {
-        url: format!("{base}/{path}?code={name}.{claim}.{tag}"),
-        expires_at: time(Wall(expiry * 1_000)),
+/// Creates a sign-in link for someone who has presented `token` itself. `origin` is where the client has reached
+/// this node, such as `https://host`, if that is known.
+pub fn issue(handle: &NodeHandle, token: &Token, origin: Option<&str>) -> SignInLink {
+    Link::new(handle, Kind::SignIn, token.clone()).describe(handle, origin)
+}
+
+/// Like [`issue`], for a browser that has only a session. That may be stolen, so the link allows no new password.
+pub fn issue_to_session(handle: &NodeHandle, token: &Token, origin: Option<&str>) -> SignInLink {
+    let mut link = Link::new(handle, Kind::SignIn, token.clone());
+    link.nonce.insert_str(0, FROM_SESSION);
+    link.describe(handle, origin)
+}
+
+/// Like [`issue`], for an invitation that replaces the earlier one of the person `name`.
+pub async fn invite(
+    handle: &NodeHandle,
+    name: &str,
+    origin: Option<&str>,
+    by: &Token,
+) -> Result<SignInLink, Error> {
+    let tokens = Tokens::of(handle);
+    let issued = people::find(&tokens, name)?;
+    // A stolen session could otherwise replace its holder's password without knowing it.
+    if issued.name == by.name && passwords::is_set(handle, by) {
+        let detail = message!("you cannot invite yourself")
+            .with_advice("change your password under Account, or ask another administrator");
+        return Err(Error::conflict(detail));
     }
+
+    let token = in_effect(&tokens.items, issued.clone());
+    let link = Link::new(handle, Kind::Invitation, token);
+    let by = people::name_of(handle, by);
+    invitations::replace(handle, &issued, (&link.nonce, link.expiry), &by).await?;
+    Ok(link.describe(handle, origin))
 }
 
 /// The public address, or else the address at which the client has reached this node.
@@ -92,28 +127,50 @@ pub fn scheme(handle: &NodeHandle) -> &'static str {
     settings.secured.as_ref().map_or("http", |_| "https")
 }
 
-/// Like [`issue`], for the token with this name.
-pub async fn invite(
-    service: &Service,
-    name: &str,
-    origin: Option<&str>,
-) -> Result<SignInLink, Error> {
-    let tokens = Tokens::of(&service.handle);
-    let token = tokens.signers().find(|it| *it.name == *name);
-    let token = for_browsers(&service.handle, token.ok_or_else(|| not_found(name))?).await;
-    Ok(issue(&service.handle, &token, Kind::Invitation, origin))
-}
-
 /// A link with a valid signature.
 #[derive(Debug)]
 pub struct Link {
     /// The token that the link signs in with.
     pub token: Token,
+    kind: Kind,
     nonce: String,
     expiry: Wall,
 }
 
 impl Link {
+    fn new(handle: &NodeHandle, kind: Kind, token: Token) -> Self {
+        // The code has the expiry in seconds.
+        let seconds = (handle.clock().wall().0 + kind.lifetime_ms()) / 1_000;
+        Self {
+            token,
+            kind,
+            nonce: URL_SAFE_NO_PAD.encode(random::<12>()),
+            expiry: Wall(seconds * 1_000),
+        }
+    }
+
+    fn describe(&self, handle: &NodeHandle, origin: Option<&str>) -> SignInLink {
+        let claim = format!("{}.{}", self.expiry.0 / 1_000, self.nonce);
+        let base = base_url(handle, origin);
+        let path = self.kind.path();
+        let name = encode_segment(&self.token.name);
+        let tag = self.kind.sign(&Tokens::of(handle), &self.token, &claim);
+        SignInLink {
+            url: format!("{base}/{path}?code={name}.{claim}.{tag}"),
+            expires_at: time(self.expiry),
+        }
+    }
+
+    /// When the link was issued.
+    pub const fn issued_at(&self) -> Wall {
+        Wall(self.expiry.0 - self.kind.lifetime_ms())
+    }
+
+    /// Whether the link's user may choose a password without knowing the old one.
+    pub fn allows_password(&self) -> bool {
+        !self.nonce.starts_with(FROM_SESSION)
+    }
+
     /// Checks a code without using it. The status of the error is 410 if the code was valid once.
     pub fn verify(handle: &NodeHandle, kind: Kind, code: &str) -> Result<Self, Error> {
         if handle.is_catching_up() {
@@ -127,7 +184,7 @@ impl Link {
         if !(1..=kind.lifetime_ms() + SKEW_MS).contains(&left) {
             return Err(Error::new(ErrorKind::Expired, "this link has expired"));
         }
-        link.reject_used(handle).map(|()| link)
+        link.reject_ended(handle).map(|()| link)
     }
 
     /// Checks only the signature.
@@ -138,27 +195,42 @@ impl Link {
         };
         let claim = format!("{expiry}.{nonce}");
         let is_signer = |token: &Token| {
-            *token.name == *name
-                && constant_time_eq(tag.as_bytes(), sign(token, kind.name(), &claim).as_bytes())
+            let expected = || kind.sign(tokens, token, &claim);
+            *token.name == *name && constant_time_eq(tag.as_bytes(), expected().as_bytes())
         };
         Some(Self {
             token: tokens.signers().find(is_signer)?,
+            kind,
             nonce: nonce.to_owned(),
             expiry: Wall(expiry.parse::<i64>().ok()?.checked_mul(1_000)?),
         })
     }
 
-    fn reject_used(&self, handle: &NodeHandle) -> Result<(), Error> {
-        let used = || Error::new(ErrorKind::Expired, "this link has already been used");
-        let items = handle.items();
+    /// Fails if the link was used, or is an invitation that has ended.
+    fn reject_ended(&self, handle: &NodeHandle) -> Result<(), Error> {
+        let tokens = Tokens::of(handle);
         let now = handle.clock().wall();
         // A double-click discards the first response with its session, and may reach another node.
-        let record = USED_LINKS.item(&items, &self.nonce);
-        let record = record.filter(|it| {
-            USED_LINKS.read(it).and_then(|used| used.form) != Some(form())
-                || now.0.abs_diff(it.at.0) > REPEAT_MS
-        });
-        record.map_or(Ok(()), |_| Err(used()))
+        let is_repeated = |record: &StoredItem| {
+            USED_LINKS.read(record).and_then(|used| used.form) == Some(form())
+                && now.0.abs_diff(record.at.0) <= REPEAT_MS
+        };
+
+        let why = match USED_LINKS.item(&tokens.items, &self.nonce) {
+            Some(record) if is_repeated(record) => return Ok(()),
+            Some(_) => "this link has already been used",
+            None if self.kind == Kind::SignIn || self.is_latest_invitation(&tokens) => {
+                return Ok(());
+            }
+            None => "this invitation was cancelled, or replaced by a newer one or a password",
+        };
+        Err(Error::new(ErrorKind::Expired, why))
+    }
+
+    fn is_latest_invitation(&self, tokens: &Tokens) -> bool {
+        let issued = tokens.as_issued(&self.token);
+        let latest = issued.and_then(|it| invitations::latest(&tokens.items, &it));
+        latest.is_some_and(|it| it.nonce == self.nonce)
     }
 
     /// Uses the link up, and returns the token of the new session.
@@ -166,7 +238,7 @@ impl Link {
         let token = for_browsers(&service.handle, self.token.clone()).await;
         let handle = &service.handle;
         let _lock = service.editing.lock().await;
-        self.reject_used(handle)?;
+        self.reject_ended(handle)?;
         delete_expired(handle).await;
 
         let items = handle.items_owned();
@@ -199,21 +271,15 @@ fn form() -> String {
     URL_SAFE_NO_PAD.encode(submission::unique("link"))
 }
 
-/// The deletions run concurrently, because each waits for another node. The next use repeats those
-/// that fail.
+/// The next use of a link repeats the deletions that fail.
 async fn delete_expired(handle: &Arc<NodeHandle>) {
     let items = handle.items_owned();
     let now = handle.clock().wall();
-    let mut deletions = JoinSet::new();
-    for (nonce, item) in USED_LINKS.items(&items) {
-        if USED_LINKS
-            .read(item)
-            .is_none_or(|it| it.expiry < now.0 - SKEW_MS)
-        {
-            let handle = Arc::clone(handle);
-            let nonce = Arc::clone(nonce);
-            deletions.spawn(async move { drop(USED_LINKS.delete(&handle, &nonce).await) });
-        }
-    }
-    deletions.join_all().await;
+    let is_expired = |item: &StoredItem| {
+        let used = USED_LINKS.read(item);
+        used.is_none_or(|it| it.expiry < now.0 - SKEW_MS)
+    };
+    let expired = USED_LINKS.items(&items).filter(|(_, it)| is_expired(it));
+    let nonces = Vec::from_iter(expired.map(|(nonce, _)| Arc::clone(nonce)));
+    USED_LINKS.discard(handle, nonces).await;
 }

@@ -1,5 +1,7 @@
 //! Lists the tokens, and stores those from the API, including `owner`.
 
+use std::sync::Arc;
+
 use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use config::{Role, Token};
@@ -7,13 +9,13 @@ use config_reader::{Secret, message};
 use tokio::sync::Mutex;
 
 use super::credentials::allow_owner;
-use super::passwords;
-use super::tokens::{Tokens, decode, encode};
+use super::tokens::{Tokens, decode, encode, fingerprint, in_effect, stored};
+use super::{invitations, passwords, people};
 use crate::change_log;
 use crate::compat;
 use crate::error::Error;
 use crate::format::time;
-use crate::items::records::TOKENS;
+use crate::items::records::{INVITATIONS, Mark, PEOPLE, REVOKED, TOKENS};
 use crate::random::fresh_secret;
 
 /// The replicated admin token that signs in on behalf of the generated one, which only one node knows.
@@ -40,11 +42,14 @@ pub fn list(handle: &NodeHandle) -> Vec<api::Token> {
 
     // A shadowed token is listed, because other nodes may accept it.
     let stored = TOKENS.items(&tokens.items).filter_map(|(name, item)| {
+        let issued = decode(name, item)?;
         Some(api::Token {
+            person: people::of_token(&tokens.items, name).map(|it| it.name),
+            invitation_expires_at: invitations::pending(handle, &issued).map(time),
             shadowed: tokens.is_in_file(name),
             created_at: Some(time(item.at)),
             created_by: Some(item.by.to_string()),
-            ..describe(&decode(name, item)?, "api")
+            ..describe(&in_effect(&tokens.items, issued), "api")
         })
     });
     local.chain(stored).collect()
@@ -72,8 +77,7 @@ pub(crate) async fn insert(
 /// The token [`OWNER`], if it exists.
 pub(super) fn owner(handle: &NodeHandle) -> Option<Token> {
     let items = handle.items();
-    let issued = decode(&OWNER.into(), TOKENS.item(&items, OWNER)?)?;
-    Some(passwords::with_generation(&items, issued))
+    Some(in_effect(&items, stored(&items, OWNER)?))
 }
 
 /// The token with which a browser signs in for `token`. That is `token` itself, except that
@@ -98,7 +102,8 @@ pub async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
 /// Deletes a token that was created through the API, also if a config file overrides it.
 ///
 /// This needs no editor, because the revocation of a leaked token must not wait for an import.
-pub async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Error> {
+pub async fn revoke(handle: &Arc<NodeHandle>, name: &str, by: &str) -> Result<(), Error> {
+    let issued = stored(&handle.items(), name);
     let person = TOKENS
         .get(&handle.items(), name)
         .and_then(|stored| stored.person);
@@ -107,7 +112,9 @@ pub async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Err
         let revoked = [Some(serde_json::Value::Null), None];
         let subject = (change_log::TOKENS, name, person.as_deref());
         change_log::event(handle, subject, revoked, by).await;
-        passwords::clean_up(handle, name).await;
+        if let Some(issued) = issued {
+            record_revocation(handle, &issued, by).await;
+        }
         return Ok(());
     }
     let local = list(handle).into_iter().find(|it| it.name == name);
@@ -121,6 +128,25 @@ pub async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Err
         message!("the token '{name}' is defined in the config file")
             .with_advice("remove it there and reload"),
     ))
+}
+
+/// Remembers that `issued` was revoked, and deletes its other records. It is invalid already, so failures are
+/// ignored.
+async fn record_revocation(handle: &Arc<NodeHandle>, issued: &Token, by: &str) {
+    let items = handle.items_owned();
+    let mut by_age = Vec::from_iter(REVOKED.items(&items));
+    by_age.sort_by_key(|(_, item)| std::cmp::Reverse(item.at));
+    let oldest = by_age.iter().skip(REVOKED.limit - 1);
+    let oldest = Vec::from_iter(oldest.map(|(name, _)| Arc::clone(name)));
+
+    let key = fingerprint(issued);
+    drop(tokio::join!(
+        REVOKED.put(handle, &key, Mark {}, by),
+        REVOKED.discard(handle, oldest),
+        PEOPLE.delete(handle, &key),
+        INVITATIONS.delete(handle, &key),
+        passwords::history::clear(handle, issued),
+    ));
 }
 
 /// The error for a token that does not exist.

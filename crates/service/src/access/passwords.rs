@@ -1,34 +1,30 @@
-//! The passwords of people: who may have one, and how it is stored.
-//!
-//! A password is a record of its own, because a rewritten token would win over its concurrent revocation. The
-//! record has a fingerprint of its token, so a later token of the same name does not inherit it.
+//! The passwords of people: who may set one, and with which proof. `history` stores them.
 //!
 //! A change draws a new *generation*, which becomes part of the token's signing secret. That ends all sessions,
-//! keys and links of the token. The first password has no generation, so it ends nothing.
+//! keys and links of the token. A first password has none, and so ends nothing, unless an invited person chooses it.
 //!
 //! [`sign_in`] checks a password.
 
 pub mod attempts;
 pub mod devices;
 pub mod hasher;
+pub(super) mod history;
 pub mod sign_in;
 
 use agent::compat::Feature;
 use agent::handle::NodeHandle;
-use agent::handle::items::ApiItems;
+use base::Wall;
 use config::Token;
 use config_reader::{Secret, message};
 use serde_json::json;
 
 use super::people;
-use super::tokens::{Tokens, decode, sha256};
+use super::tokens::{Tokens, in_effect};
 use crate::change_log;
 use crate::compat;
 use crate::error::{Error, ErrorKind};
-use crate::items::records::{PASSWORDS, StoredPassword, TOKENS};
-use crate::random::fresh_secret;
 use crate::state::Service;
-use attempts::Attempts;
+use attempts::{Attempts, QueueFull, Source};
 use hasher::{Hasher, Password, Queue};
 
 /// The fewest characters of a password.
@@ -47,32 +43,67 @@ pub struct Limits {
 #[derive(Debug)]
 pub struct NewPassword(Secret);
 
-/// The password of `issued`, which is a token as it was created, without a generation.
-pub(super) fn record(items: &ApiItems, issued: &Token) -> Option<StoredPassword> {
-    let record = PASSWORDS.get(items, &issued.name)?;
-    (record.token == fingerprint(issued)).then_some(record)
+/// Why someone may set a password.
+#[derive(Debug)]
+pub struct Permit(Proof);
+
+#[derive(Debug)]
+enum Proof {
+    /// An invitation, or a sign-in link for which a token was presented, with the time at which it was issued.
+    Link(Wall),
+    /// The ID of the old password, which was entered. `None` if there is none.
+    OldPassword(Option<String>),
 }
 
-fn fingerprint(issued: &Token) -> String {
-    sha256(issued.secret.expose())
-}
+impl Permit {
+    /// For the user of a link that [allows a new password](super::links::Link::allows_password).
+    pub const fn of_link(issued: Wall) -> Self {
+        Self(Proof::Link(issued))
+    }
 
-/// `issued` with the secret that signs its sessions, keys and links now.
-pub(super) fn with_generation(items: &ApiItems, issued: Token) -> Token {
-    let generation = record(items, &issued).and_then(|record| record.generation);
-    let Some(generation) = generation else {
-        return issued;
-    };
+    /// For a session of `token`. If its holder has a password, `old` must be that.
+    pub async fn of_session(
+        handle: &NodeHandle,
+        limits: &Limits,
+        token: &Token,
+        old: &str,
+    ) -> Result<Self, Error> {
+        let issued = holder(handle, token)?;
+        let Some(current) = history::current_entry(&handle.items(), &issued) else {
+            return Ok(Self(Proof::OldPassword(None)));
+        };
 
-    let secret = Secret::new(&format!("{}.{generation}", issued.secret.expose()));
-    Token { secret, ..issued }
+        // A stolen session must not allow fast guessing.
+        let source = Source::Sessions(token.name.to_string());
+        let turn = limits.attempts.wait_for_turn(&source).await;
+        turn.map_err(|QueueFull| {
+            let detail =
+                message!("too many attempts are waiting").with_advice("try again in a few seconds");
+            Error::new(ErrorKind::Busy, detail)
+        })?;
+
+        let old = Password::new(old);
+        let verify = move || old.matches(Some(&current.password.hash));
+        if !limits.hasher.run(Queue::Known, verify).await? {
+            let detail = "the current password is wrong";
+            return Err(Error::new(ErrorKind::Invalid, detail));
+        }
+        limits.attempts.forgive(&source);
+        Ok(Self(Proof::OldPassword(Some(current.id))))
+    }
 }
 
 /// Whether the holder of `token` has a password.
 pub fn is_set(handle: &NodeHandle, token: &Token) -> bool {
     let tokens = Tokens::of(handle);
     let issued = tokens.as_issued(token);
-    issued.is_some_and(|issued| record(&tokens.items, &issued).is_some())
+    issued.is_some_and(|issued| history::current(&tokens.items, &issued).is_some())
+}
+
+/// Whether anyone can sign in with a password.
+pub fn is_any_set(tokens: &Tokens) -> bool {
+    let mut issued = tokens.issued();
+    issued.any(|it| history::current(&tokens.items, &it).is_some())
 }
 
 /// Fails unless the holder of `token` can set a password now. The kind is [`ErrorKind::Forbidden`] if that
@@ -83,7 +114,9 @@ pub fn check_allowed(handle: &NodeHandle, token: &Token) -> Result<(), Error> {
 
 /// `token` as it was created, if its holder can set a password now.
 fn holder(handle: &NodeHandle, token: &Token) -> Result<Token, Error> {
-    let Some(issued) = Tokens::of(handle).as_issued(token) else {
+    let tokens = Tokens::of(handle);
+    let is_person = |issued: &Token| people::of_token(&tokens.items, &issued.name).is_some();
+    let Some(issued) = tokens.as_issued(token).filter(is_person) else {
         let detail = message!("this account cannot have a password")
             .with_advice("ask an administrator to invite you as a person");
         return Err(Error::new(ErrorKind::Forbidden, detail));
@@ -114,25 +147,33 @@ impl NewPassword {
     }
 
     /// Sets or changes the password, and returns the token that signs new sessions.
-    pub async fn store(self, service: &Service, token: &Token) -> Result<Token, Error> {
-        let handle = &*service.handle;
+    pub async fn store(
+        self,
+        service: &Service,
+        token: &Token,
+        permit: Permit,
+    ) -> Result<Token, Error> {
+        let handle = &service.handle;
         let _lock = service.editing.lock().await;
 
         // A revocation or another change may have ended the caller's session during the hashing.
         let issued = holder(handle, token)?;
-        let is_change = record(&handle.items(), &issued).is_some();
-        let record = StoredPassword {
-            hash: self.0.expose().to_owned(),
-            token: fingerprint(&issued),
-            generation: is_change.then(|| fresh_secret().expose().to_owned()),
+        let current = history::current_entry(&handle.items(), &issued).map(|it| it.id);
+        let link = match permit.0 {
+            Proof::Link(issued_at) => Some(issued_at),
+            Proof::OldPassword(old) if old == current => None,
+            Proof::OldPassword(_) => {
+                let detail = message!("a password was set in the meantime")
+                    .with_advice("enter it as the current password");
+                return Err(Error::conflict(detail));
+            }
         };
 
-        let name = &*token.name;
         let person = people::name_of(handle, token);
-        PASSWORDS.put(handle, name, record, &person).await?;
-        log(handle, name, &person).await;
+        history::add(handle, &issued, self.0.expose().to_owned(), link, &person).await?;
+        log(handle, &token.name, &person).await;
 
-        Ok(with_generation(&handle.items(), issued))
+        Ok(in_effect(&handle.items(), issued))
     }
 }
 
@@ -142,17 +183,4 @@ async fn log(handle: &NodeHandle, name: &str, by: &str) {
 
     let values = [Some(json!({})), Some(json!({ "password": "set" }))];
     change_log::event(handle, (change_log::TOKENS, name, None), values, by).await;
-}
-
-/// Deletes the password of a revoked token. It is invalid already, so a failure does no harm.
-pub(super) async fn clean_up(handle: &NodeHandle, name: &str) {
-    let items = handle.items_owned();
-    // A new token may have taken the name since the revocation.
-    let successor = TOKENS.item(&items, name);
-    let successor = successor.and_then(|item| decode(&name.into(), item));
-    let is_in_use = successor.is_some_and(|issued| record(&items, &issued).is_some());
-
-    if PASSWORDS.has(&items, name) && !is_in_use {
-        drop(PASSWORDS.delete(handle, name).await);
-    }
 }

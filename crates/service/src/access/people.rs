@@ -1,24 +1,22 @@
-//! The names of people.
+//! Which tokens belong to people, and their roles.
 //!
-//! A person has a token from the API. Older releases accept no spaces in a token's name, so a name such as
-//! "Anna Müller" is a further field of the token, and the token's own name is derived from it.
+//! A person has a token from the API, and can have an invitation and a password. A program has only its token.
+//! A token belongs to a person if it was created for one, if an administrator has turned it into one, or if it
+//! has a password.
+
+pub(crate) mod names;
 
 use agent::handle::NodeHandle;
 use agent::handle::items::ApiItems;
-use config::Token;
-use unicode_normalization::UnicodeNormalization as _;
-use unicode_normalization::char::is_combining_mark;
+use config::{Role, Token};
+use config_reader::message;
 
-use super::named::OWNER;
-use super::passwords;
-use super::tokens::{Tokens, decode};
-use crate::error::{Error, ErrorKind};
-use crate::items::records::TOKENS;
-
-/// The most characters of a name.
-const NAME_MAX: usize = 64;
-/// The most characters of a token's derived name, which leaves room for a number.
-const STEM_MAX: usize = 56;
+use super::named::{OWNER, not_found};
+use super::passwords::history;
+use super::tokens::{Tokens, fingerprint, stored};
+use crate::error::Error;
+use crate::items::records::{PEOPLE, StoredPerson, TOKENS};
+use names::{comparable, invited_as, normalized};
 
 /// What the Access page shows about a person.
 #[derive(Debug)]
@@ -29,17 +27,56 @@ pub struct Person {
     pub has_password: bool,
 }
 
-/// The person who holds the token `name` from the API. `None` if a program may hold it.
+/// The person who holds the token `name` from the API. `None` for a program's token.
 pub fn of_token(items: &ApiItems, name: &str) -> Option<Person> {
-    let issued = decode(&name.into(), TOKENS.item(items, name)?)?;
+    let issued = stored(items, name)?;
     let invited_as = invited_as(items, name);
-    let has_password = passwords::record(items, &issued).is_some();
+    let has_password = history::current(items, &issued).is_some();
+    let was_turned = PEOPLE.has(items, &fingerprint(&issued));
 
-    let is_person = invited_as.is_some() || has_password || name == OWNER;
+    let is_person = invited_as.is_some() || has_password || was_turned || name == OWNER;
     is_person.then(|| Person {
         name: invited_as.unwrap_or_else(|| name.to_owned()),
         has_password,
     })
+}
+
+/// The valid token of the person `name`, as it was created. `name` may also be that of the token.
+pub(crate) fn find(tokens: &Tokens, name: &str) -> Result<Token, Error> {
+    let named = |name: &str| tokens.signers().find(|it| *it.name == *name);
+    let token = named(name).or_else(|| named(names::token_name_of(&tokens.items, name)?));
+    let token = token.ok_or_else(|| not_found(name))?;
+
+    let Some(issued) = tokens.as_issued(&token) else {
+        let detail = message!("the token '{name}' belongs to a program")
+            .with_advice("invite a person on the Access page instead");
+        return Err(Error::conflict(detail));
+    };
+    if of_token(&tokens.items, &issued.name).is_none() {
+        let detail = message!("the token '{name}' belongs to a program")
+            .with_advice("turn it into a person on the Access page first");
+        return Err(Error::conflict(detail));
+    }
+    Ok(issued)
+}
+
+/// The role that an administrator has given to the holder of `issued` since its creation.
+pub(super) fn assigned_role(items: &ApiItems, issued: &Token) -> Option<Role> {
+    let person = PEOPLE.get(items, &fingerprint(issued))?;
+    // A role that only a newer release knows may be meant to grant less.
+    Some(Role::parse(&person.role).unwrap_or(Role::Read))
+}
+
+/// Makes the holder of `issued` a person with this role.
+pub(crate) async fn assign_role(
+    handle: &NodeHandle,
+    issued: &Token,
+    role: Role,
+    by: &str,
+) -> Result<(), Error> {
+    let role = role.name().to_owned();
+    let key = fingerprint(issued);
+    PEOPLE.put(handle, &key, StoredPerson { role }, by).await
 }
 
 /// The name of the person who holds `token`, or else the token's own.
@@ -58,17 +95,15 @@ fn invited_holder(handle: &NodeHandle, token: &Token) -> Option<String> {
     invited_as(&tokens.items, &issued.name)
 }
 
-fn invited_as(items: &ApiItems, token_name: &str) -> Option<String> {
-    TOKENS.get(items, token_name)?.person
-}
-
-/// The name of the token whose holder was invited as `name`.
-pub(crate) fn token_name_of<'a>(items: &'a ApiItems, name: &str) -> Option<&'a str> {
+/// Whether the token `name` could be mistaken for another person, including the owner.
+pub(crate) fn resembles_other_person(items: &ApiItems, name: &str) -> bool {
     let wanted = comparable(name);
-    let mut token_names = TOKENS.items(items).map(|(token_name, _)| &**token_name);
-    token_names.find(|token_name| {
-        invited_as(items, token_name).is_some_and(|person| comparable(&person) == wanted)
-    })
+    let resembles = |other: &str| {
+        let person = of_token(items, other);
+        person.is_some_and(|it| [comparable(other), comparable(&it.name)].contains(&wanted))
+    };
+    let mut others = TOKENS.items(items).filter(|(other, _)| ***other != *name);
+    wanted == OWNER || others.any(|(other, _)| resembles(other))
 }
 
 /// The token that has a password and is meant by `name`, as it was created.
@@ -80,84 +115,10 @@ pub(super) fn with_password(tokens: &Tokens, name: &str) -> Option<Token> {
             || person.is_some_and(|person| comparable(&person) == wanted)
     };
 
-    // The names of two tokens may differ only in case. The exact spelling then decides.
+    // The names of two stored tokens may differ only in case. The exact spelling then decides.
     tokens
         .issued()
         .filter(is_meant)
-        .filter(|token| passwords::record(&tokens.items, token).is_some())
+        .filter(|token| history::current(&tokens.items, token).is_some())
         .max_by_key(|token| *token.name == normalized(name))
-}
-
-/// Validates the name of a new person, and returns it as it is stored.
-pub(crate) fn parse_name(text: &str) -> Result<String, Error> {
-    let name = normalized(text);
-    // A colon would imitate a user of single sign-on, and parentheses the author that an API client adds.
-    let is_allowed =
-        |c: char| c.is_alphanumeric() || is_combining_mark(c) || " -_.,'’@+".contains(c);
-
-    let is_valid = name.chars().count() <= NAME_MAX
-        && name.chars().any(char::is_alphanumeric)
-        && name.chars().all(is_allowed)
-        && !name.chars().any(is_invisible);
-    if !is_valid {
-        let detail = format!(
-            "a name must have 1 to {NAME_MAX} characters: letters, digits, spaces and - _ . , ' @ +"
-        );
-        return Err(Error::new(ErrorKind::Invalid, detail));
-    }
-    Ok(name)
-}
-
-/// Whether `c` is one of the letters and marks that Unicode calls "default ignorable". They are not
-/// displayed, so two different names would look the same.
-const fn is_invisible(c: char) -> bool {
-    let is_filler = matches!(c, '\u{115f}' | '\u{1160}' | '\u{3164}' | '\u{ffa0}');
-    let is_mark = matches!(c, '\u{34f}' | '\u{17b4}' | '\u{17b5}');
-    let is_variation_selector = matches!(
-        c,
-        '\u{180b}'..='\u{180f}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}'
-    );
-
-    is_filler || is_mark || is_variation_selector
-}
-
-/// Whether `name` is reserved, or could be mistaken for the name of a token or a person.
-pub(crate) fn is_taken(tokens: &Tokens, name: &str) -> bool {
-    let wanted = comparable(name);
-    let is_same = |other: &str| comparable(other) == wanted;
-
-    [OWNER, Token::DEFAULT_NAME].into_iter().any(is_same)
-        || tokens.signers().any(|token| is_same(&token.name))
-        || TOKENS.items(&tokens.items).any(|(other, _)| is_same(other))
-        || token_name_of(&tokens.items, name).is_some()
-}
-
-/// An unused name for the token of a new person, such as `anna-müller`.
-pub(crate) fn derive_token_name(tokens: &Tokens, person: &str) -> String {
-    if Token::check_name(person).is_ok() {
-        return person.to_owned();
-    }
-
-    let lowercase = person.to_lowercase();
-    let words = lowercase.split(|c: char| !c.is_alphanumeric());
-    let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
-    let stem = String::from_iter(words.join("-").chars().take(STEM_MAX));
-
-    let mut candidate = stem.clone();
-    let mut number = 1;
-    while is_taken(tokens, &candidate) {
-        number += 1;
-        candidate = format!("{stem}-{number}");
-    }
-    candidate
-}
-
-/// `name` in Unicode's composed form (NFC), with single spaces between its words.
-fn normalized(name: &str) -> String {
-    let words = Vec::from_iter(name.split_whitespace());
-    words.join(" ").nfc().collect()
-}
-
-fn comparable(name: &str) -> String {
-    normalized(name).to_lowercase()
 }

@@ -15,7 +15,7 @@ use config_reader::Secret;
 use super::constant_time_eq;
 use super::credentials::{are_configured, why_disabled};
 use super::named::OWNER;
-use super::passwords::with_generation;
+use super::{passwords, people};
 use crate::items::records::{StoredToken, TOKENS};
 
 /// The name under which the token of `api.read` appears.
@@ -93,7 +93,7 @@ impl Tokens {
         self.settings.tokens.iter().any(|it| *it.name == *name)
     }
 
-    /// The valid tokens from the API as they were created, without the generation of a password.
+    /// The valid tokens from the API as they were created. See [`in_effect`].
     pub(super) fn issued(&self) -> impl Iterator<Item = Token> {
         TOKENS
             .items(&self.items)
@@ -102,10 +102,9 @@ impl Tokens {
     }
 
     /// `token` as it was created, if it comes from the API and still signs sessions.
-    pub(super) fn as_issued(&self, token: &Token) -> Option<Token> {
-        let item = TOKENS.item(&self.items, &token.name)?;
-        let issued = decode(&token.name, item)?;
-        let is_current = with_generation(&self.items, issued.clone()) == *token;
+    pub(crate) fn as_issued(&self, token: &Token) -> Option<Token> {
+        let issued = stored(&self.items, &token.name)?;
+        let is_current = in_effect(&self.items, issued.clone()) == *token;
         (is_current && self.accepts_stored(&token.name)).then_some(issued)
     }
 
@@ -114,8 +113,7 @@ impl Tokens {
     }
 
     fn stored(&self) -> impl Iterator<Item = Token> {
-        self.issued()
-            .map(|issued| with_generation(&self.items, issued))
+        self.issued().map(|issued| in_effect(&self.items, issued))
     }
 
     /// Whether `token` is generated or from the API, so that another node may have ended it.
@@ -144,7 +142,7 @@ impl Tokens {
             let generated = self.unnamed().filter(|it| self.is_generated(it));
             let mut hashed = self.issued().chain(generated);
             let found = hashed.find(|token| is_secret(&hash, token))?;
-            Some(with_generation(&self.items, found))
+            Some(in_effect(&self.items, found))
         })
     }
 
@@ -155,6 +153,29 @@ impl Tokens {
     }
 }
 
+/// `issued`, a token as it was created, with the role that it has now and the secret that signs its sessions,
+/// keys and links now. Both are in other records, because a rewritten token would win over its concurrent revocation.
+pub(super) fn in_effect(items: &ApiItems, issued: Token) -> Token {
+    let role = people::assigned_role(items, &issued).unwrap_or(issued.role);
+    let password = passwords::history::current(items, &issued);
+    let secret = match password.and_then(|it| it.generation) {
+        Some(generation) => Secret::new(&format!("{}.{generation}", issued.secret.expose())),
+        None => issued.secret,
+    };
+    let name = issued.name;
+    Token { name, role, secret }
+}
+
+/// Identifies `issued` in the records that belong to it, so that a later token of the same name inherits nothing.
+pub(super) fn fingerprint(issued: &Token) -> String {
+    sha256(issued.secret.expose())
+}
+
+/// The token `name` from the API as it was created, even if this node does not accept it.
+pub(super) fn stored(items: &ApiItems, name: &str) -> Option<Token> {
+    decode(&name.into(), TOKENS.item(items, name)?)
+}
+
 fn is_secret(given: &str, token: &Token) -> bool {
     constant_time_eq(given.as_bytes(), token.secret.expose().as_bytes())
 }
@@ -162,8 +183,7 @@ fn is_secret(given: &str, token: &Token) -> bool {
 /// The values are random, so the hash needs no salt.
 pub(super) fn sha256(value: &str) -> String {
     let hash = ring::digest::digest(&ring::digest::SHA256, value.as_bytes());
-    let bytes = hash.as_ref().iter();
-    bytes.map(|byte| format!("{byte:02x}")).collect()
+    data_encoding::HEXLOWER.encode(hash.as_ref())
 }
 
 pub(super) fn encode(name: &str, role: Role, person: Option<&str>, value: &Secret) -> StoredToken {

@@ -11,14 +11,30 @@ use config::Token;
 use health::{Answer, ApiItem};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
 
 use super::store;
 use crate::error::Error;
 
 /// The tokens from the API, by name. They stay until they are revoked.
 pub(crate) const TOKENS: Records<StoredToken> = Records::new("tokens", Token::COUNT_MAX);
-/// The passwords, by the name of their token. Each stays until its token is revoked.
+/// The tokens that were revoked, by fingerprint, so that a restore does not bring them back. The oldest gives way.
+pub(crate) const REVOKED: Records<Mark> = Records::new("revoked_tokens", ApiItem::COUNT_MAX / 2);
+/// The password that was written last, by the name of its token. Each stays until its token is revoked.
 pub(crate) const PASSWORDS: Records<StoredPassword> = Records::new("passwords", Token::COUNT_MAX);
+/// The latest passwords of each token, as `FINGERPRINT/ID`. The limit applies to each token.
+pub(crate) const PASSWORD_HISTORY: Records<StoredPassword> = Records::new("password_history", 3);
+/// The roles that administrators have given to people, by the fingerprint of their token. A token with such a record
+/// belongs to a person.
+pub(crate) const PEOPLE: Records<StoredPerson> = Records::new("people", Token::COUNT_MAX);
+/// The latest invitation of each person, by the fingerprint of the person's token.
+pub(crate) const INVITATIONS: Records<StoredInvitation> =
+    Records::new("invitations", Token::COUNT_MAX);
+/// The sessions that were signed out, until they expire. At the limit, several records are merged.
+pub(crate) const ENDED_SESSIONS: Records<EndedSession> =
+    Records::new("ended_sessions", ApiItem::COUNT_MAX / 2);
+/// One item with a random name for each restore from which the store descends.
+pub(crate) const RESTORES: Records<Mark> = Records::new("restores", ApiItem::COUNT_MAX);
 /// What each member has declared, by member. At the limit, that of a former member gives way.
 pub(crate) const DECLARATIONS: Records<Declaration> =
     Records::new("credentials", ApiItem::COUNT_MAX / 2);
@@ -49,15 +65,59 @@ pub(crate) struct StoredToken {
     pub(crate) person: Option<String>,
 }
 
-#[derive(Deserialize, Serialize)]
+#[derive(Clone, Deserialize, Serialize)]
 pub(crate) struct StoredPassword {
     /// The Argon2id hash, as a PHC string.
     pub(crate) hash: String,
     /// The fingerprint of the token that the password belongs to.
     pub(crate) token: String,
-    /// A random part of the token's signing secret. The first password has none.
+    /// A random part of the token's signing secret. A first password may have none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) generation: Option<String>,
+    /// Orders the password among concurrent ones. Release 0.5.0 lacks this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) basis: Option<PasswordBasis>,
+}
+
+/// What a node knew when it stored a password. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct PasswordBasis {
+    /// When the password was set. It is later than all in `seen`, whatever the clocks say.
+    pub(crate) at: i64,
+    /// The IDs of the token's passwords that the node had.
+    pub(crate) seen: Vec<String>,
+    /// When the link was issued that has allowed it without the old password.
+    pub(crate) link: Option<i64>,
+}
+
+/// The content of an item whose name says everything.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct Mark {}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct StoredPerson {
+    pub(crate) role: String,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct StoredInvitation {
+    /// The nonce of its link.
+    pub(crate) nonce: String,
+    /// In milliseconds since 1970.
+    pub(crate) expiry: i64,
+    /// A tag of the person's password and of the restores at the time. The invitation ends when it differs.
+    pub(crate) state: String,
+}
+
+/// Times are in milliseconds since 1970.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct EndedSession {
+    /// The name of the session's token or user. `None` in a record that covers all holders.
+    pub(crate) holder: Option<String>,
+    /// When the session began. A merged record covers all sessions of its holder up to this time.
+    pub(crate) began: i64,
+    /// When no copy of the cookie is valid any more.
+    pub(crate) expiry: i64,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
@@ -108,7 +168,7 @@ pub(crate) struct PageKey {
 
 /// A section whose items contain a `T`.
 pub(crate) struct Records<T> {
-    key: &'static str,
+    pub(crate) key: &'static str,
     pub(crate) limit: usize,
     content: PhantomData<fn() -> T>,
 }
@@ -128,6 +188,16 @@ impl<T: DeserializeOwned + Serialize> Records<T> {
         items: &'a ApiItems,
     ) -> impl Iterator<Item = (&'a Arc<str>, &'a Arc<StoredItem>)> + use<'a, T> {
         items.section(self.key)
+    }
+
+    /// The valid items whose names begin with `prefix`, with their names.
+    pub(crate) fn with_prefix<'a>(
+        &'a self,
+        items: &'a ApiItems,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a Arc<str>, T)> {
+        let found = items.with_prefix(self.key, prefix);
+        found.filter_map(|(name, item)| Some((name, self.read(item)?)))
     }
 
     pub(crate) fn item<'a>(&self, items: &'a ApiItems, name: &str) -> Option<&'a Arc<StoredItem>> {
@@ -162,6 +232,17 @@ impl<T: DeserializeOwned + Serialize> Records<T> {
     pub(crate) async fn delete(&self, handle: &NodeHandle, name: &str) -> Result<bool, Error> {
         Ok(store(handle, self.key, name, None).await? != Answer::NotFound)
     }
+
+    /// Deletes items that no longer have an effect, so failures are ignored. The deletions run concurrently,
+    /// because each waits for another node.
+    pub(crate) async fn discard(&self, handle: &Arc<NodeHandle>, names: Vec<Arc<str>>) {
+        let key = self.key;
+        let deletions = names.into_iter().map(|name| {
+            let handle = Arc::clone(handle);
+            async move { drop(store(&handle, key, &name, None).await) }
+        });
+        JoinSet::from_iter(deletions).join_all().await;
+    }
 }
 
 #[cfg(test)]
@@ -179,6 +260,7 @@ mod tests {
     fn the_records_of_released_versions_are_read_and_written_unchanged() {
         assert_kept::<StoredToken>(&json!({ "role": "read", "sha256": "00" }));
         assert_kept::<StoredToken>(&json!({ "role": "admin", "sha256": "00", "declared": true }));
+        assert_kept::<StoredPassword>(&json!({ "hash": "h", "token": "00", "generation": "g" }));
         assert_kept::<Declaration>(&json!({ "configured": null }));
         assert_kept::<Declaration>(&json!({ "configured": true, "incarnation": 7 }));
         assert_kept::<UsedLink>(&json!({ "expiry": 1, "form": "a" }));

@@ -87,6 +87,8 @@ pub(crate) fn routes() -> Vec<Route> {
         GET    "/v1/tokens"                    ADMIN   tokens::get => list_tokens,
         POST   "/v1/tokens"                    ADMIN   tokens::post => post_token,
         DELETE "/v1/tokens/{name}"             ADMIN   tokens::delete => delete_token,
+        PUT    "/v1/tokens/{name}/person"      ADMIN   tokens::put_person => put_person,
+        DELETE "/v1/tokens/{name}/invitation"  ADMIN   tokens::cancel_invitation => delete_invitation,
         // The handler requires a token even if reads are open.
         POST   "/v1/sign-in-links"             READ    links::post => post_sign_in_link,
         GET    "/v1/incidents"                 READ    incidents::list => list_incidents,

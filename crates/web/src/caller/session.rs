@@ -2,7 +2,7 @@
 //!
 //! A session is a cookie `EXPIRY.ID.TAG`, where the tag is an HMAC under the token that signed in.
 //! Any node that has the token can verify it, also after a restart, and it ends when the token
-//! or its password changes. Cookies do not distinguish ports, so the cookie's name is derived from the token too:
+//! or its password changes, or as `service::access::sessions` records. Cookies do not distinguish ports, so the cookie's name is derived from the token too:
 //! otherwise two nodes on one host would overwrite each other's session.
 //!
 //! A session in use is renewed with a later expiry. `ID` then becomes `ID~FIRST`, with the first expiry,
@@ -11,63 +11,42 @@
 //! With single sign-on, there is no renewal. The cookie is `EXPIRY.ID.USER.TAG`, and the token that signs it is derived
 //! from the client secret.
 
-use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+mod id;
+
+use std::sync::Arc;
 
 use agent::handle::NodeHandle;
+use agent::handle::items::ApiItems;
 use axum::http::HeaderMap;
 use base::Wall;
 use config::{Oidc, Token};
+use service::access::sessions::{self, SessionId};
 use service::access::tokens::Tokens;
 use service::access::{constant_time_eq, sign};
-use service::random::fresh_id;
 
 use super::cookies::{Scope, cookies};
 use super::user::{User, signer};
+use id::{Id, MONTH_MS};
 
-const LEFT_MAX_MS: i64 = Lifetime::Month.millis() + Lifetime::Day.millis();
+pub(crate) use id::Proof;
+
+/// The most time that a cookie may have left. It allows for a day between the clocks of nodes.
+const LEFT_MAX_MS: i64 = MONTH_MS + 24 * 3_600_000;
 const COOKIE_PREFIX: &str = "roundsman-";
-/// The number of sign-outs that a node remembers. Beyond it, the oldest is forgotten.
-const ENDED_MAX: usize = 4_096;
 /// The least time by which a renewal extends a session.
 const RENEW_AFTER_MS: i64 = 3_600_000;
-/// The start of the ID of a session that lasts a month. Other IDs start with a hex digit.
-const MONTH: &str = "m";
-/// The end of the ID of a session that began over HTTPS. The request that renews it may not show its scheme.
-const HTTPS: &str = "s";
-
-/// How long a session lasts without use.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Lifetime {
-    /// For a user who has the token, and can sign in again with it.
-    Day,
-    /// For a user who has signed in with a password, a key or a link.
-    Month,
-}
-
-impl Lifetime {
-    const fn millis(self) -> i64 {
-        match self {
-            Self::Day => 24 * 3_600_000,
-            Self::Month => 30 * 24 * 3_600_000,
-        }
-    }
-}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
     pub(crate) token: Token,
-    /// `EXPIRY.ID`, with the first expiry.
-    claim: String,
+    id: Id,
+    /// The expiry before any renewal.
+    first_expiry: Wall,
     expiry: Wall,
     cookie_name: String,
     /// With single sign-on, the user for whom `token` stands.
     user: Option<User>,
 }
-
-/// The sessions that were signed out on this node, so that a copy of their cookie is rejected.
-#[derive(Debug, Default)]
-pub(crate) struct Sessions(Mutex<VecDeque<String>>);
 
 fn cookie_name(token: &Token) -> String {
     format!("{COOKIE_PREFIX}{}", &sign(token, "cookie", "")[..8])
@@ -95,14 +74,9 @@ pub(crate) fn open<'v>(
     (is_current && is_signed).then_some((Wall(expiry), content))
 }
 
-/// The value of the cookie of a new session.
-fn cookie_value(token: &Token, lifetime: Lifetime, is_https: bool, now: Wall) -> String {
-    let scheme = if is_https { HTTPS } else { "" };
-    let id = match lifetime {
-        Lifetime::Day => format!("{}{scheme}", fresh_id()),
-        Lifetime::Month => format!("{MONTH}{}{scheme}", fresh_id()),
-    };
-    seal(token, "session", Wall(now.0 + lifetime.millis()), &id)
+/// What the tag of a session's cookie is for.
+fn purpose(items: &ApiItems) -> String {
+    sessions::until_restore(items, "session")
 }
 
 /// The request's session cookies, which may be invalid.
@@ -114,16 +88,21 @@ impl Session {
     /// The `Set-Cookie` value that starts a session in the browser that sent `headers`.
     pub(crate) fn start(
         token: &Token,
-        lifetime: Lifetime,
+        proof: Proof,
         handle: &NodeHandle,
         headers: &HeaderMap,
     ) -> String {
-        let name = cookie_name(token);
-        let seconds = lifetime.millis() / 1_000;
         let scope = Scope::of(handle, headers);
         let now = handle.clock().wall();
-        let value = cookie_value(token, lifetime, scope.is_secure, now);
-        scope.set(&name, &value, Some(seconds))
+        let id = Id::new(proof, scope.is_secure, now);
+        let millis = id.lifetime_ms();
+        let value = seal(
+            token,
+            &purpose(&handle.items()),
+            Wall(now.0 + millis),
+            &id.0,
+        );
+        scope.set(&cookie_name(token), &value, Some(millis / 1_000))
     }
 
     /// Like [`Self::start`], for a user whom the provider has confirmed.
@@ -135,31 +114,91 @@ impl Session {
     ) -> String {
         let token = signer(oidc);
         let seconds = oidc.session.as_secs();
-        let expiry = Wall(handle.clock().wall().0 + seconds.cast_signed() * 1_000);
-        let content = format!("{}.{}", fresh_id(), user.encode());
-        let value = seal(&token, "session", expiry, &content);
+        let now = handle.clock().wall();
+        let expiry = Wall(now.0 + seconds.cast_signed() * 1_000);
+        let content = format!("{}.{}", Id::new(Proof::Person, false, now).0, user.encode());
+        let value = seal(&token, &purpose(&handle.items()), expiry, &content);
         let name = cookie_name(&token);
         let scope = Scope::of(handle, headers);
         scope.set(&name, &value, Some(seconds.cast_signed()))
     }
 
-    fn verify(token: &Token, value: &str, now: Wall) -> Option<Self> {
-        let (expiry, content) = open(token, "session", value, now)?;
+    /// The request's session. Of several, the one with the highest role.
+    pub(crate) fn find(handle: &NodeHandle, headers: &HeaderMap) -> Option<Self> {
+        let all = Self::all(handle, headers);
+        all.into_iter().max_by_key(|session| session.token.role)
+    }
+
+    /// The request's valid sessions.
+    pub(crate) fn all(handle: &NodeHandle, headers: &HeaderMap) -> Vec<Self> {
+        let cookies = Vec::from_iter(session_cookies(headers));
+        if cookies.is_empty() {
+            return Vec::new();
+        }
+        let tokens = Tokens::of(handle);
+        let purpose = purpose(&tokens.items);
+        let now = handle.clock().wall();
+        let signed_by = |token: Token| {
+            let name = cookie_name(&token);
+            let values = cookies.iter().filter(|cookie| cookie.0 == name);
+            Vec::from_iter(values.filter_map(|it| Self::verify(&token, &purpose, it.1, now)))
+        };
+
+        let mut all = Vec::from_iter(tokens.signers().flat_map(signed_by));
+        if let Some(oidc) = &tokens.settings.oidc {
+            all.extend(signed_by(signer(oidc)).into_iter().filter_map(|session| {
+                let token = session.user.as_ref()?.token(oidc)?;
+                Some(Self { token, ..session })
+            }));
+        }
+        all.retain(|session| !session.has_ended(&tokens.items));
+        all
+    }
+
+    fn verify(token: &Token, purpose: &str, value: &str, now: Wall) -> Option<Self> {
+        let (expiry, content) = open(token, purpose, value, now)?;
         let (id, user) = match content.split_once('.') {
             Some((id, user)) => (id, Some(User::decode(user)?)),
             None => (content, None),
         };
-        let claim = match id.split_once('~') {
-            Some((id, first)) => format!("{first}.{id}"),
-            None => format!("{}.{id}", expiry.0),
+        let (id, first_expiry) = match id.split_once('~') {
+            Some((id, first)) => (id, Wall(first.parse().ok()?)),
+            None => (id, expiry),
         };
         Some(Self {
             token: token.clone(),
-            claim,
+            id: Id(id.to_owned()),
+            first_expiry,
             expiry,
             cookie_name: cookie_name(token),
             user,
         })
+    }
+
+    fn identity(&self) -> SessionId<'_> {
+        SessionId {
+            id: &self.id.0,
+            holder: &self.token.name,
+            began: self.id.began(),
+        }
+    }
+
+    /// Whether the session was signed out on any node.
+    pub(crate) fn has_ended(&self, items: &ApiItems) -> bool {
+        sessions::has_ended(items, self.identity())
+    }
+
+    /// Signs the session out on all nodes, so that a copy of its cookie is refused too.
+    pub(crate) async fn end(&self, handle: &Arc<NodeHandle>) -> Result<(), service::Error> {
+        // A node that is cut off goes on renewing a copy until it learns of this.
+        let renewed = Wall(handle.clock().wall().0 + 2 * self.id.lifetime_ms());
+        let expiry = if self.is_sso() { self.expiry } else { renewed };
+        sessions::end(handle, self.identity(), expiry).await
+    }
+
+    /// If the session has just begun with a link that allows a new password, when that was issued.
+    pub(crate) fn fresh_link(&self, handle: &NodeHandle) -> Option<Wall> {
+        self.id.fresh_link(handle.clock().wall())
     }
 
     /// Whether the session comes from single sign-on.
@@ -170,15 +209,14 @@ impl Session {
     /// The `Set-Cookie` value that extends the session, if that is due.
     pub(crate) fn renewal(&self, handle: &NodeHandle, headers: &HeaderMap) -> Option<String> {
         let now = handle.clock().wall();
-        let lifetime = self.lifetime(handle.clock().wall());
-        let is_due = now.0 + lifetime.millis() - self.expiry.0 >= RENEW_AFTER_MS;
-        (is_due && !self.is_sso()).then(|| self.extended(now, Scope::of(handle, headers)))
+        let is_due = now.0 + self.id.lifetime_ms() - self.expiry.0 >= RENEW_AFTER_MS;
+        (is_due && !self.is_sso()).then(|| self.extended(handle, Scope::of(handle, headers)))
     }
 
     /// The `Set-Cookie` value that keeps the session valid below any prefix.
     pub(crate) fn for_all_paths(&self, handle: &NodeHandle, headers: &HeaderMap) -> Option<String> {
         let scope = Scope::of(handle, headers).widened();
-        (!self.is_sso()).then(|| self.extended(handle.clock().wall(), scope))
+        (!self.is_sso()).then(|| self.extended(handle, scope))
     }
 
     /// The `Set-Cookie` values that remove the session from the browser.
@@ -193,24 +231,13 @@ impl Session {
         cookies
     }
 
-    fn lifetime(&self, now: Wall) -> Lifetime {
-        let id = self.claim.split_once('.').unwrap_or_default().1;
-        // An older release does not mark the ID.
-        if id.starts_with(MONTH) || self.expiry.0 - now.0 > 2 * Lifetime::Day.millis() {
-            Lifetime::Month
-        } else {
-            Lifetime::Day
-        }
-    }
-
-    fn extended(&self, now: Wall, mut scope: Scope) -> String {
-        let (first, id) = self.claim.split_once('.').unwrap_or_default();
-        let name = &self.cookie_name;
-        let millis = self.lifetime(now).millis();
-        let content = format!("{id}~{first}");
-        let value = seal(&self.token, "session", Wall(now.0 + millis), &content);
-        scope.is_secure |= id.ends_with(HTTPS);
-        scope.set(name, &value, Some(millis / 1_000))
+    fn extended(&self, handle: &NodeHandle, mut scope: Scope) -> String {
+        let millis = self.id.lifetime_ms();
+        let expiry = Wall(handle.clock().wall().0 + millis);
+        let content = format!("{}~{}", self.id.0, self.first_expiry.0);
+        let value = seal(&self.token, &purpose(&handle.items()), expiry, &content);
+        scope.is_secure |= self.id.is_https();
+        scope.set(&self.cookie_name, &value, Some(millis / 1_000))
     }
 
     /// Whether the session still grants its user the same role. `None` without single sign-on.
@@ -223,58 +250,16 @@ impl Session {
 
     /// The value that this session's forms must carry.
     pub(crate) fn form_token(&self) -> String {
-        sign(&self.token, "form", &self.claim)
+        sign(&self.token, "form", &self.claim())
+    }
+
+    /// What the first cookie of the session has signed.
+    fn claim(&self) -> String {
+        format!("{}.{}", self.first_expiry.0, self.id.0)
     }
 
     pub(crate) fn is_form_token(&self, given: &str) -> bool {
         constant_time_eq(given.as_bytes(), self.form_token().as_bytes())
-    }
-}
-
-impl Sessions {
-    /// The request's session. Of several, the one with the highest role.
-    pub(crate) fn find(&self, handle: &NodeHandle, headers: &HeaderMap) -> Option<Session> {
-        let all = self.all(handle, headers);
-        all.into_iter().max_by_key(|session| session.token.role)
-    }
-
-    /// Ends the request's sessions, and returns the `Set-Cookie` values that remove them.
-    pub(crate) fn end(&self, handle: &NodeHandle, headers: &HeaderMap) -> Vec<String> {
-        let mut cookies = Vec::new();
-        for session in self.all(handle, headers) {
-            cookies.extend(session.removal(handle, headers));
-            let mut ended = self.ended();
-            ended.truncate(ENDED_MAX - 1);
-            ended.push_front(session.claim);
-        }
-        cookies
-    }
-
-    fn all(&self, handle: &NodeHandle, headers: &HeaderMap) -> Vec<Session> {
-        let cookies = Vec::from_iter(session_cookies(headers));
-        if cookies.is_empty() {
-            return Vec::new();
-        }
-        let tokens = Tokens::of(handle);
-        let now = handle.clock().wall();
-        let session = |token: Token| {
-            let name = cookie_name(&token);
-            let values = cookies.iter().filter(|cookie| cookie.0 == name);
-            values
-                .filter_map(|cookie| Session::verify(&token, cookie.1, now))
-                .find(|session| !self.ended().contains(&session.claim))
-        };
-        let of_user = tokens.settings.oidc.as_ref().and_then(|oidc| {
-            let session = session(signer(oidc))?;
-            let token = session.user.as_ref()?.token(oidc)?;
-            Some(Session { token, ..session })
-        });
-        let of_tokens = tokens.signers().filter_map(session);
-        of_tokens.chain(of_user).collect()
-    }
-
-    fn ended(&self) -> MutexGuard<'_, VecDeque<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -285,17 +270,18 @@ mod tests {
 
     #[test]
     fn a_session_expires_and_cannot_be_extended() {
-        const LIFETIME_MS: i64 = Lifetime::Day.millis();
+        const LIFETIME_MS: i64 = 24 * 3_600_000;
         let token = &Token {
             name: "ann".into(),
             role: config::Role::Admin,
             secret: Secret::new("t0ken"),
         };
         let start = 1_800_000_000_000;
-        let value = cookie_value(token, Lifetime::Day, false, Wall(start));
-        let session = Session::verify(token, &value, Wall(start)).unwrap();
-        let claim = &session.claim;
-        let is_valid = |value: &str, now| Session::verify(token, value, Wall(now)).is_some();
+        let value = seal(token, "session", Wall(start + LIFETIME_MS), "id");
+        let verify = |value: &str, now| Session::verify(token, "session", value, Wall(now));
+        let session = verify(&value, start).unwrap();
+        let claim = session.claim();
+        let is_valid = |value: &str, now| verify(value, now).is_some();
         assert!(is_valid(&value, start + LIFETIME_MS - 1));
         assert!(!is_valid(&value, start + LIFETIME_MS));
         assert!(!is_valid(&value, start - LEFT_MAX_MS));

@@ -3,26 +3,23 @@
 //! Names are passed in forms and queries, because browsers would drop the name `..` from a path.
 
 mod holders;
+pub(super) mod people;
 pub(super) mod settings;
 
-use api::SignInLink;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use config::{Oidc, Role};
 use config_reader::Secret;
 use maud::{Html, html};
-use net::text::parse_rfc3339;
-use service::access::tokens::Tokens;
-use service::access::{links, named, passwords, people};
+use service::access::named;
 
 use super::common::parts;
 use super::{Form, Viewer};
-use crate::caller;
 use crate::extract::Query;
 use crate::oidc::redirect_uri;
 use crate::problem::Problem;
 use crate::state::submissions::Effect;
-use holders::{Holder, WITHOUT_LINK};
+use holders::Holder;
 
 /// What a role allows, in words.
 pub(super) const fn permissions(role: Role) -> &'static str {
@@ -65,6 +62,13 @@ fn single_sign_on(viewer: &Viewer, oidc: &Oidc) -> Html {
             }
         }
     }
+}
+
+/// The token `name` from the API.
+fn stored_token(viewer: &Viewer, name: &str) -> Result<api::Token, service::Error> {
+    let mut tokens = named::list(&viewer.app.handle).into_iter();
+    let found = tokens.find(|it| it.name == name && it.source == "api");
+    found.ok_or_else(|| named::not_found(name))
 }
 
 /// Whether the viewer is signed in with `token`.
@@ -119,19 +123,12 @@ async fn try_create(
 
     if holder == Holder::Person {
         let token_name = viewer.edit().await.create_person(name, role).await?;
-        return Ok(invitation(viewer, headers, &token_name, None).await);
+        return Ok(people::invitation(viewer, headers, &token_name).await);
     }
 
     let value = viewer.edit().await.create_token(name, role).await?;
-    if form.has(WITHOUT_LINK) {
-        return Ok(shown_once(
-            viewer,
-            &format!("API token {name}"),
-            &token_section(&value),
-        ));
-    }
-    // The form of release 0.4.0 serves both people and programs.
-    Ok(invitation(viewer, headers, name, Some(&value)).await)
+    let title = format!("API token {name}");
+    Ok(shown_once(viewer, &title, &token_section(&value)))
 }
 
 /// A page with new secrets.
@@ -154,72 +151,12 @@ fn token_section(value: &Secret) -> Html {
     }
 }
 
-/// `POST /access/invite`.
-pub(super) async fn invite(viewer: Viewer, headers: HeaderMap, form: Form) -> Response {
-    invitation(&viewer, &headers, form.get("name"), None).await
-}
-
-/// The page with a new invitation, and with the token's value if the token is new too.
-async fn invitation(
-    viewer: &Viewer,
-    headers: &HeaderMap,
-    name: &str,
-    value: Option<&Secret>,
-) -> Response {
-    let origin = caller::origin_of(&viewer.app.handle, headers);
-    let SignInLink { url, expires_at } =
-        match links::invite(&viewer.app, name, origin.as_deref()).await {
-            Ok(link) => link,
-            Err(problem) => return viewer.error(&problem),
-        };
-
-    let is_loopback = ["//localhost:", "//127.", "//[::1]"]
-        .iter()
-        .any(|it| url.contains(it));
-    // The public address may be an internal name, as it is by default in the Helm chart.
-    let origin_of = |url: &str| Some(url::Url::parse(url).ok()?.origin().ascii_serialization());
-    let browser = headers.get(header::ORIGIN).and_then(|it| it.to_str().ok());
-    let browser = browser.and_then(origin_of);
-    let other_origin = browser.filter(|it| origin_of(&url).as_ref() != Some(it));
-
-    let handle = &*viewer.app.handle;
-    let token = Tokens::of(handle)
-        .signers()
-        .find(|token| *token.name == *name);
-    let asks_password = token
-        .as_ref()
-        .is_some_and(|token| passwords::check_allowed(handle, token).is_ok());
-    let invited = token.map_or_else(|| name.to_owned(), |token| people::name_of(handle, &token));
-
-    let address = html! { a href="/access#access-settings" { "public address" } };
-    let content = html! {
-        section.secret #link {
-            h2 { "Link for a person" }
-            (parts::copyable("Copy link", &url))
-            p.quiet {
-                "It signs one browser in."
-                @if asks_password { " Its user chooses a password there, which replaces any earlier one." }
-                @if let Some(at) = parse_rfc3339(&expires_at) { " Use it before " (parts::moment(at)) "." }
-                @if let Some(origin) = &other_origin {
-                    " The link starts with the public address, but you use " code { (origin) } ". If it does not open for others, "
-                    "change its start, and correct the " (address) "."
-                } @else if is_loopback { " This address works only on the node's machine. For others, set the " (address) ", and use a proxy or start the node with " code { "--listen" } "." }
-            }
-        }
-        @if let Some(value) = value { (token_section(value)) }
-    };
-    shown_once(viewer, &format!("Invitation for {invited}"), &content)
-}
-
 /// `GET /access/revoke`.
 pub(super) async fn confirm(viewer: Viewer, query: Query) -> Response {
     let name = query.get("name").unwrap_or_default();
-    let tokens = named::list(&viewer.app.handle);
-    let Some(token) = tokens
-        .iter()
-        .find(|it| it.name == name && it.source == "api")
-    else {
-        return viewer.error(named::not_found(name));
+    let token = match stored_token(&viewer, name) {
+        Ok(token) => token,
+        Err(error) => return viewer.error(error),
     };
     let fields = html! {
         input type="hidden" name="name" value=(name);
@@ -227,13 +164,12 @@ pub(super) async fn confirm(viewer: Viewer, query: Query) -> Response {
     };
     let content = html! {
         p { "The token and its password, sessions, sign-in keys and links stop working on all nodes. This cannot be undone." }
-        @if is_own(&viewer, token) {
+        @if is_own(&viewer, &token) {
             p.why.unknown { "You are signed in with this token, so you will be signed out." }
         }
         (viewer.form("/access/revoke", &fields))
     };
-    let person = holders::person_of(&viewer, token);
-    let shown = person.as_ref().map_or(name, |person| &person.name);
+    let shown = token.person.as_deref().unwrap_or(name);
     viewer.page(StatusCode::OK, &format!("Revoke {shown}?"), &content)
 }
 

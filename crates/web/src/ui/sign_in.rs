@@ -15,16 +15,17 @@ use net::text::encode_segment;
 use service::access::keys;
 use service::access::links::{Kind, Link};
 use service::access::named::for_browsers;
-use service::access::passwords::devices;
+use service::access::passwords::{self, devices};
 use service::access::tokens::Tokens;
 
+use super::access::permissions;
 use super::common::form::Field;
-use super::common::parts;
-use super::common::password::{self as password_fields, PASSWORD};
+use super::common::password::{self as password_fields, PASSWORD, USERNAME};
+use super::common::{format, parts};
 use super::{Form, Viewer};
 use crate::caller::address::ClientAddress;
 use crate::caller::cookies::{Scope, YEAR_SECONDS};
-use crate::caller::session::{Lifetime, Session};
+use crate::caller::session::{Proof, Session};
 use crate::extract::Query;
 use crate::problem::Problem;
 
@@ -57,13 +58,22 @@ pub(super) async fn show(
 }
 
 async fn redeem(viewer: &Viewer, headers: &HeaderMap, kind: Kind, code: &str) -> Response {
-    let token = async {
+    let redeemed = async {
         let link = Link::verify(&viewer.app.handle, kind, code)?;
-        link.redeem(&viewer.app).await
+        let proof = proof_of(&link);
+        link.redeem(&viewer.app).await.map(|token| (token, proof))
     };
-    match token.await {
-        Ok(token) => start(viewer, headers, &token, Lifetime::Month, "/"),
+    match redeemed.await {
+        Ok((token, proof)) => start(viewer, headers, &token, proof, "/").await,
         Err(error) => unusable(viewer, kind, code, &error.into()),
+    }
+}
+
+fn proof_of(link: &Link) -> Proof {
+    if link.allows_password() {
+        Proof::Link(link.issued_at())
+    } else {
+        Proof::Person
     }
 }
 
@@ -107,14 +117,28 @@ fn unusable(viewer: &Viewer, kind: Kind, code: &str, problem: &Problem) -> Respo
 
 /// The page for a request that lacks a role. After signing in, the user returns to `next`.
 pub(crate) fn refused(viewer: &Viewer, problem: &Problem, next: Option<&Uri>) -> Response {
-    let mut form = Form::default();
     let path = next.and_then(Uri::path_and_query);
-    form.set("next", path.map_or("", |path| path.as_str()));
-    if viewer.caller.token.is_some() || next.is_none() {
+    let path = path.map_or("", |path| path.as_str());
+    if let Some(token) = &viewer.caller.token {
+        return lacks_role(viewer, token, problem, path);
+    }
+
+    let mut form = Form::default();
+    form.set("next", path);
+    if next.is_none() {
         form.fail("", reason(viewer, problem));
     }
     let page = page(viewer, problem.status(), &form);
     (AppendHeaders(problem.header()), page).into_response()
+}
+
+fn lacks_role(viewer: &Viewer, token: &Token, problem: &Problem, next: &str) -> Response {
+    let content = html! {
+        p { "You are signed in as " b { (viewer.author()) } ", with the role " b { (token.role.name()) } ": " (permissions(token.role)) "." }
+        p { a href="/" { "All targets" } " · " a href=(link(next)) { "Sign in as someone else" } }
+    };
+    let title = format::sentence(problem.detail());
+    viewer.page(problem.status(), title.trim_end_matches('.'), &content)
 }
 
 /// Why a request was refused. The API's text for a missing token is about headers.
@@ -141,13 +165,11 @@ pub(super) async fn submit(
     });
 
     let tokens = Tokens::of(&viewer.app.handle);
-    let by_token = tokens
-        .find_signer(given)
-        .map(|token| (token, Lifetime::Day));
-    let by_key = || Some((keys::signer(&tokens, given)?, Lifetime::Month));
-    if let Some((token, lifetime)) = by_token.or_else(by_key) {
+    let by_token = tokens.find_signer(given).map(|token| (token, Proof::Token));
+    let by_key = || Some((keys::signer(&tokens, given)?, Proof::Person));
+    if let Some((token, proof)) = by_token.or_else(by_key) {
         let token = for_browsers(&viewer.app.handle, token).await;
-        return start(&viewer, &headers, &token, lifetime, next_path(&form));
+        return start(&viewer, &headers, &token, proof, next_path(&form)).await;
     }
 
     if is_password_form {
@@ -165,18 +187,18 @@ fn next_path(form: &Form) -> &str {
     if is_local(next) { next } else { "/" }
 }
 
-fn start(
+async fn start(
     viewer: &Viewer,
     headers: &HeaderMap,
     token: &Token,
-    lifetime: Lifetime,
+    proof: Proof,
     next: &str,
 ) -> Response {
-    let cookie = Session::start(token, lifetime, &viewer.app.handle, headers);
+    let cookie = Session::start(token, proof, &viewer.app.handle, headers);
     let name = &*token.name;
     tracing::info!(target: "roundsman_agent::web::ui::sign_in", event = "signed_in", name, "signed in to the web UI");
 
-    let response = enter(viewer, headers, cookie, next);
+    let response = enter(viewer, headers, cookie, next).await;
     let device = device_cookie(viewer, headers, token);
     with_cookies(Vec::from_iter(device), response)
 }
@@ -190,16 +212,42 @@ fn device_cookie(viewer: &Viewer, headers: &HeaderMap, token: &Token) -> Option<
 }
 
 /// Replaces the browser's sessions with the one in `cookie`, and goes on to the path `next`.
-fn enter(viewer: &Viewer, headers: &HeaderMap, cookie: String, next: &str) -> Response {
-    let mut cookies = viewer.app.sessions.end(&viewer.app.handle, headers);
+async fn enter(viewer: &Viewer, headers: &HeaderMap, cookie: String, next: &str) -> Response {
+    // A full disk must not keep anyone from signing in.
+    let (mut cookies, _) = end_sessions(viewer, headers).await;
     cookies.push(cookie);
     with_cookies(cookies, viewer.redirect(next))
 }
 
 /// `POST /sign-out`.
 pub(super) async fn sign_out(viewer: Viewer, headers: HeaderMap) -> Response {
-    let cookies = viewer.app.sessions.end(&viewer.app.handle, &headers);
-    with_cookies(cookies, viewer.redirect("/sign-in"))
+    let (cookies, failure) = end_sessions(&viewer, &headers).await;
+    let Some(error) = failure else {
+        return with_cookies(cookies, viewer.redirect("/sign-in"));
+    };
+
+    let text = format!(
+        "This browser is signed out, but a copy of its cookie may still work. {}",
+        format::sentence(error.detail())
+    );
+    let status = Problem::from(error).status();
+    let page = viewer.message(status, "The sign-out could not be stored", &text);
+    with_cookies(cookies, page)
+}
+
+/// Ends the browser's sessions. Returns the `Set-Cookie` values that remove them, and why one is still valid.
+async fn end_sessions(
+    viewer: &Viewer,
+    headers: &HeaderMap,
+) -> (Vec<String>, Option<service::Error>) {
+    let handle = &viewer.app.handle;
+    let mut cookies = Vec::new();
+    let mut failure = None;
+    for session in Session::all(handle, headers) {
+        cookies.extend(session.removal(handle, headers));
+        failure = session.end(handle).await.err().or(failure);
+    }
+    (cookies, failure)
 }
 
 fn with_cookies(cookies: Vec<String>, response: Response) -> Response {
@@ -233,6 +281,8 @@ fn page(viewer: &Viewer, status: StatusCode, form: &Form) -> Response {
     } else {
         "roundsman sign-in --token-file FILE"
     };
+    // Until someone has a password, the other ways are the only ones.
+    let shows_all = !has_oidc && !passwords::is_any_set(&tokens);
 
     let content = html! {
         (form.alert())
@@ -241,8 +291,16 @@ fn page(viewer: &Viewer, status: StatusCode, form: &Form) -> Response {
         } @else {
             section.way { (viewer.form("/sign-in", &with_password)) }
             @if has_oidc { section.way { (oidc::button(viewer, form.get("next"))) } }
-            section.way { h2 { "Or use a token" } (viewer.form("/sign-in", &with_token)) }
-            @if !has_oidc { section.way { h2 { "No password, or forgot it?" } (with_link(command)) } }
+            @if !has_oidc {
+                details.way #with-link open[shows_all || form.get(USERNAME).is_empty() && !form.is_valid()] {
+                    summary { "No password, or forgot it?" }
+                    (with_link(command))
+                }
+            }
+            details.way #with-token open[shows_all || form.invalid(TOKEN.name).is_some()] {
+                summary { "Use a token instead" }
+                (viewer.form("/sign-in", &with_token))
+            }
         }
     };
     viewer.page(status, "Sign in", &content)

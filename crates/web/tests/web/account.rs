@@ -60,6 +60,7 @@ async fn an_invited_user_of_any_role_signs_in_again_on_another_node_until_revoke
         let replicate = || second.publish_items(Arc::clone(&first.items()));
         let token = json!({ "name": "b.en", "role": role }).to_string();
         call(&router, "POST", "/v1/tokens", &token).await;
+        call(&router, "PUT", "/v1/tokens/b.en/person", "{}").await;
         let link = call(&router, "POST", "/v1/sign-in-links", r#"{"name": "b.en"}"#).await;
         let mut ben = User::anonymous(&router);
         let code = between(&link.text, "?code=", "\"");

@@ -80,7 +80,6 @@ async fn the_checklist_shrinks_after_the_first_target_and_ends_when_done_or_dism
         "/notifications",
         "/page",
         "/access",
-        "Require sign-in to read",
         "/new-targets",
     ] {
         assert!(steps.contains(text) && !steps.contains("(done)"), "{text}");

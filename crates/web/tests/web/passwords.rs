@@ -2,6 +2,8 @@
 
 mod in_browser;
 mod names;
+mod partitions;
+mod people;
 mod secrecy;
 mod slowing;
 
@@ -90,9 +92,14 @@ async fn accepts(router: &Router, name: &str, password: &str) -> bool {
     reply.status == 303
 }
 
-/// Returns the page that follows.
+/// Sets a password where the old one is not needed, and returns the page that follows.
 async fn set_password(user: &mut User, password: &str) -> String {
-    let reply = user.post(ACCOUNT, &[("password", password)]).await;
+    change_password(user, "", password).await
+}
+
+async fn change_password(user: &mut User, old: &str, new: &str) -> String {
+    let fields = [("old_password", old), ("password", new)];
+    let reply = user.post(ACCOUNT, &fields).await;
     assert_eq!(reply.status, 303, "{}", reply.text);
     follow(user, reply).await
 }
@@ -114,6 +121,14 @@ async fn create_token(router: &Router, name: &str) -> String {
     let body = json!({ "name": name, "role": "read" }).to_string();
     let reply = call(router, "POST", "/v1/tokens", &body).await;
     reply.json()["token"].as_str().expect("a value").to_owned()
+}
+
+/// Creates an API token and turns it into a person. Returns its value.
+async fn create_shared_person(router: &Router, name: &str) -> String {
+    let value = create_token(router, name).await;
+    let path = format!("/v1/tokens/{name}/person");
+    assert_eq!(call(router, "PUT", &path, "{}").await.status, 204);
+    value
 }
 
 fn stored(handle: &NodeHandle, section: &str, name: &str) -> Option<Value> {
@@ -237,7 +252,7 @@ async fn an_invitation_asks_for_a_password_and_a_link_for_another_device_does_no
 #[tokio::test]
 async fn further_holders_of_a_shared_token_need_no_password_and_sign_nobody_out() {
     let (_, router) = node(private);
-    create_token(&router, "on-call").await;
+    create_shared_person(&router, "on-call").await;
 
     let mut holders = Vec::new();
     for password in ["", FIRST, ""] {
@@ -263,20 +278,24 @@ async fn the_password_comes_first_on_the_sign_in_page_and_replaces_new_keys() {
     let parts = [
         "\"username\"",
         "\"current-password\"",
-        "name=\"token\"",
         "roundsman sign-in",
+        "name=\"token\"",
     ];
     assert!(parts.map(|part| page.find(part).expect(part)).is_sorted());
 
+    assert_eq!(page.matches(" open>").count(), 2);
+
     let account = join(&router, ANNA).await.get(ACCOUNT).await.text;
+    let page = User::anonymous(&router).get("/sign-in").await.text;
+    assert_text(&page, &["name=\"token\""], &[" open>"]);
     assert_text(&account, &["Change password"], &["Get a sign-in key"]);
 }
 
 #[tokio::test]
-async fn the_first_password_ends_nothing_and_a_change_ends_all_else_on_every_node() {
+async fn the_first_password_ends_no_session_and_a_change_ends_all_else_on_every_node() {
     let (handle, router) = node(private);
     let (peer, peers_router) = node(private);
-    let value = create_token(&router, "ben").await;
+    let value = create_shared_person(&router, "ben").await;
     let key = released_key(&handle, "ben");
     let invitation = format!("/invitation?code={}", invite_again(&router, "ben").await);
     let mut laptop = User::sign_in(&router, &value).await;
@@ -289,17 +308,17 @@ async fn the_first_password_ends_nothing_and_a_change_ends_all_else_on_every_nod
     assert!(is_signed_in(&phone).await);
     // A password manager has saved the key as the password.
     assert!(accepts(&peers_router, "ben", &key).await);
-    assert_eq!(guest.get(&invitation).await.status, 200);
+    assert_eq!(guest.get(&invitation).await.status, 410);
 
     let copy_of_laptop = laptop.clone();
-    set_password(&mut laptop, SECOND).await;
+    change_password(&mut laptop, FIRST, SECOND).await;
     peer.publish_items(handle.items_owned());
     assert!(is_signed_in(&at(&peers_router, &laptop)).await);
     for ended in [&phone, &tablet, &copy_of_laptop] {
         assert!(!is_signed_in(ended).await);
     }
     assert_eq!(guest.post("/sign-in", &[("token", &key)]).await.status, 422);
-    assert_eq!(guest.get(&invitation).await.status, 400);
+    assert_eq!(guest.get(&invitation).await.status, 410);
     assert!(!accepts(&peers_router, "ben", FIRST).await);
     assert!(accepts(&peers_router, "ben", SECOND).await);
 
@@ -428,13 +447,6 @@ async fn tokens_that_are_not_from_the_api_get_no_password_and_no_offer() {
         let refused = user.post(ACCOUNT, &[("password", FIRST)]).await;
         refused.assert_is(403, "cannot have a password");
     }
-
-    let code = invite_again(&configured, "otto").await;
-    let guest = User::anonymous(&configured);
-    let page = guest.get(&format!("/invitation?code={code}")).await.text;
-    assert_text(&page, &["Sign in as otto"], &["type=\"password\""]);
-    let fields = [("code", &*code), ("password", FIRST)];
-    assert_eq!(guest.post("/invitation", &fields).await.status, 403);
 }
 
 #[tokio::test]
@@ -448,13 +460,15 @@ async fn a_password_has_8_to_256_characters_of_any_kind_and_is_normalized() {
         assert_text(&reply.text, &[], &[&refused]);
     }
 
+    let mut old = FIRST.to_owned();
     for (chosen, typed) in [
         ("aaaaaaaa".to_owned(), "aaaaaaaa".to_owned()),
         ("u\u{308}".repeat(256), "ü".repeat(256)),
         (" ü space ".to_owned(), " u\u{308} space ".to_owned()),
     ] {
-        set_password(&mut anna, &chosen).await;
+        change_password(&mut anna, &old, &chosen).await;
         assert!(accepts(&router, ANNA, &typed).await, "{typed}");
+        old = typed;
     }
     assert!(!accepts(&router, ANNA, "ü space").await);
 }

@@ -17,10 +17,11 @@ fn expected(method: &str, path: &str) -> Option<Role> {
     let is_under = |prefixes: &[&str]| prefixes.iter().any(|it| path.starts_with(it));
     let action = path.rsplit('/').next().unwrap_or_default();
     match (method, action) {
+        _ if is_under(&["/v1/tokens"]) => Some(Role::Admin),
         (_, "healthz" | "readyz" | "healthy" | "sign-in" | "invitation") => None,
         _ if is_under(&["/sign-in/oidc"]) => None,
         (_, "sign-in-links" | "account") => Some(Role::Read),
-        _ if is_under(&["/access", "/v1/tokens"]) => Some(Role::Admin),
+        _ if is_under(&["/access"]) => Some(Role::Admin),
         (_, "import" | "export" | "exclusion") => Some(Role::Admin),
         _ if is_under(&["/status", "/v1/push/", "/api/push/"]) => None,
         (_, "backup" | "new-target" | "new-targets" | "edit" | "rename" | "delete")

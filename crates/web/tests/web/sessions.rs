@@ -1,11 +1,15 @@
 //! Signing in and out, and the protection of forms against other sites.
 
 use agent::handle::Settings;
-use axum::http::StatusCode;
+use axum::body::{Body, to_bytes};
+use axum::http::{Request, StatusCode};
 use config::ReadCredentials;
 use config_reader::Secret;
+use health::{Reason, State};
 use roundsman_web as web;
+use tower::ServiceExt as _;
 
+use crate::fake;
 use crate::schema::{assert_text, send};
 use crate::user::{User, between, configure, node, private};
 
@@ -26,7 +30,12 @@ async fn a_session_is_valid_wherever_and_as_long_as_its_token_is() {
 
     configure(&handle, |it| it.tokens[1].role = config::Role::Read);
     let refused = user.post(SILENCE, FIELDS).await;
-    assert!(refused.status == 403 && refused.text.contains("requires the role 'operate'"));
+    assert!(
+        refused.status == 403
+            && refused
+                .text
+                .contains("Only operators and administrators can do this")
+    );
     configure(&handle, |it| it.tokens[1].secret = Secret::new("rotated"));
     assert_eq!(user.post(SILENCE, FIELDS).await.status, 401);
     configure(&handle, |it| it.tokens.clear());
@@ -192,4 +201,44 @@ async fn a_node_without_a_token_explains_how_to_create_one() {
     assert!(page.contains("Set api.token_file in its config"));
     assert!(!page.contains("type=\"password\""));
     assert_eq!(user.post("/sign-in", &[("token", "")]).await.status, 422);
+}
+
+#[tokio::test]
+async fn a_page_above_ones_role_says_who_can_open_it() {
+    let operator = User::sign_in(&node(private).1, "otto-token").await;
+    let page = operator.get("/access").await;
+    page.assert_is(403, "<h1>Only administrators can do this</h1>");
+    assert_text(&page.text, &["<b>otto</b>"], &["type=\"password\""]);
+}
+
+#[tokio::test]
+async fn no_number_of_sign_outs_revives_a_session_or_ends_that_of_another_holder() {
+    let (handle, router) = node(private);
+    let bystander = User::sign_in(&router, "otto-token").await;
+    let mut ended = Vec::new();
+    for token in ["otto-token"].into_iter().chain(["rita-token"; 1_100]) {
+        let user = User::sign_in(&router, token).await;
+        assert_eq!(user.post("/sign-out", &[]).await.status, 303);
+        ended.push(user);
+    }
+
+    for user in &ended {
+        assert_eq!(user.get("/v1/summary").await.status, 401);
+    }
+    assert!(handle.items().section("ended_sessions").count() < 600);
+    assert_eq!(bystander.get("/").await.status, 200);
+}
+
+#[tokio::test]
+async fn a_sign_out_ends_the_event_stream_of_its_session() {
+    let (handle, router) = node(private);
+    let user = User::sign_in(&router, "otto-token").await;
+    let request = Request::get("/v1/events").header("cookie", &user.cookie);
+    let stream = router.oneshot(request.body(Body::empty()).unwrap());
+    let stream = stream.await.unwrap().into_body();
+
+    user.post("/sign-out", &[]).await;
+    fake::change(&handle, "shop-eu-0000", State::Down, Reason::Refused);
+    let events = to_bytes(stream, 1 << 20).await.unwrap();
+    assert!(!String::from_utf8_lossy(&events).contains("shop"));
 }

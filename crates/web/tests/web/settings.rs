@@ -28,7 +28,7 @@ async fn the_form_closes_reads_and_open_streams_and_an_old_tab_does_not_open_the
     let events = events.await.unwrap().into_body();
     assert_text(
         &admin.get("/access").await.text,
-        &["Prometheus"],
+        &["Anyone who can reach"],
         &["reload"],
     );
 
@@ -62,7 +62,7 @@ async fn the_public_address_applies_wherever_api_url_does() {
     admin
         .assert_sees("/targets/job", "https://ops.example/up/v1/push/job")
         .await;
-    let invitation = admin.post("/access/invite", &[("name", "otto")]).await;
+    let invitation = admin.post("/access", &[("person", "Anna")]).await;
     invitation.assert_is(200, "https://ops.example/up/invitation?code=");
     let (origin, token) = ([("origin", "https://ops.example")], [("token", TOKEN)]);
     let reply = admin.send("POST", "/sign-in", &origin, &token).await;
@@ -144,21 +144,6 @@ async fn the_file_wins_key_by_key() {
     );
 }
 
-#[tokio::test]
-async fn a_warning_about_open_reads_ends_when_they_are_closed() {
-    let (handle, router) = node(|_| {});
-    let text = "api: { tokens: [{ name: rita, role: read, token: a-long-enough-token }] }";
-    handle.report_config_warnings(&config::parse("file", text, &|_| None).unwrap());
-    let admin = User::sign_in(&router, "ada-token").await;
-    admin.assert_sees("/", "reads need no credentials").await;
-    admin.post(FORM, &[("read", "on")]).await;
-    assert_text(
-        &admin.get("/").await.text,
-        &[],
-        &["reads need no credentials"],
-    );
-}
-
 /// Makes the node look restarted, or new and receiving its peers' data.
 fn set_behind(handle: &NodeHandle, is_new: bool, is_behind: bool) {
     handle.set_ready(false);
@@ -167,22 +152,23 @@ fn set_behind(handle: &NodeHandle, is_new: bool, is_behind: bool) {
 }
 
 #[tokio::test]
-async fn a_node_that_may_lack_the_setting_delays_reads_without_a_valid_token() {
+async fn a_node_that_may_lack_the_setting_admits_only_tokens_until_it_has_caught_up() {
     for is_new in [false, true] {
         for (read, status) in [("tokens", 401), ("open", 200)] {
             let (handle, router) = node(|_| {});
+            let session = User::sign_in(&router, "ada-token").await;
             set_behind(&handle, is_new, true);
             let sign_in = visit(&router, "/sign-in").await;
             assert_text(&sign_in.text, &[], &["alice", " down)"]);
             assert_eq!(send(&router, "GET", "/v1/targets", "").await.status, 200);
-            let arrival = async {
-                put(&router, API, &json!({ "read": read })).await;
-                set_behind(&handle, is_new, false);
-            };
-            let by_proxy = send_as(&router, "Bearer of-a-proxy", "GET", "/v1/targets", "");
-            let (plain, by_proxy, ()) =
-                tokio::join!(biased; visit(&router, "/v1/targets"), by_proxy, arrival);
-            assert_eq!([plain.status, by_proxy.status], [status; 2]);
+            let by_proxy = || send_as(&router, "Bearer of-a-proxy", "GET", "/v1/targets", "");
+            by_proxy().await.assert_is(503, "catching up");
+            session.get("/").await.assert_is(503, "catching up");
+
+            put(&router, API, &json!({ "read": read })).await;
+            set_behind(&handle, is_new, false);
+            assert_eq!(visit(&router, "/v1/targets").await.status, status);
+            assert_eq!(by_proxy().await.status, status);
         }
     }
 }
@@ -205,21 +191,12 @@ async fn a_node_that_may_lack_a_password_delays_the_default_page() {
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_catch_up_serves_open_reads_in_the_end() {
+async fn a_node_that_cannot_catch_up_serves_its_page_and_open_reads_in_the_end() {
     let ((restarted, first), (new, second)) = (node(|_| {}), node(|_| {}));
     set_behind(&restarted, false, true);
     set_behind(&new, true, true);
-    let (served, refused, page, no_page) = tokio::join!(
-        visit(&first, "/metrics"),
-        visit(&second, "/metrics"),
-        visit(&first, "/status"),
-        visit(&second, "/status"),
-    );
-    assert_eq!(
-        [served.status, page.status, no_page.status],
-        [200, 200, 503]
-    );
-    refused.assert_is(503, "catching up");
+    let (page, no_page) = tokio::join!(visit(&first, "/status"), visit(&second, "/status"));
+    assert_eq!([page.status, no_page.status], [200, 503]);
 
     new.set_sync_deadline(new.clock().now());
     new.set_syncing(true);

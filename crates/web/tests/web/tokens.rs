@@ -107,6 +107,7 @@ async fn a_token_from_the_api_works_like_one_from_the_file_until_it_is_revoked()
     );
 
     let user = User::sign_in(&router, &value).await;
+    call(&router, "PUT", "/v1/tokens/ben/person", "{}").await;
     let invitation = code(&router, TOKEN, r#"{"name": "ben"}"#).await;
     let events = request_as(&format!("Bearer {value}"), "GET", "/v1/events", "");
     let events = router.clone().oneshot(events).await.unwrap().into_body();
@@ -201,7 +202,7 @@ async fn links_require_a_token_and_invitations_an_admin() {
         ("wrong", "", 401),
         ("rita-token", "{}", 201),
         ("otto-token", r#"{"name": "ada"}"#, 403),
-        ("ada-token", r#"{"name": "otto"}"#, 201),
+        ("ada-token", r#"{"name": "otto"}"#, 409),
         ("ada-token", r#"{"name": "nobody"}"#, 404),
         ("ada-token", r#"{"role": "read"}"#, 400),
     ] {
@@ -253,14 +254,12 @@ async fn an_invited_colleague_can_read_until_the_token_is_revoked() {
         ("sec-fetch-site", "same-origin"),
     ];
     let page = admin
-        .send("POST", "/access", &headers, &[("name", "ben")])
+        .send("POST", "/access", &headers, &[("person", "ben")])
         .await
         .text;
     let code = between(&page, "https://ops.example.org/invitation?code=", "<");
-    let value = between(between(&page, "id=\"value\"", "</pre>"), "<code>", "<");
-    assert_eq!(status(&router, value, "/metrics").await, 200);
     let list = admin.get("/access").await.text;
-    assert!(!list.contains(value) && !list.contains("ada-token") && !list.contains("Anyone who"));
+    assert!(!list.contains(code) && !list.contains("ada-token") && !list.contains("Anyone who"));
     assert_eq!(list.matches("/access/revoke?").count(), 1);
 
     let (link, ben) = (format!("/invitation?code={code}"), User::anonymous(&router));
@@ -371,10 +370,8 @@ async fn an_invitation_for_another_address_than_the_browsers_has_a_hint() {
         ("http://internal.example.org", false),
     ] {
         let headers = [("origin", origin), ("sec-fetch-site", "same-origin")];
-        let fields = [("name", "otto")];
-        let page = admin
-            .send("POST", "/access/invite", &headers, &fields)
-            .await;
+        let fields = [("person", if has_hint { "Anna" } else { "Ben" })];
+        let page = admin.send("POST", "/access", &headers, &fields).await;
         assert_eq!(page.text.contains("change its start"), has_hint, "{origin}");
     }
 }

@@ -10,11 +10,12 @@ use std::path::{Path, PathBuf};
 
 use base::Origin;
 use health::journal::Salvage;
-use health::{Key, Record};
+use health::{ItemsAtRest, Key, Record};
 use net::clock::Clock;
 use redb::Database;
 use thiserror::Error;
 
+use super::amend::{self, Amendments, RestoredItems};
 use super::file::{AT_ONCE, OpenError, RECORDS, Store, begin, open, path_in, remove_if_exists};
 use super::reset::ResetTag;
 use crate::storage::backup::{self, InvalidBackup, Pair};
@@ -27,6 +28,14 @@ pub struct RestoreOptions {
     pub is_forced: bool,
     /// Whether to rewrite the replicated entries under a new origin, and forget all others.
     pub resets_origins: bool,
+    /// Chooses the items that must differ from those of the backup.
+    pub amend: fn(&RestoredItems) -> Amendments,
+}
+
+/// What a restore reads from the store that it replaces.
+struct Replaced {
+    journal: Salvage,
+    items: ItemsAtRest,
 }
 
 /// The result of a restore.
@@ -36,6 +45,8 @@ pub struct Restored {
     pub records: u64,
     /// How many records of the journal were kept from the previous store; `None` if that was unreadable.
     pub journal: Option<usize>,
+    /// Whether the previous store was readable and had any items.
+    pub had_items: bool,
     /// What happened to the history.
     pub history: RestoredHistory,
     /// How many of the backup's chunks the ledger lacked.
@@ -100,7 +111,7 @@ pub fn restore(
     let path = path_in(directory);
     let was_there = path.exists();
     // Hold the lock until the end, so that no node can start in the meantime.
-    let (held, salvage) = hold(directory, options.is_forced)?.unzip();
+    let (held, replaced) = hold(directory, options.is_forced)?.unzip();
     let new = path.with_extension("redb.restored");
     let backup = read().map_err(invalid)?;
     let unwritable = |why: String| {
@@ -108,7 +119,7 @@ pub fn restore(
         RestoreError::Unwritable(directory.to_owned(), why)
     };
     let mut staged = StagedHistory::create(directory).map_err(|it| unwritable(it.to_string()))?;
-    let filled = fill(&new, &staged, backup, salvage, options.resets_origins);
+    let filled = fill(&new, &staged, backup, replaced, options);
     let mut restored = filled.map_err(|it| unwritable(it.to_string()))?;
     let finished = staged.finish(Clock::start().wall());
     restored.history = finished.map_err(|it| unwritable(it.to_string()))?;
@@ -130,8 +141,8 @@ pub fn restore(
     Ok(restored)
 }
 
-/// Locks the directory by opening its store file, and reads its journal. Returns `None` if it is unreadable.
-fn hold(directory: &Path, is_forced: bool) -> Result<Option<(Store, Salvage)>, RestoreError> {
+/// Locks the directory by opening its store file, and reads that. Returns `None` if it is unreadable.
+fn hold(directory: &Path, is_forced: bool) -> Result<Option<(Store, Replaced)>, RestoreError> {
     let path = path_in(directory);
     let occupied = |what: String| RestoreError::Occupied {
         path: path.clone(),
@@ -139,7 +150,9 @@ fn hold(directory: &Path, is_forced: bool) -> Result<Option<(Store, Salvage)>, R
     };
     match open(directory) {
         Ok((store, records)) if records.is_empty() || is_forced => {
-            Ok(Some((store, Salvage::of(records))))
+            let items = ItemsAtRest::new(records.iter().filter_map(ItemsAtRest::select));
+            let journal = Salvage::of(records);
+            Ok(Some((store, Replaced { journal, items })))
         }
         Ok((_, records)) => Err(occupied(format!("{} records", records.len()))),
         Err(OpenError::InUse(path)) => Err(RestoreError::InUse(path)),
@@ -155,17 +168,20 @@ fn fill(
     new: &Path,
     history: &StagedHistory,
     from: BufReader<File>,
-    mut salvage: Option<Salvage>,
-    resets_origins: bool,
+    replaced: Option<Replaced>,
+    options: RestoreOptions,
 ) -> Result<Restored, redb::Error> {
+    let (mut salvage, replaced) = replaced.map(|it| (it.journal, it.items)).unzip();
+    let replaced = replaced.unwrap_or_else(|| ItemsAtRest::new([]));
     remove_if_exists(new)?;
     let store = Store::closed(new);
     let database = store.open_at(new)?;
     fs::set_permissions(new, fs::Permissions::from_mode(0o600))?;
     begin(&database)?;
-    let origin = Origin(getrandom::u64().map_err(io::Error::other)?);
+    let origin = fresh_origin()?;
     let mut waiting = vec![(Key::RESTORED.to_bytes(), Vec::new())];
     let mut replicated = Vec::new();
+    let mut items = Vec::new();
     let mut records = 0;
     backup::read(from, |pair| {
         if let Some(at) = backup::history_offset(&pair.0) {
@@ -179,8 +195,14 @@ fn fill(
             salvage.exclude(&pair.0, &pair.1);
         }
         match Key::from_bytes(&pair.0) {
-            Some(key @ Key::Store(_)) if resets_origins => {
-                replicated.push(Record { key, value: pair.1 });
+            Some(key @ Key::Store(_)) => {
+                let record = Record { key, value: pair.1 };
+                items.extend(ItemsAtRest::select(&record));
+                if options.resets_origins {
+                    replicated.push(record);
+                } else {
+                    waiting.push((pair.0, record.value));
+                }
             }
             _ => waiting.push(renumbered(pair, origin)),
         }
@@ -190,25 +212,41 @@ fn fill(
             insert(&database, &mut waiting)
         }
     })?;
+
+    let items = ItemsAtRest::new(items);
+    let amended = amend::records(&items, &replaced, options.amend, fresh_origin()?);
+    if options.resets_origins {
+        replicated.extend(amended);
+    } else {
+        waiting.extend(amended.into_iter().map(|it| (it.key.to_bytes(), it.value)));
+    }
+
     let kept = salvage.map(Salvage::into_records);
     let journal = kept.as_ref().map(ExactSizeIterator::len);
     waiting.extend(kept.into_iter().flatten());
     insert(&database, &mut waiting)?;
 
-    let reset = resets_origins.then(|| insert_rewritten(&database, replicated));
+    let reset = options
+        .resets_origins
+        .then(|| insert_rewritten(&database, replicated));
     Ok(Restored {
         reset: reset.transpose()?,
         records,
         journal,
+        had_items: !replaced.items().is_empty(),
         history: RestoredHistory::NotInBackup,
         chunks: 0,
         set_aside: Vec::new(),
     })
 }
 
+fn fresh_origin() -> io::Result<Origin> {
+    getrandom::u64().map(Origin).map_err(io::Error::other)
+}
+
 /// Writes the records of the replicated store under a new origin. The tag replaces that of an earlier reset.
 fn insert_rewritten(database: &Database, replicated: Vec<Record>) -> Result<ResetTag, redb::Error> {
-    let origin = Origin(getrandom::u64().map_err(io::Error::other)?);
+    let origin = fresh_origin()?;
     let tag = ResetTag::new(origin);
 
     let mut waiting = vec![tag.record()];

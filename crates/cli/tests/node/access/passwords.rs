@@ -1,20 +1,20 @@
-//! Passwords on real nodes: replication, backups, older members and a rollback.
-
-use std::process::Command;
+//! Passwords on real nodes: replication, backups, partitions and older members.
 
 use testkit::free_address;
 
-use super::{cli, link_in, logged_link, pair, sign_in_with_cli, start, visit, without_token};
+use super::{
+    call, cli, create, generated, link_in, logged_link, pair, sign_in_with_cli, start, visit,
+    without_token,
+};
 use crate::cluster::member;
 use crate::support::client::{Response, request};
 use crate::support::node::{IN_OWN_DIRECTORY, Node};
-use crate::support::process::released;
 
 const ACCOUNT: &str = "/access/account";
 const OFFER: &str = "password-offer";
 
 /// Submits a form of the session in `cookie`.
-fn submit(node: &Node, cookie: &str, path: &str, fields: &str) -> Response {
+pub(super) fn submit(node: &Node, cookie: &str, path: &str, fields: &str) -> Response {
     let page = visit(node, ACCOUNT, cookie).text;
     let (_, rest) = page.split_once("\"form_token\" value=\"").expect("a form");
     let (form_token, _) = rest.split_once('"').expect("a value");
@@ -23,21 +23,26 @@ fn submit(node: &Node, cookie: &str, path: &str, fields: &str) -> Response {
     request("POST", &node.url(path), &[("cookie", cookie)], &body)
 }
 
-fn set_password(node: &Node, cookie: &str, password: &str) -> Response {
-    submit(node, cookie, ACCOUNT, &format!("password={password}"))
+pub(super) fn set_password(node: &Node, cookie: &str, password: &str) -> Response {
+    change_password(node, cookie, "", password)
 }
 
-fn sign_in(node: &Node, name: &str, password: &str) -> Response {
+pub(super) fn change_password(node: &Node, cookie: &str, old: &str, new: &str) -> Response {
+    let fields = format!("old_password={old}&password={new}");
+    submit(node, cookie, ACCOUNT, &fields)
+}
+
+pub(super) fn sign_in(node: &Node, name: &str, password: &str) -> Response {
     let body = format!("username={name}&password={password}");
     request("POST", &node.url("/sign-in"), &[], &body)
 }
 
-fn is_signed_in(node: &Node, cookie: &str) -> bool {
+pub(super) fn is_signed_in(node: &Node, cookie: &str) -> bool {
     visit(node, ACCOUNT, cookie).status == 200
 }
 
 /// Invites Anna Müller, who chooses `first-secret` and then changes it to `second-secret`. Returns her ended session.
-fn add_anna(node: &Node) -> String {
+pub(super) fn add_anna(node: &Node) -> String {
     let owner = sign_in_with_cli(node);
     let page = submit(node, &owner, "/access", "person=Anna+M%C3%BCller").text;
     let link = link_in(&page.replace('<', "\n"));
@@ -71,7 +76,10 @@ fn a_password_and_its_change_reach_the_other_node_and_the_command_still_signs_in
 
     let phone = sign_in(&b, "owner", "first-secret").cookie();
     assert!(is_signed_in(&a, &phone));
-    assert_eq!(set_password(&b, &phone, "second-secret").status, 303);
+    assert_eq!(
+        change_password(&b, &phone, "first-secret", "second-secret").status,
+        303
+    );
     a.wait("the change arrives", || !is_signed_in(&a, &laptop));
 
     assert_eq!(sign_in(&a, "owner", "first-secret").status, 422);
@@ -115,8 +123,8 @@ fn a_backup_keeps_a_password() {
 fn no_password_is_offered_or_set_until_the_older_member_is_upgraded() {
     let addresses = [free_address(), free_address()];
     let prepare = |name, flags: &[&str], address| {
-        let node = member(IN_OWN_DIRECTORY, flags, name, address, &addresses, "");
-        without_token(&node);
+        let mut node = member(IN_OWN_DIRECTORY, flags, name, address, &addresses, "");
+        without_token(&mut node);
         node
     };
     let mut new = prepare("new", &[], addresses[0]);
@@ -143,24 +151,20 @@ fn no_password_is_offered_or_set_until_the_older_member_is_upgraded() {
 }
 
 #[test]
-#[ignore = "builds the released program"]
-fn a_rollback_keeps_people_and_their_passwords() {
-    let mut node = start(&[]);
-    let ended = add_anna(&node);
-    node.stop();
+fn no_role_changes_while_a_member_would_ignore_that() {
+    let addresses = [free_address(), free_address()];
+    let members = [("new", &[][..], 0), ("old", &["--wire-version", "8"], 1)];
+    let mut nodes = members.map(|(name, flags, at)| {
+        let mut node = member(IN_OWN_DIRECTORY, flags, name, addresses[at], &addresses, "");
+        without_token(&mut node);
+        node
+    });
+    Node::boot_all(&mut nodes);
+    let [new, _] = &nodes;
+    create(new, "ben");
 
-    let mut older = Command::new(released("242475f3"));
-    older.current_dir(node.path(""));
-    node.spawn_program(older, &[]);
-    node.wait_ready();
-    let invitation = link_in(&cli(&node, &["sign-in", "anna-müller"]).success());
-    assert!(
-        visit(&node, &invitation, "")
-            .text
-            .contains("Sign in as anna-müller")
-    );
-    node.stop();
-
-    node.boot();
-    assert_anna_is_kept(&node, &ended);
+    let put = |body| call(new, &generated(new), ("PUT", "/v1/tokens/ben/person"), body);
+    assert_eq!(put("{}").status, 204);
+    let refused = put(r#"{"role": "admin"}"#);
+    assert!(refused.status == 409 && refused.text.contains("node 'old'"));
 }

@@ -29,6 +29,8 @@ pub enum Source {
     Network(IpAddr),
     /// The ID of a browser that has signed in under the same name before.
     Device(String),
+    /// The sessions of the token with this name, which enter the old password to change it.
+    Sessions(String),
 }
 
 impl Source {
@@ -87,7 +89,7 @@ impl Attempts {
     pub async fn wait_for_turn(&self, source: &Source) -> Result<(), QueueFull> {
         let _place = match source {
             Source::Network(_) => Some(self.places.try_acquire().map_err(|_| QueueFull)?),
-            Source::Device(_) => None,
+            Source::Device(_) | Source::Sessions(_) => None,
         };
 
         let wait = self.reserve(source, Instant::now())?;

@@ -11,9 +11,9 @@ use config_reader::message;
 
 use super::attempts::{QueueFull, Source};
 use super::hasher::{Password, Queue};
-use super::{Limits, devices, record, with_generation};
+use super::{Limits, devices, history};
 use crate::access::people;
-use crate::access::tokens::Tokens;
+use crate::access::tokens::{Tokens, in_effect};
 use crate::error::Error;
 
 /// The browser that tries to sign in.
@@ -60,7 +60,7 @@ pub async fn check(
     let issued = people::with_password(&tokens, name);
     let stored = issued
         .as_ref()
-        .and_then(|token| record(&tokens.items, token));
+        .and_then(|token| history::current(&tokens.items, token));
     let hash = stored.map(|stored| stored.hash);
     let password = Password::new(password);
     let verify = move || password.matches(hash.as_deref());
@@ -73,7 +73,7 @@ pub async fn check(
 
     let is_right = checked.map_err(Refusal::Unavailable)?;
     let issued = issued.filter(|_| is_right).ok_or(Refusal::Wrong)?;
-    Ok(with_generation(&tokens.items, issued))
+    Ok(in_effect(&tokens.items, issued))
 }
 
 fn source_of(handle: &NodeHandle, client: &Client<'_>, name: &str) -> Source {
@@ -86,7 +86,7 @@ fn source_of(handle: &NodeHandle, client: &Client<'_>, name: &str) -> Source {
 
 const fn queue_of(source: &Source) -> Queue {
     match source {
-        Source::Device(_) => Queue::Known,
+        Source::Device(_) | Source::Sessions(_) => Queue::Known,
         Source::Network(_) => Queue::Strangers,
     }
 }

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use config::Role;
-use service::access::links::{Kind, invite, issue};
+use service::access::links::{invite, issue};
 use service::access::named::for_browsers;
 use service::access::tokens::Tokens;
 
@@ -39,9 +39,11 @@ pub(crate) async fn post(
     let link = match posted.name {
         None => {
             let token = for_browsers(&app.handle, own).await;
-            issue(&app.handle, &token, Kind::SignIn, origin.as_deref())
+            issue(&app.handle, &token, origin.as_deref())
         }
-        Some(name) if own.role == Role::Admin => invite(&app, &name, origin.as_deref()).await?,
+        Some(name) if own.role == Role::Admin => {
+            invite(&app.handle, &name, origin.as_deref(), &own).await?
+        }
         Some(_) => return Err(caller::lacks_role(&own, Role::Admin)),
     };
     Ok((StatusCode::CREATED, Json(link)))

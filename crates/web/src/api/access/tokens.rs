@@ -1,10 +1,11 @@
 //! `/v1/tokens`.
 
-use api::{CreatedToken, PostedToken};
+use api::{CreatedToken, PostedToken, PutPerson};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
+use service::access::invitations;
 use service::access::named::{list, revoke};
 
 use crate::extract::{App, Authorized, Name, NoQuery, read_json};
@@ -40,5 +41,30 @@ pub(crate) async fn delete(
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
     revoke(&app.handle, &name, &caller.author(&app.handle, "")).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `PUT /v1/tokens/{name}/person`.
+pub(crate) async fn put_person(
+    State(app): App,
+    caller: Authorized,
+    Name(name): Name,
+    _: NoQuery,
+    body: Body,
+) -> Result<StatusCode, Problem> {
+    let PutPerson { role } = read_json(body, "person").await?;
+    let editor = caller.edit(&app).await;
+    editor.put_person(&name, role.as_deref()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `DELETE /v1/tokens/{name}/invitation`.
+pub(crate) async fn cancel_invitation(
+    State(app): App,
+    caller: Authorized,
+    Name(name): Name,
+    _: NoQuery,
+) -> Result<StatusCode, Problem> {
+    invitations::cancel(&app.handle, &name, &caller.author(&app.handle, "")).await?;
     Ok(StatusCode::NO_CONTENT)
 }

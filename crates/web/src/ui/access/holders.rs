@@ -4,12 +4,14 @@ use config::Role;
 use maud::{Html, html};
 use net::text::{encode_segment, parse_rfc3339};
 use service::access::named;
-use service::access::people::{self, Person};
+use service::access::people;
 
 use super::{is_own, permissions};
 use crate::ui::common::form::Field;
 use crate::ui::common::parts;
 use crate::ui::{Form, Viewer};
+
+const ROLES: [Role; 3] = [Role::Read, Role::Operate, Role::Admin];
 
 /// Whom a token is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,9 +19,6 @@ pub(super) enum Holder {
     Person,
     Program,
 }
-
-/// The name of the field with which the form for a program declines an invitation link.
-pub(super) const WITHOUT_LINK: &str = "without_link";
 
 impl Holder {
     /// The holder whose form was submitted.
@@ -54,8 +53,7 @@ impl Holder {
     }
 
     pub(super) fn form(self, viewer: &Viewer, form: &Form) -> Html {
-        let roles = [Role::Read, Role::Operate, Role::Admin];
-        let labels = roles.map(|role| {
+        let labels = ROLES.map(|role| {
             (
                 role.name(),
                 format!("{}: {}", role.name(), permissions(role)),
@@ -70,10 +68,7 @@ impl Holder {
                 (form.select(self.role_field(), &options))
                 @match self {
                     Self::Person => { button.primary #invite { "Invite" } }
-                    Self::Program => {
-                        input type="hidden" name=(WITHOUT_LINK) value="1";
-                        button #create-token { "Create token" }
-                    }
+                    Self::Program => { button #create-token { "Create token" } }
                 }
             }
         };
@@ -81,27 +76,15 @@ impl Holder {
     }
 }
 
-/// The person who holds `token`, or `None` if it is an API token.
-pub(super) fn person_of(viewer: &Viewer, token: &api::Token) -> Option<Person> {
-    let person = people::of_token(&viewer.app.handle.items(), &token.name);
-    person.filter(|_| token.source == "api")
-}
-
 pub(super) fn cards(viewer: &Viewer) -> Html {
     let handle = &*viewer.app.handle;
-    let mut people = Vec::new();
-    let mut programs = Vec::new();
-    for token in named::list(handle) {
-        match person_of(viewer, &token) {
-            Some(person) => people.push(row(viewer, &token, Some(&person))),
-            None => programs.push(row(viewer, &token, None)),
-        }
-    }
+    let tokens = named::list(handle).into_iter();
+    let (people, programs): (Vec<_>, Vec<_>) = tokens.partition(|it| it.person.is_some());
 
     html! {
         section.card #people {
             h2 { "People" }
-            ul.rows data-live="people" { @for row in people { (row) } }
+            ul.rows data-live="people" { @for token in &people { (row(viewer, token)) } }
             (Holder::Person.form(viewer, &Form::default()))
         }
         section.card #api-tokens {
@@ -112,35 +95,74 @@ pub(super) fn cards(viewer: &Viewer) -> Html {
                     "with the role admin."
                 }
             }
-            ul.rows data-live="tokens" { @for row in programs { (row) } }
+            ul.rows data-live="tokens" { @for token in &programs { (row(viewer, token)) } }
             (Holder::Program.form(viewer, &Form::default()))
         }
     }
 }
 
-fn row(viewer: &Viewer, token: &api::Token, person: Option<&Person>) -> Html {
-    let name = person.map_or(&token.name, |person| &person.name);
-    let invite = html! {
-        input type="hidden" name="name" value=(token.name);
-        button aria-label={ "New invitation for " (name) } { "New invitation" }
-    };
+fn row(viewer: &Viewer, token: &api::Token) -> Html {
+    let name = token.person.as_ref().unwrap_or(&token.name);
+    let person = people::of_token(&viewer.app.handle.items(), &token.name);
+    let lacks_password = token.person.is_some() && person.is_some_and(|it| !it.has_password);
+    let invited_until = token.invitation_expires_at.as_deref();
+    let query = format!("?name={}", encode_segment(&token.name));
+    let is_stored = token.source == "api";
 
     html! {
         li data-key={ (token.source) "/" (token.name) } {
             div {
                 b { (name) } " " span.badge { (token.role) }
                 @if is_own(viewer, token) { " " span.badge.you { "you" } }
-                @if person.is_some_and(|person| !person.has_password) { " " span.badge { "no password" } }
+                @if lacks_password { " " span.badge { "no password" } }
                 p.quiet { (origin(token)) }
+                @if let Some(at) = invited_until.and_then(parse_rfc3339) {
+                    p.quiet { "Invitation pending until " (parts::moment(at)) }
+                }
             }
             div.buttons {
-                @if !token.shadowed { (viewer.form("/access/invite", &invite)) }
-                @if token.source == "api" {
-                    a.button href={ "/access/revoke?name=" (encode_segment(&token.name)) } aria-label={ "Revoke " (name) } { "Revoke" }
+                @if is_stored && !token.shadowed && !is_own(viewer, token) {
+                    @if token.person.is_some() { (person_buttons(viewer, token, name)) }
+                    @else { a.button href={ "/access/person" (query) } aria-label={ "Turn into a person: " (name) } { "Turn into a person" } }
+                }
+                @if invited_until.is_some() {
+                    (button(viewer, token, "/access/cancel", "Cancel invitation"))
+                }
+                @if is_stored {
+                    a.button href={ "/access/revoke" (query) } aria-label={ "Revoke " (name) } { "Revoke" }
                 }
             }
         }
     }
+}
+
+/// What an administrator can do about another person.
+fn person_buttons(viewer: &Viewer, token: &api::Token, name: &str) -> Html {
+    let role = html! {
+        input type="hidden" name="name" value=(token.name);
+        div.role {
+            select name="role" aria-label={ "Role of " (name) } {
+                @for role in ROLES.map(Role::name) {
+                    option value=(role) selected[role == token.role] { (role) }
+                }
+            }
+            button aria-label={ "Change role of " (name) } { "Change role" }
+        }
+    };
+    html! {
+        @if token.name != named::OWNER { (viewer.form("/access/role", &role)) }
+        (button(viewer, token, "/access/invite", "New invitation"))
+    }
+}
+
+/// A form that posts the name of `token` to `action`.
+fn button(viewer: &Viewer, token: &api::Token, action: &str, label: &str) -> Html {
+    let name = token.person.as_ref().unwrap_or(&token.name);
+    let fields = html! {
+        input type="hidden" name="name" value=(token.name);
+        button aria-label={ (label) " for " (name) } { (label) }
+    };
+    viewer.form(action, &fields)
 }
 
 fn origin(token: &api::Token) -> Html {

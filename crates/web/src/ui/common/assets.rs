@@ -49,6 +49,7 @@ pub(crate) static CLOCK: LazyLock<Asset> = LazyLock::new(|| {
     script(concat!(
         include_str!("../static/clock.js"),
         include_str!("../static/copy.js"),
+        include_str!("../static/password.js"),
         include_str!("../static/reports.js"),
         include_str!("../static/history.js")
     ))

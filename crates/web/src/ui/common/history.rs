@@ -8,9 +8,10 @@ use axum::http::{Method, StatusCode};
 use maud::{Html, html};
 
 /// The pages that exist only with a query, which their forms do not repeat.
-const WITH_QUERY: [&str; 4] = [
+const WITH_QUERY: [&str; 5] = [
     "/maintenance/edit",
     "/maintenance/delete",
+    "/access/person",
     "/access/revoke",
     "/invitation",
 ];

@@ -37,7 +37,7 @@ const TABS: [Tab; 5] = [
     Tab { label: "Settings", pages: &[
         Page { path: "/notifications", label: "Notifications", role: Role::Read, below: &["/notifications/"] },
         Page { path: "/nodes", label: "Nodes", role: Role::Read, below: &[] },
-        Page { path: "/access", label: "Access", role: Role::Admin, below: &["/access/invite", "/access/revoke"] },
+        Page { path: "/access", label: "Access", role: Role::Admin, below: &["/access/invite", "/access/person", "/access/revoke"] },
         Page { path: "/-/changes", label: "Changes", role: Role::Operate, below: &["/-/changes/"] },
         Page { path: "/access/backup", label: "Backup and export", role: Role::Admin, below: &[] },
     ] },

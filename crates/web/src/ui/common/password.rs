@@ -10,6 +10,8 @@ use super::form::{Field, Form};
 pub(crate) const USERNAME: &str = "username";
 /// The name of the field with a person's password.
 pub(crate) const PASSWORD: &str = "password";
+/// The name of the field with the password that a new one replaces.
+pub(crate) const OLD_PASSWORD: &str = "old_password";
 
 /// Whether the form at `path` may contain a person's password, which must be kept nowhere.
 pub(crate) fn is_posted_to(path: &str) -> bool {
@@ -32,6 +34,12 @@ pub(crate) fn current(form: &Form) -> Html {
     }
 }
 
+/// The field for the password that a new one replaces.
+pub(crate) fn old(form: &Form) -> Html {
+    let hint = "If you forgot it, ask an administrator for a new invitation. As owner, run `roundsman sign-in` on a node's machine.";
+    form.password(Field::new(OLD_PASSWORD, "Current password", "", hint))
+}
+
 /// The field in which the person `name` chooses a password. Its value is never sent back.
 pub(crate) fn new(form: &Form, name: &str, label: &'static str) -> Html {
     chosen(form, name, label, true)
@@ -50,16 +58,19 @@ fn chosen(form: &Form, name: &str, label: &'static str, is_required: bool) -> Ht
         input name=(USERNAME) type="text" value=(name) autocomplete="username" readonly hidden;
         div.field {
             label for=(PASSWORD) { (label) }
-            input id=(PASSWORD) name=(PASSWORD) type="password" required[is_required] minlength=(LENGTH_MIN)
-                autocomplete="new-password" aria-describedby={ (PASSWORD) "-notes" }
-                aria-invalid=[invalid] autofocus[invalid.is_some()];
+            div.revealable {
+                input id=(PASSWORD) name=(PASSWORD) type="password" required[is_required] minlength=(LENGTH_MIN)
+                    autocomplete="new-password" autocapitalize="none" spellcheck="false"
+                    aria-describedby={ (PASSWORD) "-notes" } aria-invalid=[invalid] autofocus[invalid.is_some()];
+                button #reveal type="button" aria-controls=(PASSWORD) aria-pressed="false" hidden { "Show" }
+            }
             (form.notes(Field::new(PASSWORD, label, "", hint)))
         }
     }
 }
 
-/// Records why a new password was refused: at its field if another one would do, and otherwise above the form.
-pub(crate) fn reject(form: &mut Form, error: Error) {
+/// Records why a password was refused: at its field if another one would do, and otherwise above the form.
+pub(crate) fn reject(form: &mut Form, field: &'static str, error: Error) {
     let is_invalid = error.kind() == ErrorKind::Invalid;
-    form.reject(if is_invalid { PASSWORD } else { "" }, error);
+    form.reject(if is_invalid { field } else { "" }, error);
 }

@@ -7,23 +7,23 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use config::Token;
 use maud::{Html, html};
-use service::access::links::{self, Kind};
-use service::access::passwords::{self, NewPassword};
+use service::access::links;
+use service::access::passwords::{self, NewPassword, Permit};
 use service::{Error, ErrorKind};
 
 use super::{device_cookie, link, next_path, start, with_cookies};
 use crate::caller;
 use crate::caller::cookies::{Scope, YEAR_SECONDS, cookies};
-use crate::caller::session::{Lifetime, Session};
+use crate::caller::session::{Proof, Session};
 use crate::extract::Query;
 use crate::ui::access::permissions;
 use crate::ui::common::banners::{DISMISS, DISMISSED_COOKIE};
-use crate::ui::common::password::{self, PASSWORD};
+use crate::ui::common::password::{self, OLD_PASSWORD, PASSWORD};
 use crate::ui::common::{format, parts};
 use crate::ui::{Form, Viewer};
 
 const PATH: &str = "/access/account";
-const SAVED_PATH: &str = "/access/account?saved";
+const SAVED_PATH: &str = "/access/account?saved=1";
 const SHOW_COOKIE: &str = "roundsman_show";
 const LINK: &str = "link";
 
@@ -44,7 +44,7 @@ pub(crate) async fn show(viewer: Viewer, headers: HeaderMap, query: Query) -> Re
 
     let outcome = if wants_link && !session.is_sso() {
         let origin = caller::origin_of(handle, &headers);
-        let link = links::issue(handle, &session.token, Kind::SignIn, origin.as_deref());
+        let link = links::issue_to_session(handle, &session.token, origin.as_deref());
         Outcome::Link(link.url)
     } else if query.get("saved").is_some() {
         Outcome::PasswordSaved
@@ -81,27 +81,44 @@ async fn change_password(
     headers: &HeaderMap,
     mut form: Form,
 ) -> Response {
-    let token = match store(viewer, &session.token, form.raw(PASSWORD)).await {
+    let token = match store(viewer, session, &form).await {
         Ok(token) => token,
-        Err(error) => {
-            password::reject(&mut form, error);
+        Err((field, error)) => {
+            password::reject(&mut form, field, error);
             return page(viewer, session, &form, &Outcome::Nothing);
         }
     };
 
     if token == session.token {
-        // The first password ends no session, so the forms in other tabs stay valid too.
+        // This first password has ended no session, so the forms in other tabs stay valid too.
         let device = device_cookie(viewer, headers, &token);
         return with_cookies(Vec::from_iter(device), viewer.redirect(next_path(&form)));
     }
 
-    let response = start(viewer, headers, &token, Lifetime::Month, next_path(&form));
+    let response = start(viewer, headers, &token, Proof::Person, next_path(&form)).await;
     with_cookies(session.removal(&viewer.app.handle, headers), response)
 }
 
-async fn store(viewer: &Viewer, token: &Token, text: &str) -> Result<Token, Error> {
-    let password = NewPassword::new(&viewer.app.handle, &viewer.app.passwords, token, text).await?;
-    password.store(&viewer.app, token).await
+/// Returns the token that signs new sessions, or else the field that is at fault.
+async fn store(
+    viewer: &Viewer,
+    session: &Session,
+    form: &Form,
+) -> Result<Token, (&'static str, Error)> {
+    let app = &viewer.app;
+    let token = &session.token;
+    let permit = match session.fresh_link(&app.handle) {
+        Some(issued) => Permit::of_link(issued),
+        None => Permit::of_session(&app.handle, &app.passwords, token, form.raw(OLD_PASSWORD))
+            .await
+            .map_err(|error| (OLD_PASSWORD, error))?,
+    };
+
+    let stored = async {
+        let password = NewPassword::new(&app.handle, &app.passwords, token, form.raw(PASSWORD));
+        password.await?.store(app, token, permit).await
+    };
+    stored.await.map_err(|error| (PASSWORD, error))
 }
 
 fn page(viewer: &Viewer, session: &Session, form: &Form, outcome: &Outcome) -> Response {
@@ -109,32 +126,39 @@ fn page(viewer: &Viewer, session: &Session, form: &Form, outcome: &Outcome) -> R
     let content = html! {
         p { "You are signed in as " b { (viewer.author()) } ", with the role " b { (role.name()) } ": " (permissions(role)) "." }
         (form.alert())
-        @if matches!(outcome, Outcome::PasswordSaved) { p.why.up role="status" { "Your password is saved." } }
         @if session.is_sso() {
             p { "Use single sign-on to sign in again, or on another device." }
         } @else {
-            (password_section(viewer, &session.token, form))
+            @if matches!(outcome, Outcome::PasswordSaved) {
+                p.why.up role="status" {
+                    "Your password is saved. Sign in with it and the name " b { (viewer.author()) } " from now on."
+                }
+            } @else {
+                (password_section(viewer, session, form))
+            }
             (link_section(viewer, outcome))
         }
     };
     viewer.page(form.status(), "Your account", &content)
 }
 
-fn password_section(viewer: &Viewer, token: &Token, form: &Form) -> Html {
-    let content = match passwords::check_allowed(&viewer.app.handle, token) {
-        Ok(()) => password_form(viewer, token, form),
+fn password_section(viewer: &Viewer, session: &Session, form: &Form) -> Html {
+    let content = match passwords::check_allowed(&viewer.app.handle, &session.token) {
+        Ok(()) => password_form(viewer, session, form),
         Err(error) if error.kind() == ErrorKind::Forbidden => return html! {},
         Err(error) => html! { p { (format::sentence(error.detail())) } },
     };
     html! { section.way.own { h2 { "Password" } (content) } }
 }
 
-fn password_form(viewer: &Viewer, token: &Token, form: &Form) -> Html {
-    let is_change = passwords::is_set(&viewer.app.handle, token);
+fn password_form(viewer: &Viewer, session: &Session, form: &Form) -> Html {
+    let handle = &*viewer.app.handle;
+    let is_change = passwords::is_set(handle, &session.token);
     let name = viewer.author();
 
     let fields = html! {
         input type="hidden" name="next" value=(SAVED_PATH);
+        @if is_change && session.fresh_link(handle).is_none() { (password::old(form)) }
         (password::new(form, name, "New password"))
         p.buttons {
             button.primary #set-password { @if is_change { "Change password" } @else { "Set password" } }
@@ -143,7 +167,7 @@ fn password_form(viewer: &Viewer, token: &Token, form: &Form) -> Html {
     html! {
         p {
             "Sign in on any device with the name " b { (name) } " and a password."
-            @if is_change { " Changing it signs you out everywhere else, and ends your sign-in keys and links." }
+            @if is_change { " Changing it signs you out everywhere else, and ends your sign-in keys, links and invitation." }
         }
         (viewer.form(PATH, &fields))
     }

@@ -6,11 +6,10 @@ use config::Token;
 use maud::html;
 use service::Error;
 use service::access::links::{Kind, Link};
-use service::access::passwords::{self, NewPassword};
+use service::access::passwords::{self, NewPassword, Permit};
 use service::access::people;
 
-use super::{redeem, start, unusable};
-use crate::caller::session::Lifetime;
+use super::{proof_of, redeem, start, unusable};
 use crate::extract::Query;
 use crate::ui::access::permissions;
 use crate::ui::common::password::{self, PASSWORD};
@@ -48,20 +47,22 @@ pub(crate) async fn accept(viewer: Viewer, headers: HeaderMap, mut form: Form) -
     let password = match hashed.await {
         Ok(password) => password,
         Err(error) => {
-            password::reject(&mut form, error);
+            password::reject(&mut form, PASSWORD, error);
             return page(&viewer, &link.token, &code, &form);
         }
     };
 
+    let proof = proof_of(&link);
     match redeem_with(&viewer, link, password).await {
-        Ok(token) => start(&viewer, &headers, &token, Lifetime::Month, "/"),
+        Ok(token) => start(&viewer, &headers, &token, proof, "/").await,
         Err(error) => unusable(&viewer, Kind::Invitation, &code, &error.into()),
     }
 }
 
 async fn redeem_with(viewer: &Viewer, link: Link, password: NewPassword) -> Result<Token, Error> {
+    let permit = Permit::of_link(link.issued_at());
     let token = link.redeem(&viewer.app).await?;
-    password.store(&viewer.app, &token).await
+    password.store(&viewer.app, &token, permit).await
 }
 
 fn page(viewer: &Viewer, token: &Token, code: &str, form: &Form) -> Response {

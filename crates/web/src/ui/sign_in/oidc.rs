@@ -77,7 +77,7 @@ pub(crate) async fn callback(viewer: Viewer, headers: HeaderMap, query: Query) -
                 "signed in to the web UI"
             );
             let cookie = Session::start_user(&oidc, &user, handle, &headers);
-            enter(&viewer, &headers, cookie, &login.next)
+            enter(&viewer, &headers, cookie, &login.next).await
         }
         Err(failure) => {
             let code = query.get("code").unwrap_or_default();

@@ -8,7 +8,7 @@ use service::access::passwords::sign_in::{self, Client, Refusal};
 
 use super::{next_path, page, start};
 use crate::caller::cookies::cookies;
-use crate::caller::session::Lifetime;
+use crate::caller::session::Proof;
 use crate::problem::Problem;
 use crate::ui::common::password::{PASSWORD, USERNAME};
 use crate::ui::{Form, Viewer};
@@ -30,7 +30,7 @@ pub(super) async fn submit(
     let password = form.raw(PASSWORD);
 
     match sign_in::check(&app.handle, &app.passwords, &client, name, password).await {
-        Ok(token) => start(viewer, headers, &token, Lifetime::Month, next_path(&form)),
+        Ok(token) => start(viewer, headers, &token, Proof::Person, next_path(&form)).await,
         Err(refusal) => refused(viewer, address, form, refusal),
     }
 }

@@ -52,6 +52,9 @@ fn a_person_who_follows_an_alerts_link_on_a_phone_returns_to_it_after_signing_in
     browser.open(&invitation);
     inspect(&mut browser, "invitation");
     browser.fill("#password", FIRST);
+    let reveal =
+        "document.querySelector('#reveal').click(), document.querySelector('#password').type";
+    assert_eq!(browser.eval(reveal), "text");
     browser.follow("#accept");
     browser.follow("header a.user");
     inspect(&mut browser, "account");

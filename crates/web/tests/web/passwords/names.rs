@@ -3,7 +3,7 @@
 use config::Token;
 use serde_json::json;
 
-use super::{ANNA, ANNAS_TOKEN, FIRST, accepts, create_token, invite, join, set_password};
+use super::{ANNA, ANNAS_TOKEN, FIRST, accepts, create_shared_person, create_token, invite, join};
 use crate::schema::{assert_text, call, read};
 use crate::user::{User, between, node, private};
 
@@ -85,16 +85,14 @@ async fn access_lists_people_apart_from_api_tokens() {
         &["Invitation for Anna Müller", "Copy link"],
         &["Copy token"],
     );
-    let fields = [("name", "grafana"), ("without_link", "1")];
+    let fields = [("name", "grafana")];
     assert_text(
         &admin.post("/access", &fields).await.text,
         &["Copy token"],
         &["Copy link"],
     );
 
-    // Release 0.4.0 gave people the same tokens as programs.
-    let value = create_token(&router, "ben").await;
-    set_password(&mut User::sign_in(&router, &value).await, FIRST).await;
+    create_shared_person(&router, "ben").await;
 
     let page = admin.get("/access").await.text;
     let people = ["<b>Anna Müller</b>", "<b>ben</b>", "id=\"invite\""];

@@ -83,6 +83,35 @@ async fn a_form_with_another_password_is_not_a_duplicate() {
 }
 
 #[tokio::test]
+async fn no_stored_id_depends_on_the_old_password() {
+    let (handle, router) = node(private);
+    let anna = join(&router, ANNA).await;
+    let mut actions = Vec::new();
+
+    // This session needs no old password, so both changes succeed.
+    for old in [FIRST, SECOND] {
+        let (copy, router) = node(private);
+        copy.publish_items(handle.items_owned());
+        let fields = [
+            ("form_id", "1"),
+            ("old_password", old),
+            ("password", SECOND),
+        ];
+        assert_eq!(
+            super::at(&router, &anna)
+                .post(ACCOUNT, &fields)
+                .await
+                .status,
+            303
+        );
+        let changes = read(&router, "/v1/changes").await;
+        let id = changes["items"][0]["id"].as_str().unwrap();
+        actions.push(agent::handle::changes::action_of(id).unwrap().to_owned());
+    }
+    assert_eq!(actions[0], actions[1]);
+}
+
+#[tokio::test]
 async fn the_form_of_an_ended_session_does_not_keep_its_password() {
     let (_, router) = node(private);
     let mut outdated = join(&router, ANNA).await;

@@ -12,7 +12,7 @@ use service::access::passwords::attempts::{Attempts, QueueFull, Source};
 use service::access::passwords::hasher::{Hasher, Queue};
 use tokio::task::JoinSet;
 
-use super::{ANNA, FIRST, SECOND, accepts, at, join, set_password};
+use super::{ANNA, FIRST, SECOND, accepts, at, change_password, join};
 use crate::schema::Reply;
 use crate::user::{User, node, private};
 
@@ -99,7 +99,7 @@ async fn a_full_queue_refuses_neither_another_address_nor_a_known_browser() {
     let phone = join(&router, ANNA).await;
     // The phone stays known although this ends its session.
     let mut laptop = super::sign_in(&router, ANNA, FIRST).await;
-    set_password(&mut laptop, SECOND).await;
+    change_password(&mut laptop, FIRST, SECOND).await;
 
     let new_browser = User::anonymous(&router);
     assert!(fills_a_queue(&new_browser, ANNA, |_| STRANGER.into()).await);

@@ -1,0 +1,140 @@
+//! Keeps the access that has ended since a backup from returning when that backup is restored.
+
+use agent::handle::access::{NAME, SECTION};
+use agent::handle::items::{ApiItems, StoredItem};
+use agent::storage::disk::{Amendments, RestoredItems};
+use config::Token;
+use health::{ApiItem, ItemId};
+use net::clock::Clock;
+use serde_json::{Value, json};
+
+use super::passwords::history;
+use super::tokens::{decode, fingerprint, in_effect, stored};
+use crate::edits::settings::READ;
+use crate::items::records::{PASSWORD_HISTORY, PASSWORDS, PEOPLE, RESTORES, REVOKED, TOKENS};
+use crate::random::fresh_id;
+
+/// What to change in the backup: all sessions and links end, and the revocations, later passwords, lowered
+/// roles and closed reads of the replaced store are kept.
+pub fn amendments(items: &RestoredItems) -> Amendments {
+    let mut changes = Changes(Amendments::new());
+    changes.mark(RESTORES.key, &fresh_id());
+
+    // A later restore may bring a token that this backup lacks.
+    for (name, item) in REVOKED.items(&items.replaced) {
+        changes.copy(REVOKED.key, name, item);
+    }
+
+    let tokens = TOKENS.items(&items.backup);
+    for issued in tokens.filter_map(|(name, item)| decode(name, item)) {
+        if is_revoked(items, &issued) {
+            changes.revoke(&items.backup, &issued);
+        } else {
+            keep_later_password(&mut changes, items, &issued);
+            keep_lowered_role(&mut changes, items, &issued);
+        }
+    }
+
+    keep_closed_reads(&mut changes, items);
+    changes.0
+}
+
+fn is_revoked(items: &RestoredItems, issued: &Token) -> bool {
+    let key = fingerprint(issued);
+    // Only the latest revocations have a record.
+    let is_gone = stored(&items.replaced, &issued.name).is_none_or(|it| fingerprint(&it) != key);
+    let was_deleted = is_gone && items.is_replaced_current(TOKENS.key, &issued.name);
+    was_deleted || REVOKED.has(&items.replaced, &key)
+}
+
+fn keep_later_password(changes: &mut Changes, items: &RestoredItems, issued: &Token) {
+    let set_at = |items| history::current_entry(items, issued).map(|it| it.basis.at);
+    if set_at(&items.replaced) <= set_at(&items.backup) {
+        return;
+    }
+
+    changes.delete_passwords(&items.backup, issued);
+    let key = fingerprint(issued);
+    for (name, item) in items.replaced.with_prefix(PASSWORD_HISTORY.key, &key) {
+        changes.copy(PASSWORD_HISTORY.key, name, item);
+    }
+    if let Some(item) = PASSWORDS.item(&items.replaced, &issued.name) {
+        changes.copy(PASSWORDS.key, &issued.name, item);
+    }
+}
+
+fn keep_lowered_role(changes: &mut Changes, items: &RestoredItems, issued: &Token) {
+    let key = fingerprint(issued);
+    let role = |items| in_effect(items, issued.clone()).role;
+    if let Some(item) = PEOPLE.item(&items.replaced, &key)
+        && items.is_replaced_current(PEOPLE.key, &key)
+        && role(&items.replaced) < role(&items.backup)
+    {
+        changes.copy(PEOPLE.key, &key, item);
+    }
+}
+
+fn keep_closed_reads(changes: &mut Changes, items: &RestoredItems) {
+    let settings = |items: &ApiItems| {
+        let item = items.get(SECTION, NAME);
+        item.map_or_else(|| json!({}), |it| it.settings.clone())
+    };
+    let mut restored = settings(&items.backup);
+    let later = settings(&items.replaced)[READ].take();
+
+    let is_stricter = match (restored[READ].as_str(), later.as_str()) {
+        (Some("open"), later) => later != Some("open"),
+        (None, Some("tokens")) => true,
+        _ => false,
+    };
+    if is_stricter && restored.is_object() && items.is_replaced_current(SECTION, NAME) {
+        restored[READ] = "tokens".into();
+        changes.write(SECTION, NAME, &restored);
+    }
+}
+
+/// The writes of a restore.
+struct Changes(Amendments);
+
+impl Changes {
+    fn set(&mut self, section: &str, name: &str, item: Option<ApiItem>) {
+        let (section, name) = (section.into(), name.into());
+        self.0.insert(ItemId { section, name }, item);
+    }
+
+    fn write(&mut self, section: &str, name: &str, settings: &Value) {
+        let item = ApiItem {
+            content: settings.to_string().into_bytes().into(),
+            by: "restore".into(),
+            at: Clock::start().wall(),
+        };
+        self.set(section, name, Some(item));
+    }
+
+    fn mark(&mut self, section: &str, name: &str) {
+        self.write(section, name, &json!({}));
+    }
+
+    /// Keeps the item's time, so that a still later write on a peer wins.
+    fn copy(&mut self, section: &str, name: &str, item: &StoredItem) {
+        let item = ApiItem {
+            content: item.settings.to_string().into_bytes().into(),
+            by: item.by.clone(),
+            at: item.at,
+        };
+        self.set(section, name, Some(item));
+    }
+
+    fn revoke(&mut self, backup: &ApiItems, issued: &Token) {
+        self.set(TOKENS.key, &issued.name, None);
+        self.mark(REVOKED.key, &fingerprint(issued));
+        self.delete_passwords(backup, issued);
+    }
+
+    fn delete_passwords(&mut self, backup: &ApiItems, issued: &Token) {
+        for entry in history::entries(backup, issued) {
+            self.set(PASSWORD_HISTORY.key, &entry.name(), None);
+        }
+        self.set(PASSWORDS.key, &issued.name, None);
+    }
+}

@@ -1,0 +1,89 @@
+//! The ID of a session, which also records how and when the session began.
+//!
+//! Its form is `[m]RANDOM_BEGAN[_ISSUED][s]`, with times in milliseconds since 1970. It is part of what the
+//! cookie's tag signs.
+
+use base::Wall;
+use service::random::fresh_id;
+
+const DAY_MS: i64 = 24 * 3_600_000;
+/// The longest time that a session lasts without use.
+pub(super) const MONTH_MS: i64 = 30 * DAY_MS;
+/// How long a session that has begun with a link may set a password without the old one.
+const FRESH_MS: i64 = 15 * 60_000;
+/// The start of the ID of a session that lasts a month. Other IDs start with a hex digit.
+const MONTH: &str = "m";
+/// The end of the ID of a session that began over HTTPS. The request that renews it may not show its scheme.
+const HTTPS: &str = "s";
+
+/// What a user has presented to sign in.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Proof {
+    /// The token itself. The session lasts a day without use, because the user can sign in again with it.
+    Token,
+    /// A password, a sign-in key, a link from another browser, or the word of the provider.
+    Person,
+    /// A link that allows a new password, with the time at which it was issued.
+    Link(Wall),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Id(pub(super) String);
+
+impl Id {
+    pub(super) fn new(proof: Proof, is_https: bool, now: Wall) -> Self {
+        let unique = format!("{}_{}", fresh_id(), now.0);
+        let scheme = if is_https { HTTPS } else { "" };
+        Self(match proof {
+            Proof::Token => format!("{unique}{scheme}"),
+            Proof::Person => format!("{MONTH}{unique}{scheme}"),
+            Proof::Link(issued) => format!("{MONTH}{unique}_{}{scheme}", issued.0),
+        })
+    }
+
+    /// How long the session lasts without use, in milliseconds.
+    pub(super) fn lifetime_ms(&self) -> i64 {
+        if self.0.starts_with(MONTH) {
+            MONTH_MS
+        } else {
+            DAY_MS
+        }
+    }
+
+    pub(super) fn is_https(&self) -> bool {
+        self.0.ends_with(HTTPS)
+    }
+
+    /// When the session began. One whose ID lacks the time counts as older than all others.
+    pub(super) fn began(&self) -> Wall {
+        self.time(1).unwrap_or(Wall(0))
+    }
+
+    /// If the session has just begun with a link that allows a new password, when that was issued.
+    pub(super) fn fresh_link(&self, now: Wall) -> Option<Wall> {
+        let is_fresh = (now.0 - self.began().0).abs() <= FRESH_MS;
+        self.time(2).filter(|_| is_fresh)
+    }
+
+    fn time(&self, position: usize) -> Option<Wall> {
+        let part = self.0.trim_end_matches(HTTPS).split('_').nth(position)?;
+        part.parse().ok().map(Wall)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_link_allows_a_new_password_and_only_for_a_quarter_of_an_hour() {
+        let (issued, began) = (Wall(1_000), Wall(5_000));
+        let by_link = Id::new(Proof::Link(issued), true, began);
+        assert_eq!(by_link.fresh_link(Wall(5_000 + FRESH_MS)), Some(issued));
+        assert_eq!(by_link.fresh_link(Wall(5_001 + FRESH_MS)), None);
+
+        for proof in [Proof::Token, Proof::Person] {
+            assert_eq!(Id::new(proof, true, began).fresh_link(began), None);
+        }
+    }
+}
