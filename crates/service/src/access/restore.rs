@@ -67,7 +67,7 @@ fn keep_lowered_role(changes: &mut Changes, items: &RestoredItems, issued: &Toke
     let key = fingerprint(issued);
     let role = |items| in_effect(items, issued.clone()).role;
     if let Some(item) = PEOPLE.item(&items.replaced, &key)
-        && items.is_replaced_current(PEOPLE.key, &key)
+        && is_later(items, PEOPLE.key, &key)
         && role(&items.replaced) < role(&items.backup)
     {
         changes.copy(PEOPLE.key, &key, item);
@@ -87,10 +87,17 @@ fn keep_closed_reads(changes: &mut Changes, items: &RestoredItems) {
         (None, Some("tokens")) => true,
         _ => false,
     };
-    if is_stricter && restored.is_object() && items.is_replaced_current(SECTION, NAME) {
+    if is_stricter && restored.is_object() && is_later(items, SECTION, NAME) {
         restored[READ] = "tokens".into();
         changes.write(SECTION, NAME, &restored);
     }
+}
+
+/// Whether the replaced store's version of an item, or its deletion, is at least as recent as the backup's.
+fn is_later(items: &RestoredItems, section: &str, name: &str) -> bool {
+    // A reset of the origins forgets what a store has received.
+    let written = |items: &ApiItems| items.get(section, name).map(|it| it.at);
+    items.is_replaced_current(section, name) || written(&items.replaced) >= written(&items.backup)
 }
 
 /// The writes of a restore.

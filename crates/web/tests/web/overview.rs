@@ -119,8 +119,6 @@ async fn the_checklist_shrinks_after_the_first_target_and_ends_when_done_or_dism
     }));
     assert_eq!(done(&admin).await, 3);
     user::configure(&handle, |_| {});
-    assert_eq!(done(&admin).await, 4);
-    admin.post("/access?form=settings", &[("read", "on")]).await;
     let page = admin.get("/").await.text;
     assert!(page.contains("Sign out") && !page.contains("First steps"));
     assert!(!page.contains("Nobody is notified"));

@@ -1,6 +1,6 @@
 //! Access that has ended stays ended: on other nodes, after a restart or a restore, and across a partition.
 
-use super::passwords::{add_anna, change_password, is_signed_in, sign_in, submit};
+use super::passwords::{add_anna, change_password, is_signed_in, set_password, sign_in, submit};
 use super::{call, cli, create, generated, invite, may_read, pair, sign_in_with_cli, start, visit};
 use crate::support::node::Node;
 
@@ -98,6 +98,20 @@ fn a_revocation_outlasts_the_restore_of_a_backup_from_before_its_token() {
     assert!(!may_read(&node, &kept));
     restore(&mut node, &later, &[]);
     assert!(may_read(&node, &kept) && !may_read(&node, &revoked));
+}
+
+#[test]
+fn a_restore_over_the_store_of_a_new_installation_revokes_nothing() {
+    let old = start(&[]);
+    add_anna(&old);
+    set_password(&old, &sign_in_with_cli(&old), "owners-secret");
+    let backup = save_backup(&old, "backup");
+
+    let mut new = start(&[]);
+    set_password(&new, &sign_in_with_cli(&new), "other-secret");
+    restore(&mut new, &backup, &[]);
+    assert!(accepts(&new, "second-secret"));
+    assert_eq!(sign_in(&new, "owner", "owners-secret").status, 303);
 }
 
 #[test]

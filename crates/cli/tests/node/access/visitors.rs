@@ -7,7 +7,7 @@ use crate::support::client::request;
 
 /// The routes that respond without credentials. Before you add one, make sure that it reveals only what was
 /// published.
-const PUBLIC: [&str; 11] = [
+const PUBLIC: [&str; 12] = [
     "/-/healthy",
     "/healthz",
     "/readyz",
@@ -15,6 +15,7 @@ const PUBLIC: [&str; 11] = [
     "/sign-in/oidc",
     "/sign-in/oidc/callback",
     "/invitation",
+    "/static/{file}",
     "/status",
     "/status/feed.atom",
     "/status/logo",
