@@ -2,7 +2,7 @@
 //!
 //! Every response has a time limit and a size limit, except for the event stream and backups.
 
-mod local_token;
+pub(crate) mod local_token;
 pub(crate) mod resolver;
 mod tls;
 
@@ -293,20 +293,21 @@ impl Client {
 
     /// Replaces the node's 401 message, which refers to HTTP headers, with one about CLI options.
     fn unauthorized(&self) -> RequestError {
-        const REMEDY: &str = "use --token-file or set ROUNDSMAN_TOKEN";
+        // A token in a config file would disable the generated token and the owner's password.
+        const REMEDY: &str = "use --token-file or set ROUNDSMAN_TOKEN, with a token from the Access page of the web UI";
         let detail = match (&self.token, self.local.get()) {
             (Some(_), _) => {
                 "invalid API token; it must be in the node's config or on its Access page"
                     .to_owned()
             }
             (None, Some(Lookup::Found { path, .. })) => format!(
-                "the node does not accept the token in {}, probably because its config has a token; {REMEDY}",
+                "the node does not accept the token in {}; if that file has changed, send SIGHUP to the node, or else {REMEDY}",
                 path.display()
             ),
             (None, Some(Lookup::Unreadable(why))) => {
                 format!("{why}; run this command as root, or inside the container, or {REMEDY}")
             }
-            (None, _) => format!("this command requires the API token; {REMEDY}"),
+            (None, _) => format!("this command requires a token; {REMEDY}"),
         };
         RequestError::Problem {
             status: StatusCode::UNAUTHORIZED.as_u16(),

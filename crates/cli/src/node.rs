@@ -11,6 +11,7 @@ mod join_failures;
 mod limits;
 mod report;
 mod signals;
+mod token_location;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -284,6 +285,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
 
     let handle = Arc::new(handle(&config, address, &queue, &options));
     let is_clustered = config.cluster.listen.is_some();
+    token_location::start(&listener, &handle, options.data_dir());
 
     // Visitors have their own share of the connections, so that they cannot lock operators out.
     let mut connections = limits.connections;

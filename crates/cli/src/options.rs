@@ -72,8 +72,8 @@ pub(crate) struct NodeAddress {
     )]
     pub(crate) api: Vec<String>,
 
-    /// File that contains the API token; overrides $ROUNDSMAN_TOKEN [default: the token that a node
-    /// on this machine has generated]
+    /// File that contains the API token; overrides $ROUNDSMAN_TOKEN [default: the token file of a
+    /// node on this machine]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
 }

@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use config_reader::Remedy;
+use config_reader::{Remedy, expand_env};
+
+use super::NodeHandle;
 
 /// How the node was started.
 #[derive(Clone, Debug)]
@@ -50,5 +52,13 @@ impl ConfigSource {
             ),
             _ => self.instructions(is_admin),
         }
+    }
+}
+
+impl NodeHandle {
+    /// The path in `api.token_file`, which may be relative to the working directory.
+    pub fn token_file(&self) -> Option<PathBuf> {
+        let section = self.applied().running().file.outline.section("api");
+        Some(expand_env(section["token_file"].as_str()?).ok()?.into())
     }
 }

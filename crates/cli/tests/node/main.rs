@@ -33,6 +33,7 @@ mod kubernetes;
 mod lifecycle;
 mod lists;
 mod loading;
+mod local_token;
 mod main_job;
 mod maintenance;
 mod messages;

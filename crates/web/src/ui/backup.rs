@@ -8,7 +8,6 @@ use std::path::Path;
 use agent::handle::NodeHandle;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use config_reader::expand_env;
 use health::text::shell_word;
 use maud::{Html, html};
 use service::edits::export;
@@ -37,7 +36,7 @@ pub(super) async fn show(viewer: Viewer) -> Response {
 }
 
 fn backup(handle: &NodeHandle) -> Html {
-    let token_file = token_file(handle);
+    let token_file = handle.token_file();
     let finds_token =
         handle.settings().allows_generated_token() && handle.generated_token().is_some();
     html! {
@@ -61,7 +60,7 @@ fn backup(handle: &NodeHandle) -> Html {
     }
 }
 
-fn backup_command(handle: &NodeHandle, token_file: Option<&str>) -> String {
+fn backup_command(handle: &NodeHandle, token_file: Option<&Path>) -> String {
     let mut command = format!("roundsman backup {FILE}");
     if let Some(url) = api_url(handle) {
         command.push_str(" --api ");
@@ -69,7 +68,7 @@ fn backup_command(handle: &NodeHandle, token_file: Option<&str>) -> String {
     }
     if let Some(path) = token_file {
         command.push_str(" --token-file ");
-        command.push_str(&path_word(Path::new(path)));
+        command.push_str(&path_word(path));
     }
     command
 }
@@ -95,12 +94,6 @@ fn api_url(handle: &NodeHandle) -> Option<String> {
         });
     }
     (address != config::Api::LISTEN).then(|| format!("http://{address}"))
-}
-
-/// The path in `api.token_file`.
-fn token_file(handle: &NodeHandle) -> Option<String> {
-    let section = handle.applied().running().file.outline.section("api");
-    expand_env(section["token_file"].as_str()?).ok()
 }
 
 /// The path is absolute, because the reader may be in another directory than the node.
