@@ -32,7 +32,8 @@ service:
   port: 7717
   annotations: {}
 
-# Requires the Prometheus Operator.
+# Requires the Prometheus Operator. Unless `endpoint` has credentials, the chart generates a token with the role `read`,
+# and adds it to `config.api.tokens` as `service-monitor`.
 serviceMonitor:
   enabled: false
   labels: {}

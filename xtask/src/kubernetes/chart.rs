@@ -68,6 +68,7 @@ pub(crate) fn run_isolated(program: &Path) -> Result<()> {
     invalid_values_are_rejected(&release)?;
     permissions_follow_the_config(&release)?;
     optional_objects_are_valid(&release)?;
+    let scrape_token = service_monitor_token(&release)?;
 
     let mut cluster = Cluster {
         release,
@@ -79,6 +80,10 @@ pub(crate) fn run_isolated(program: &Path) -> Result<()> {
         cluster.release.files("secret", NAME)? == keys,
         "the keys changed"
     );
+    ensure!(
+        service_monitor_token(&cluster.release)? == scrape_token,
+        "the ServiceMonitor's token changed"
+    );
 
     let result = cluster.run(&keys[0].1);
     for pod in cluster.pods.iter().filter(|_| result.is_err()) {
@@ -88,17 +93,12 @@ pub(crate) fn run_isolated(program: &Path) -> Result<()> {
 }
 
 fn invalid_values_are_rejected(release: &Release) -> Result<()> {
-    let read = json!({ "api": { "read": { "token": "x" } } });
     for (values, expected) in [
         (json!({ "replica": 5 }), "replica"),
         (json!({ "config": { "target": [] } }), "target"),
         (
             json!({ "config": { "node": { "name": "a" } } }),
             "is set by the chart",
-        ),
-        (
-            json!({ "config": read, "serviceMonitor": { "enabled": true } }),
-            "protects /metrics",
         ),
     ] {
         let error = release.upgrade(&values).err();
@@ -168,6 +168,19 @@ fn optional_objects_are_valid(release: &Release) -> Result<()> {
     release.helm(&["install", &"a".repeat(53)], &values)
 }
 
+/// The token that the Prometheus Operator would give to Prometheus.
+fn service_monitor_token(release: &Release) -> Result<String> {
+    let monitor = release.get("servicemonitor", NAME)?;
+    let selector = &monitor["spec"]["endpoints"][0]["authorization"]["credentials"];
+    let mut files = release
+        .files("secret", text(&selector["name"])?)?
+        .into_iter();
+    let file = files.find(|(key, _)| selector["key"] == **key);
+    Ok(file
+        .context("the ServiceMonitor's key is not in its Secret")?
+        .1)
+}
+
 /// The release and its imitated pods.
 struct Cluster<'a> {
     release: Release,
@@ -187,6 +200,7 @@ impl Cluster<'_> {
             pod.get(&format!("/v1/targets/{name}"))["state"] == "up"
         })?;
         self.wait("the generated token works", |pod| pod.accepts(token))?;
+        self.check_scrapes()?;
         self.change_files(token)?;
 
         eprintln!("replacing a killed pod, with a new address and an empty volume");
@@ -201,6 +215,16 @@ impl Cluster<'_> {
         self.pods[0].sync_volumes(&self.release)?;
         self.wait_for_members()?;
         self.wait_for_outage("third")
+    }
+
+    fn check_scrapes(&self) -> Result<()> {
+        let token = service_monitor_token(&self.release)?;
+        self.wait("the ServiceMonitor's token can only read", |pod| {
+            pod.request(&token, "/metrics").is_some() && !pod.accepts(&token)
+        })?;
+        self.wait("a visitor cannot read", |pod| {
+            pod.request("", "/metrics").is_none()
+        })
     }
 
     /// Delivers a new config and token to one pod, restarts another, then updates all.
@@ -244,6 +268,7 @@ impl Cluster<'_> {
         self.release.upgrade(&json!({
             "replicas": replicas,
             "discovery": { "enabled": true },
+            "serviceMonitor": { "enabled": true },
             "service": { "annotations": { "roundsman/check": "/healthz" } },
             "config": { "targets": [target] },
         }))

@@ -179,6 +179,7 @@ impl Pair {
 
         let mut node = in_pod(program, account, api_port);
         node.args(["run", "roundsman.yaml", "--data-dir=node", "--log=warn"])
+            .env("ROUNDSMAN_READ", "open")
             .arg(format!("--listen=127.0.0.1:{}", ports[0]));
         let programs = conda_environment("prometheus", &["prometheus=2.34"])?;
         let mut prometheus = in_pod(&programs.join("prometheus"), account, api_port);

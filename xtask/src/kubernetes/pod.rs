@@ -234,17 +234,26 @@ impl Pod {
         probes.into_iter().all(|probe| passes(probe).is_some())
     }
 
-    /// The response of the API, or `Null` after an error.
+    /// The body of the API's response to a request with `token`, or `None` after an error.
+    pub(super) fn request(&self, token: &str, path: &str) -> Option<String> {
+        let header = format!("Authorization: Bearer {token}");
+        curl(&[
+            "-H",
+            &header,
+            &format!("http://{}:7717{path}", self.address),
+        ])
+    }
+
+    /// The response to a request with the pod's own API token, or `Null` after an error.
     pub(super) fn get(&self, path: &str) -> Value {
-        let body = curl(&[&format!("http://{}:7717{path}", self.address)]);
+        let token = fs::read_to_string(self.path("/var/run/secrets/roundsman/api-token"));
+        let body = self.request(&token.unwrap_or_default(), path);
         serde_json::from_str(&body.unwrap_or_default()).unwrap_or_default()
     }
 
     /// Whether the API accepts `token` for writes.
     pub(super) fn accepts(&self, token: &str) -> bool {
-        let header = format!("Authorization: Bearer {token}");
-        let url = format!("http://{}:7717/v1/backup", self.address);
-        curl(&["-H", &header, &url]).is_some()
+        self.request(token, "/v1/backup").is_some()
     }
 
     pub(super) fn log(&self) -> String {

@@ -15,6 +15,15 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 
+{{/* The name of the Secret with the ServiceMonitor's token. Empty if it needs none, or has other credentials. */}}
+{{- define "roundsman.metricsSecret" -}}
+{{- $credentials := pick (.Values.serviceMonitor.endpoint | default dict) "authorization" "basicAuth" "bearerTokenSecret" "bearerTokenFile" "oauth2" -}}
+{{- $isOpen := dig "api" "read" "" .Values.config | toString | eq "open" -}}
+{{- if and .Values.serviceMonitor.enabled (not $credentials) (not $isOpen) -}}
+{{- include "roundsman.name" . }}-metrics
+{{- end -}}
+{{- end -}}
+
 {{/* The config file: `config` with the chart's own settings. */}}
 {{- define "roundsman.config" -}}
 {{- $config := deepCopy .Values.config -}}
@@ -34,6 +43,10 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
   {{- end -}}
 {{- end -}}
 {{- $config = mergeOverwrite $config $own -}}
+{{- if include "roundsman.metricsSecret" . -}}
+  {{- $token := dict "name" "service-monitor" "role" "read" "token_file" "/var/run/secrets/roundsman-metrics/read-token" -}}
+  {{- $_ := set $config.api "tokens" (append ($config.api.tokens | default list) $token) -}}
+{{- end -}}
 {{- if not $config.api.url -}}
   {{- /* Links would otherwise name a pod, which does not resolve. */ -}}
   {{- $host := printf "%s.%s.svc.%s" (include "roundsman.name" .) .Release.Namespace .Values.clusterDomain -}}

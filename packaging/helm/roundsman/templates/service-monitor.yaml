@@ -1,7 +1,7 @@
 {{- if .Values.serviceMonitor.enabled }}
 {{- $endpoint := merge (dict "port" "api") .Values.serviceMonitor.endpoint (dict "scheme" (include "roundsman.scheme" .)) }}
-{{- if and (dig "api" "read" "" .Values.config) (not (pick $endpoint "authorization" "basicAuth" "bearerTokenSecret" "bearerTokenFile")) }}
-  {{- fail "config.api.read protects /metrics; set serviceMonitor.endpoint.authorization or serviceMonitor.endpoint.basicAuth" }}
+{{- with include "roundsman.metricsSecret" . }}
+  {{- $_ := set $endpoint "authorization" (dict "credentials" (dict "name" . "key" "read-token")) }}
 {{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor

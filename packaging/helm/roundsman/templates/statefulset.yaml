@@ -1,6 +1,7 @@
 {{- $name := include "roundsman.name" . }}
 {{- $config := include "roundsman.config" . | fromYaml }}
 {{- $selector := include "roundsman.selector" . | fromYaml }}
+{{- $metricsSecret := include "roundsman.metricsSecret" . }}
 {{- $scheme := include "roundsman.scheme" . | upper }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -89,6 +90,9 @@ spec:
           volumeMounts:
             - { name: config, mountPath: /etc/roundsman, readOnly: true }
             - { name: keys, mountPath: /var/run/secrets/roundsman, readOnly: true }
+            {{- if $metricsSecret }}
+            - { name: metrics-token, mountPath: /var/run/secrets/roundsman-metrics, readOnly: true }
+            {{- end }}
             - { name: data, mountPath: /data }
             {{- with .Values.volumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -100,6 +104,9 @@ spec:
             secretName: {{ .Values.existingSecret | default $name | quote }}
             defaultMode: 288 # 0440
             items: [{ key: cluster-key, path: cluster-key }, { key: api-token, path: api-token }]
+        {{- if $metricsSecret }}
+        - { name: metrics-token, secret: { secretName: {{ $metricsSecret }}, defaultMode: 288 } }
+        {{- end }}
         {{- if not .Values.persistence.enabled }}
         - { name: data, emptyDir: {} }
         {{- end }}
