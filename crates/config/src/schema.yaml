@@ -29,7 +29,7 @@ api:
   token: text | The admin token
   token_file: text | file | A file that contains the admin token
   tokens: list of api_token | Named tokens with roles
-  read: api_read or =tokens or =open | public | The credentials for reading. 'tokens' accepts only the API tokens, and 'open' needs none. Without this key, the Access page decides.
+  read: api_read or =tokens or =open | public | The credentials for reading. 'tokens' accepts only the API tokens, and 'open' needs none. Without this key, reads require a token unless the Access page or ROUNDSMAN_READ opens them.
   oidc: api_oidc | Single sign-on with OpenID Connect. Requires 'url'.
   tls: api_tls | The server certificate. Without one, the API uses plain HTTP.
   allow_targets: list of text | public | CIDR ranges that are exempt from the address restrictions on API targets

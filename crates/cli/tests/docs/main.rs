@@ -9,6 +9,7 @@
 //! binary under test, and other cargo commands do nothing.
 
 mod links;
+mod prometheus;
 mod recipes;
 mod reference;
 mod schema;
@@ -171,6 +172,7 @@ impl Sandbox {
             .current_dir(self.0.path())
             .env("PATH", format!("{}:{path}:/usr/sbin:/sbin", bin.display()))
             .env_remove("ROUNDSMAN_API")
+            .env_remove("ROUNDSMAN_READ")
             .env_remove("COLUMNS")
             .output()
             .unwrap_or_else(|error| Output {

@@ -11,7 +11,7 @@ use super::{Sandbox, WAIT_FOR_NODE, assert_success, page};
 fn get(sandbox: &Sandbox, path: &str) -> String {
     let output = sandbox.run(&format!(
         "roundsman run examples/quickstart.yaml &\n{WAIT_FOR_NODE}\n\
-         curl -fsS http://127.0.0.1:7717{path}"
+         curl -fsS -H \"Authorization: Bearer $(cat roundsman-data/token)\" http://127.0.0.1:7717{path}"
     ));
     assert_success(&output);
     String::from_utf8(output.stdout).expect("UTF-8")
