@@ -19,6 +19,7 @@ services:
     environment:
       ROUNDSMAN_DOCKER: /var/run/docker.sock
       ROUNDSMAN_DOCKER_SD: "true"
+      ROUNDSMAN_READ: ${ROUNDSMAN_READ:-} # "open" lets anyone read without signing in
     volumes:
       - /var/run/docker.sock:/var/run/docker.sock
       - data:/data

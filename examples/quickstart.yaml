@@ -1,5 +1,5 @@
 # A node that checks itself: `cargo run --profile quick -- run examples/quickstart.yaml`
-# Then open the link that it prints, or run: `roundsman status`
+# Then open the link that it prints on a terminal, or run: `roundsman status`
 node: { name: quickstart }
 api: { listen: "127.0.0.1:7717" }
 defaults: { interval: 1s, timeout: 500ms, fall: 2, rise: 2 }
@@ -10,21 +10,21 @@ targets:
     http: http://127.0.0.1:7717/healthz
     group: this node
 
-  # The same server by name, with conditions on status, header and JSON body.
+  # The same server by name, with conditions on status, header and JSON body. It must refuse a visitor.
   - name: roundsman summary
     http:
       url: http://localhost:7717/v1/summary
       expect:
-        status: 200
+        status: 401
         headers: { Content-Type: json }
-        body: { json: { path: $.counts.total, greater: 0 } }
+        body: { json: { path: $.title, equals: Unauthorized } }
     group: this node
     labels: { team: you }
 
   # A page whose body must match a regex.
-  - name: status page
+  - name: sign-in page
     http:
-      url: http://127.0.0.1:7717/
+      url: http://127.0.0.1:7717/sign-in
       expect: { body: { matches: "<title>" } }
     interval: 2s
     group: this node

@@ -4,7 +4,7 @@
 api:
   # The address of the web UI and the API. Use 0.0.0.0:7717 to accept remote connections.
   listen: "127.0.0.1:7717"
-  # The API token for the web UI and write commands, as in: roundsman sign-in --token-file /etc/roundsman/token
+  # The API token. The CLI finds it for root and for members of the group roundsman, as in: sudo roundsman sign-in
   token_file: /etc/roundsman/token
 
 defaults: { interval: 10s, timeout: 2s, fall: 3, rise: 2 }

@@ -67,7 +67,8 @@ pub fn start_roundsman(program: &Path, config: &str, folder: &Path) -> Result<Ru
     fs::write(&file, config)?;
     let _ = fs::remove_dir_all(&data);
     let (file, data) = (file.to_string_lossy(), data.to_string_lossy());
-    let arguments = ["run", &file, "--data-dir", &data, "--listen", API];
+    let open = "--default-read=open";
+    let arguments = ["run", &file, "--data-dir", &data, "--listen", API, open];
     Running::pinned(0, program, &arguments, folder.join("roundsman.log"))
 }
 

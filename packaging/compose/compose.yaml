@@ -12,6 +12,8 @@ name: roundsman
 x-node: &node
   image: roundsman # docs/guides/install.md describes how to build the image
   restart: unless-stopped
+  environment:
+    ROUNDSMAN_READ: ${ROUNDSMAN_READ:-} # "open" lets anyone read without signing in
   secrets: [cluster_key]
   configs:
     - { source: roundsman, target: /etc/roundsman/roundsman.yaml }

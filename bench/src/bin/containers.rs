@@ -38,6 +38,7 @@ fn main() -> Result<()> {
     let data = tempfile::tempdir()?;
     let api = free_address();
     let mut command = Command::new(sibling("roundsman")?);
+    command.env("ROUNDSMAN_READ", "open");
     command.args(["run", "--docker-sd", "--docker", &daemon.socket()]);
     command.args(["--listen", &api.to_string(), "--data-dir"]);
     let node = Process::spawn(command.arg(data.path()).stderr(Stdio::null()));

@@ -4,6 +4,7 @@ mod support;
 
 use std::path::PathBuf;
 
+use support::node::Node;
 use support::process::roundsman;
 use testkit::fixtures::TempFile;
 
@@ -70,4 +71,20 @@ fn the_unit_restarts_slowly_and_never_gives_up() {
         .find_map(|line| line.strip_prefix("RestartSec="));
     let seconds: u32 = delay.expect("a delay").parse().expect("seconds");
     assert!((10..=15).contains(&seconds), "{seconds}");
+}
+
+/// Compose passes an unset variable as empty text, which must leave reads closed.
+#[test]
+fn the_compose_files_pass_on_roundsman_read_and_leave_reads_closed() {
+    for name in ["../compose.yaml", "compose/compose.yaml"] {
+        let text = std::fs::read_to_string(packaging(name)).expect("a Compose file");
+        assert!(
+            text.contains("ROUNDSMAN_READ: ${ROUNDSMAN_READ:-}"),
+            "{name}"
+        );
+    }
+    for (variable, status) in [("ROUNDSMAN_READ=", 401), ("ROUNDSMAN_READ=open", 200)] {
+        let node = Node::start_under(&["env", variable], "");
+        assert_eq!(node.status("/v1/summary"), Some(status), "{variable}");
+    }
 }

@@ -37,7 +37,7 @@ pub(super) fn roundsman(program: &Path, archive: &Path) -> Result<String> {
     super::write(&image.root().join("etc/api.pem"), read(&mut openssl)?)?;
     // Cluster mode also exercises the random number source.
     let config = "cluster: { listen: '127.0.0.1:7718' }\napi: { token: 0123456789abcdefghij, \
-        read: tokens, tls: { cert_file: /etc/api.pem, key_file: /etc/api.pem } }\n";
+        tls: { cert_file: /etc/api.pem, key_file: /etc/api.pem } }\n";
     super::write(&image.root().join("etc/roundsman/roundsman.yaml"), config)?;
     let took = image.run_until_healthy()?.as_millis();
     Ok(format!(
@@ -72,7 +72,10 @@ pub(super) fn quick_start(archive: &Path, dist: &Path) -> Result<String> {
         let mut shell = Command::new("unshare");
         shell.args(["--net", "--pid", "--kill-child", "sh", "-ec"]);
         shell.arg(format!("{unpack}; {RUN}")).arg(package);
-        read(shell.env_remove("ROUNDSMAN_API").current_dir(&folder))?;
+        shell
+            .env_remove("ROUNDSMAN_API")
+            .env_remove("ROUNDSMAN_READ");
+        read(shell.current_dir(&folder))?;
     }
     Ok("the quick start runs from the unpacked packages".to_owned())
 }

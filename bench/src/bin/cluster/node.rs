@@ -57,6 +57,7 @@ impl Launcher<'_> {
             .args(["run", "config.yaml", "--log-format", "json"])
             .args(["--node", &name, "--data-dir", &name, "--listen", &api])
             .env_clear()
+            .env("ROUNDSMAN_READ", "open")
             .env(
                 "ZONE",
                 format!("z{}", (number - 1) % self.scenario.zones.max(1)),

@@ -74,7 +74,7 @@ impl Checker {
             let name = format!("n{index}");
             let api = free_address();
             let mut command = testkit::command(trial.binary);
-            command.env_clear();
+            command.env_clear().env("ROUNDSMAN_READ", "open");
             command.args(["run", "config.yaml", "--node", &name, "--data-dir", &name]);
             command.args(["--listen", &api.to_string()]);
             if count > 1 {

@@ -37,6 +37,7 @@ impl Node {
             .args(["run", "config.yaml", "--node", NAME, "--data-dir", "data"])
             .args(["--listen", &address.to_string()])
             .env_clear()
+            .env("ROUNDSMAN_READ", "open")
             .current_dir(&directory)
             .stderr(testkit::log(directory.path(), "node"));
         let agent = Agent::config_builder()

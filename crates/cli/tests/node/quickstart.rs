@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::Value;
 use testkit::{Process, Wait};
 
-use crate::support::client::{Client, column, request};
+use crate::support::client::{Client, Response, request};
 use crate::support::node::Node;
 use crate::support::process::roundsman;
 
@@ -16,6 +16,19 @@ fn states(document: &Value) -> Option<Vec<(String, String)>> {
     let mut states: Vec<_> = items.map(|t| (text(t, "name"), text(t, "state"))).collect();
     states.sort();
     Some(states)
+}
+
+/// The states that `roundsman status` prints without options, once the node has started.
+fn status() -> Option<Vec<(String, String)>> {
+    states(&serde_json::from_str(&roundsman(&["status", "--json"]).out).ok()?)
+}
+
+/// Requests `path` as a browser that has opened the link of `roundsman sign-in`.
+fn browse(path: &str) -> Response {
+    let link = roundsman(&["sign-in"]).success();
+    let cookie = request("GET", link.trim(), &[], "").cookie();
+    let url = format!("http://127.0.0.1:7717{path}");
+    request("GET", &url, &[("cookie", &cookie)], "")
 }
 
 #[test]
@@ -39,14 +52,15 @@ fn the_quickstart_shows_the_same_on_page_status_and_api() {
         ("nobody there", "down"),
         ("roundsman api", "up"),
         ("roundsman summary", "up"),
-        ("status page", "up"),
+        ("sign-in page", "up"),
     ]
     .map(|(name, state)| (name.to_owned(), state.to_owned()));
-    let is_shown = || states(&api.get_or_null("/v1/targets")).as_deref() == Some(&expected);
-    Wait::secs(60).until("the API shows the states", is_shown, String::new);
-    let status = roundsman(&["status", "--json"]).json();
-    assert_eq!(states(&status).as_deref(), Some(&expected[..]));
-    let page = api.text("/");
+    let is_shown = || status().as_deref() == Some(&expected);
+    Wait::secs(60).until("`status` shows the states", is_shown, String::new);
+    assert_eq!(api.status("/v1/targets"), Some(401));
+    let targets = browse("/v1/targets").json();
+    assert_eq!(states(&targets).as_deref(), Some(&expected[..]));
+    let page = browse("/").text;
     for (name, _) in &expected {
         assert!(page.contains(name.as_str()), "{name} is not on the page");
     }
@@ -71,11 +85,10 @@ fn a_node_without_a_config_checks_itself_and_mentions_the_file_in_its_directory(
         .current_dir(directory.path())
         .spawn();
     let _node = Process(child.expect("the program starts"));
-    let api = Client::at(([127, 0, 0, 1], 7717));
     let expected = vec![("roundsman itself".to_owned(), "up".to_owned())];
     let read_log = || std::fs::read_to_string(&log).unwrap();
     let is_shown = || {
-        states(&api.get_or_null("/v1/targets")).as_ref() == Some(&expected)
+        status().as_ref() == Some(&expected)
             && read_log().contains("`roundsman run roundsman.yaml`")
     };
     Wait::secs(60).until("the node checks itself", is_shown, read_log);
@@ -84,6 +97,7 @@ fn a_node_without_a_config_checks_itself_and_mentions_the_file_in_its_directory(
 fn start_without_config(node: &mut Node) {
     let mut command = Command::new(testkit::roundsman!());
     command.arg("run").current_dir(node.directory.path());
+    node.opens_reads = false;
     node.spawn_command(command);
     node.wait_ready();
 }
@@ -98,10 +112,9 @@ fn put(node: &Node, path: &str, body: &str) {
     });
 }
 
-fn names(node: &Node) -> Vec<String> {
-    let mut names = column(&node.targets(), "name");
-    names.sort();
-    names
+fn names() -> Vec<String> {
+    let states = status().expect("the node lists its targets");
+    states.into_iter().map(|(name, _)| name).collect()
 }
 
 #[test]
@@ -118,15 +131,18 @@ fn the_self_check_stays_for_as_long_as_a_status_page_lists_it() {
     );
     put(&node, "/v1/targets/job", r#"{"push": "1d"}"#);
     roundsman(&["reload"]).success();
-    assert_eq!(names(&node), ["job", "roundsman itself"]);
+    assert_eq!(names(), ["job", "roundsman itself"]);
 
     node.stop();
     start_without_config(&mut node);
-    assert_eq!(names(&node), ["job", "roundsman itself"]);
-    node.wait_shows("/status", "roundsman itself");
+    assert_eq!(names(), ["job", "roundsman itself"]);
+    node.wait("a visitor sees the target", || {
+        let page = node.visit("/status");
+        page.is_some_and(|it| it.text.contains("roundsman itself"))
+    });
 
     put(&node, "/v1/status-page", r#"{"targets": ["job"]}"#);
-    node.wait("only the job is left", || names(&node) == ["job"]);
+    node.wait("only the job is left", || names() == ["job"]);
 }
 
 #[test]
@@ -136,18 +152,20 @@ fn the_self_check_goes_with_the_first_target_and_stays_away() {
     }
     let mut node = Node::new(Client::at(([127, 0, 0, 1], 7717)));
     start_without_config(&mut node);
-    node.wait_shows(
-        "/targets/roundsman%20itself",
-        "built in, until you add a target",
-    );
+    node.wait("the node checks itself", || names() == ["roundsman itself"]);
+    let page = browse("/targets/roundsman%20itself").text;
+    assert!(page.contains("built in, until you add a target"));
     put(&node, "/v1/targets/job", r#"{"push": "1d"}"#);
-    node.wait("only the job is left", || names(&node) == ["job"]);
+    node.wait("only the job is left", || names() == ["job"]);
     roundsman(&["reload"]).success();
-    assert_eq!(names(&node), ["job"]);
+    assert_eq!(names(), ["job"]);
 
     node.stop();
     start_without_config(&mut node);
-    assert_eq!(names(&node), ["job"]);
-    assert_eq!(node.get("/v1/incidents")["items"], serde_json::json!([]));
+    assert_eq!(names(), ["job"]);
+    assert_eq!(
+        browse("/v1/incidents").json()["items"],
+        serde_json::json!([])
+    );
     assert!(!node.log().contains("targets_missing"));
 }

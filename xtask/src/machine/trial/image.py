@@ -75,10 +75,12 @@ def cluster_is_recreated_on_its_volumes() -> None:
     run(f"{CLUSTER} up --detach")
     nodes = [Node(f"node{number}", 7720 + number) for number in (1, 2, 3)]
     first, _, last = nodes
+    for node in nodes:
+        node.wait_until_ready()
+        node.read_token(f"roundsman_{node.name}")
     eventually(each(nodes, lambda node: has_members(node, 3)))
     eventually(each(nodes, lambda node: Target(first, node.name).is_up()))
     expect("node3" in run(f"{CLUSTER} exec -T node1 roundsman members"), "`roundsman members` lacks node3")
-    first.read_token("roundsman_node1")
     first.add("kept", {"tcp": "node1:7717"})
     target = Target(last, "kept")
     eventually(target.is_up)

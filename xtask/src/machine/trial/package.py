@@ -33,10 +33,13 @@ def journal() -> str:
 
 
 def starts_and_reloads() -> None:
-    node = Node("package", 7717)
+    node = Node("package", 7717, NODE.token)
     eventually(Target(node, "roundsman itself").is_up)
     expect("roundsman itself" in run("roundsman status"), "`roundsman status` lacks the packaged target")
-    link = run(f"roundsman sign-in --token-file {TOKEN}")
+    run("setpriv --reuid nobody --regid nogroup --groups roundsman roundsman status")
+    stranger = attempt("setpriv --reuid nobody --regid nogroup --clear-groups roundsman status")
+    expect(stranger.returncode != 0, "a user outside the group roundsman can read")
+    link = run("roundsman sign-in")
     expect("http://" in link, f"`roundsman sign-in` printed no link: {link}")
     process = main_process()
 
