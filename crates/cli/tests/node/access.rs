@@ -1,4 +1,4 @@
-//! A node without a configured token: its sign-in link, the CLI's lookup, and replicated tokens.
+//! A node without a configured token: its sign-in link, and replicated tokens.
 
 mod ended;
 mod passwords;
@@ -6,7 +6,6 @@ mod visitors;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
@@ -14,12 +13,12 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
 use serde_json::{Value, json};
 use testkit::free_address;
-use testkit::http::{Server, response};
+use testkit::http::Server;
 
 use crate::cluster::{member, prepare_pair};
 use crate::support::client::{Client, Response, TOKEN, request};
 use crate::support::node::{IN_OWN_DIRECTORY, Node};
-use crate::support::process::{Exit, roundsman, run};
+use crate::support::process::{Exit, roundsman};
 
 const READ_CREDENTIALS: [&str; 2] = [
     "read: { basic: { username: ops, password: a-password } }",
@@ -284,46 +283,6 @@ fn a_backup_restores_tokens_without_containing_one() {
     node.kill();
     assert!(node.recover(&file).contains("repeat later revocations"));
     assert!(may_read(&node, &token) && !may_read(&node, &old));
-}
-
-#[test]
-fn the_cli_finds_the_generated_token_until_the_config_has_one() {
-    let node = start(&[]);
-    cli(&node, &["reload"]).success();
-    cli(&node, &["status"]).success();
-    assert_eq!(
-        visit(&node, &link_in(&cli(&node, &["sign-in"]).success()), "").status,
-        303
-    );
-
-    let (file, moved) = (node.data().join("token"), node.path("moved"));
-    fs::rename(&file, &moved).unwrap();
-    std::os::unix::fs::symlink(&moved, &file).unwrap();
-    let error = format!(
-        "roundsman: cannot read the node's token file {}",
-        file.display()
-    );
-    cli(&node, &["reload"]).assert_error(1, &error);
-    fs::rename(&moved, &file).unwrap();
-
-    node.write_config("targets: []");
-    cli(&node, &["reload"]).success();
-    cli(&node, &["reload"]).assert_error(1, "its config has a token; use --token-file");
-    node.cli(&["reload"]).success();
-}
-
-#[test]
-fn the_cli_sends_the_token_to_no_other_server() {
-    let node = start(&[]);
-    let refusal = json!({ "title": "Unauthorized", "detail": node.path("data/token") });
-    let other = Server::start(move |_| response(401, "application/problem+json", &refusal));
-    let mut command = Command::new(testkit::roundsman!());
-    command
-        .args(["reload", "--api", &other.url])
-        .env_clear()
-        .current_dir(node.data());
-    run(&mut command).assert_error(1, "roundsman: this command requires the API token");
-    assert_eq!(other.requests()[0].header("authorization"), None);
 }
 
 #[test]

@@ -276,7 +276,9 @@ fn page(viewer: &Viewer, status: StatusCode, form: &Form) -> Response {
         (form.password(TOKEN))
         p.buttons { button #use-token { "Sign in with the token" } }
     };
-    let command = if tokens.settings.allows_generated_token() {
+    let finds_token =
+        tokens.settings.allows_generated_token() || viewer.app.handle.token_file().is_some();
+    let command = if finds_token {
         "roundsman sign-in"
     } else {
         "roundsman sign-in --token-file FILE"
