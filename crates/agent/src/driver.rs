@@ -13,6 +13,7 @@ mod dispatcher;
 mod faults;
 mod heartbeats;
 mod history;
+mod job_tokens;
 mod machine;
 mod measure;
 mod message;
@@ -51,6 +52,7 @@ use crate::storage::disk::Disk;
 use by_slot::BySlot;
 use faults::Faults;
 use history::HistoryBuffer;
+use job_tokens::JobTokens;
 use prepare::{Defined, Preparer};
 use reload::{PendingLoad, ReloadReply};
 use requests::Reply;
@@ -160,6 +162,7 @@ pub struct Driver {
     api_refused: u64,
     history: HistoryBuffer,
     faults: Faults,
+    job_tokens: JobTokens,
     /// When the machine's subnets are read next.
     next_subnets_at: Time,
 }
@@ -330,6 +333,7 @@ impl Driver {
         self.report_refusals();
         self.report_too_new();
         self.report_missing_secrets();
+        self.report_job_tokens();
         self.report_faults();
         self.update_wall_clock();
     }

@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use tracing_subscriber::filter::Targets;
 
 use crate::commands;
-use crate::options::NodeAddress;
+use crate::options::{NodeAddress, ReadFlag};
 
 /// A distributed health checker for servers and services
 ///
@@ -69,6 +69,8 @@ pub(crate) enum Command {
         /// Fail if there are warnings, such as settings without effect
         #[arg(long)]
         strict: bool,
+        #[command(flatten)]
+        read: ReadFlag,
     },
     /// Print a JSON Schema of the config file, for completion and validation in editors
     Schema,

@@ -47,6 +47,7 @@ mod tree;
 pub use config_reader::values::check_node_name;
 pub use file::Config;
 pub use lint::is_routed_to;
+pub use lint::jobs::missing_tokens_warning;
 pub use lint::writers::{allows_generated_token, no_admin_warning};
 pub use load::directory::{read, reject_empty};
 #[doc(hidden)]

@@ -1,6 +1,7 @@
 //! The warnings that concern several sections of a valid config. The parser of each section reports
 //! the others.
 
+pub(crate) mod jobs;
 mod references;
 pub(crate) mod writers;
 

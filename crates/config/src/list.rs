@@ -78,8 +78,7 @@ impl Warning {
 }
 
 /// Follows the name of each of [`List::heartbeats`].
-pub const HEARTBEAT_NOTE: &str =
-    "is skipped because it is a heartbeat; add a 'push' target, and give its URL to the job";
+pub const HEARTBEAT_NOTE: &str = "is skipped because it is a heartbeat; add a 'push' target with a token, and give its URL to the job";
 
 /// The result of [`read`].
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -324,7 +324,11 @@ impl<'a> Importer<'a> {
             "every",
             every.map_or_else(|| Node::plain("400d"), |every| every.node()),
         );
-        push.put_text("token", input.get("token").text());
+        let token = input.get("token").text();
+        if token.is_none() {
+            target.warn(Warning::missing_token());
+        }
+        push.put_text("token", token);
         target.keys.put("push", push.short("every"));
 
         // A node evaluates the deadline once per interval, and Gatus once per heartbeat interval.

@@ -21,6 +21,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::job_tokens;
 use crate::handle::NodeHandle;
 
 /// Enough threads for every sink's messages in flight, each with a DNS lookup.
@@ -255,7 +256,9 @@ impl Worker {
     }
 
     /// Starts to deliver a message. Its result is recorded, and then passed to `done`.
-    fn deliver(self: &Arc<Self>, message: Message, purpose: Purpose, done: OnResult) {
+    fn deliver(self: &Arc<Self>, mut message: Message, purpose: Purpose, done: OnResult) {
+        job_tokens::mark_alerts(&self.handle, &mut message);
+
         // `sink` is `None` if a config change has removed the sink since the message was queued.
         let sink = find_sink(&self.config.load(), &message.sink).cloned();
         let timeout = sink

@@ -14,6 +14,7 @@ use transport::Transport;
 use super::by_slot::BySlot;
 use super::faults::Faults;
 use super::history::HistoryBuffer;
+use super::job_tokens::JobTokens;
 use super::prepare::Preparer;
 use super::sections::Sections;
 use super::self_check::SelfCheck;
@@ -133,6 +134,7 @@ impl Driver {
             api_refused: 0,
             history: HistoryBuffer::default(),
             faults,
+            job_tokens: JobTokens::default(),
             next_subnets_at: Time::ZERO,
         }
     }

@@ -115,7 +115,12 @@ fn failure(error: RunError) -> Failure {
 }
 
 /// Validates a config file and prints its errors and warnings.
-pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result<(), Failure> {
+pub(crate) fn validate(
+    path: &Path,
+    no_secrets: bool,
+    is_strict: bool,
+    read: &ReadFlag,
+) -> Result<(), Failure> {
     let loaded = if no_secrets {
         config::load_without_secrets(path)
     } else {
@@ -161,6 +166,10 @@ pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result
 
     // `--strict` does not count this, because a node may be read-only on purpose.
     if let Some(note) = config.write_access_note() {
+        out::print_line(note);
+    }
+    // Nor does it count this, because the jobs may send a reader's credentials, and the Access page may open reads.
+    if let Some(note) = config.missing_tokens_note(read.is_open()) {
         out::print_line(note);
     }
 

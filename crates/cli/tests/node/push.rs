@@ -1,6 +1,7 @@
 //! Tests heartbeat targets and plugins.
 
 mod healthchecks;
+mod tokens;
 
 use std::io::Write;
 use std::net::TcpStream;

@@ -89,6 +89,15 @@ impl Warning {
         }
     }
 
+    /// The warning about a `push` target without a token.
+    pub(crate) fn missing_token() -> Self {
+        Self::action(Self::with_remedies(
+            "heartbeats without credentials are refused, because it has no token;",
+            "set 'push.token', and have the job send it",
+            "add one on its page, and have the job send it",
+        ))
+    }
+
     /// A warning whose remedy is a key in a file, but a field of a form on a running node.
     pub(crate) fn with_remedies(problem: &str, in_file: &str, in_form: &str) -> Self {
         Self {

@@ -125,6 +125,9 @@ pub(super) fn smtp(monitor: &mut Monitor<'_>) -> Option<f64> {
 pub(super) fn push(monitor: &mut Monitor<'_>) -> Option<f64> {
     let (retries, pause) = monitor.retries();
     let token = monitor.get("push_token").text();
+    if token.is_none() {
+        monitor.entry.warn(Warning::missing_token());
+    }
 
     let mut probe = Keys::default();
     probe.put("every", seconds(monitor.interval));

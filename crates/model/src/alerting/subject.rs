@@ -35,6 +35,9 @@ pub struct Subject {
     pub is_unchecked: bool,
     /// Whether the target sends heartbeats.
     pub is_job: bool,
+    /// Whether the job has missed a heartbeat, and one without credentials would have been refused. The agent
+    /// sets this when it sends a message, because only it knows who may read.
+    pub lacks_token: bool,
     /// Whether the alert waits for a check: of a dependency, or of the target after a silence has ended or a
     /// dependency has recovered.
     pub awaits_check: bool,
@@ -203,6 +206,7 @@ impl Subject {
             is_overall: definition.is_overall(),
             is_unchecked: status.reason == Reason::NoLiveNode,
             is_job: definition.probe.is_push(),
+            lacks_token: false,
             awaits_check: false,
             resumed: status.resumed,
             onset: status.onset,
@@ -387,6 +391,7 @@ impl Subject {
             is_overall: false,
             is_unchecked: false,
             is_job: false,
+            lacks_token: false,
             awaits_check: false,
             resumed: None,
             onset: None,

@@ -42,6 +42,12 @@ impl ProbeSpec {
         self.is_push()
             .then(|| Push::get(Reader::new(self.bytes())).ok())?
     }
+
+    /// Whether this is a `push` probe whose heartbeats need read access, because it has no token of its own.
+    #[must_use]
+    pub fn is_push_without_token(&self) -> bool {
+        self.push().is_some_and(|push| push.token.is_none())
+    }
 }
 
 impl From<&Push> for ProbeSpec {

@@ -1,5 +1,6 @@
 //! The variables of templates.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use jiff::tz::TimeZone;
@@ -12,8 +13,8 @@ use crate::Origin;
 use crate::message::cause::cause;
 use crate::message::description::{Description, Scope};
 use crate::message::wording::{
-    first_failure, format_time, has_repeated_outages, is_flapping, lasted, lasted_text, line, link,
-    noun, since, state, subject_link,
+    LACKS_TOKEN, first_failure, format_time, has_repeated_outages, is_flapping, lasted,
+    lasted_text, line, link, noun, since, state, subject_link,
 };
 
 /// More than the JSON of a usual item. Growing the body of a large message would copy megabytes.
@@ -155,13 +156,23 @@ fn context_of(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {
         "seconds": lasted(item, origin.now).as_secs(),
         "duration": lasted_text(item, origin.now),
         "reason": &*subject.reason,
-        "detail": subject.detail.as_deref(),
+        "detail": detail(item),
         "group": subject.group.as_deref(),
         "labels": labels,
         "reminder": item.times,
         "held_by": item.held_by.as_deref(),
         "url": subject_link(item, origin),
         "text": line(item, origin.now, zone, usize::MAX),
+    })
+}
+
+/// A template gets none of the notes of the default text, so the one about a missing token is added here.
+fn detail(item: &Item) -> Option<Cow<'_, str>> {
+    let detail = item.subject.detail.as_deref()?;
+    Some(if item.subject.lacks_token {
+        format!("{detail}. {LACKS_TOKEN}").into()
+    } else {
+        detail.into()
     })
 }
 

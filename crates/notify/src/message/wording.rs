@@ -25,6 +25,10 @@ const TITLE_NAMES_AFTER_SHARED: usize = 60;
 /// The bytes that a title spends on the states from each zone.
 const TITLE_ZONES: usize = 150;
 
+/// What a message says about a subject with [`Subject::lacks_token`].
+pub(super) const LACKS_TOKEN: &str =
+    "Heartbeats without credentials are refused until the target has a token, and the job sends it";
+
 /// The type of a subject, which is also its label in Alertmanager.
 pub(crate) const fn noun(subject: &Subject) -> &'static str {
     match subject {

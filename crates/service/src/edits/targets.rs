@@ -48,14 +48,18 @@ pub async fn put(
     Ok((editor.define_target(definition).await?, warnings))
 }
 
-/// What replacing the present target with `new` would detach or attach.
+/// What replacing the present target with `new` would detach or attach, and whether its job needs credentials.
 pub(super) fn effect(handle: &NodeHandle, new: &Definition) -> Vec<String> {
-    let Some(old) = handle.view().get(&new.name).map(Row::definition) else {
-        return Vec::new();
-    };
+    let old = handle.view().get(&new.name).map(Row::definition);
+    let mut warnings = old.map_or_else(Vec::new, |old| {
+        let new = Arc::new(new.clone());
+        effects::of_target(handle, &Edit { old, new })
+    });
 
-    let new = Arc::new(new.clone());
-    effects::of_target(handle, &Edit { old, new })
+    if new.probe.is_push_without_token() && handle.are_reads_closed() {
+        warnings.extend(config::missing_tokens_warning(&[new.title()]));
+    }
+    warnings
 }
 
 /// Like [`Editor::remove_target`], but waits for other edits only if a status page must change too.

@@ -311,10 +311,12 @@ fn resolve(token: &SecretSource, source: Source) -> Result<secret::Secret, Strin
     }
 }
 
+/// The same for a wrong token, a target without one and an unknown name, so that it reveals no target.
 fn unauthorized() -> Problem {
     Problem::new(
         StatusCode::UNAUTHORIZED,
-        "a heartbeat needs the target's token, in the header 'Authorization: Bearer TOKEN', as '?token=TOKEN', or as '/token=TOKEN' between the name and a suffix",
+        "a heartbeat needs the target's token, in the header 'Authorization: Bearer TOKEN', as '?token=TOKEN', or as '/token=TOKEN' between the name and a suffix; \
+         check the name and the token, and if the target has no token, add one on its page or set 'push.token' in the config file",
     )
     .with("www-authenticate", "Bearer realm=\"roundsman\"")
 }

@@ -4,7 +4,9 @@ use jiff::tz::TimeZone;
 use model::alerting::{FLAPS_FOR, Item};
 
 use crate::message::text::shortened;
-use crate::message::wording::{first_failure, format_duration, format_time, is_flapping, names};
+use crate::message::wording::{
+    LACKS_TOKEN, first_failure, format_duration, format_time, is_flapping, names,
+};
 
 /// The bytes that a note spends on names.
 const NAMES: usize = 60;
@@ -20,6 +22,7 @@ pub(super) fn notes(items: &[&Item], zone: &TimeZone) -> Vec<String> {
             notes.push(format!("{note}: {}", names(&affected, NAMES)));
         }
     };
+    add(&|it| it.subject.lacks_token, LACKS_TOKEN);
     add(
         &|it| it.joins_group,
         "Part of an incident that is already open",

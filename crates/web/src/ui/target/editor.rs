@@ -22,7 +22,6 @@ use config_reader::message;
 use health::{Definition, Source, check_name};
 use maud::{Html, html};
 use net::Guard;
-use probes::Probe;
 use probes::target::target_with_secrets;
 use serde_json::json;
 use service::Parameters;
@@ -73,12 +72,20 @@ pub(in crate::ui) async fn create(viewer: Viewer, form: Form) -> Response {
     submit(&viewer, None, form).await
 }
 
-/// `GET /targets/{name}/edit` and `/rename`.
-pub(in crate::ui) async fn edit(viewer: Viewer, TargetName(name): TargetName) -> Response {
-    match filled(&viewer, &name) {
-        Ok(form) => page::show(&viewer, Some(&name), &form, &html! {}),
-        Err(problem) => viewer.error(&problem),
+/// `GET /targets/{name}/edit` and `/rename`. With `add=token`, the form proposes a token for a job that has none.
+pub(in crate::ui) async fn edit(
+    viewer: Viewer,
+    TargetName(name): TargetName,
+    query: Query,
+) -> Response {
+    let mut form = match filled(&viewer, &name) {
+        Ok(form) => form,
+        Err(problem) => return viewer.error(&problem),
+    };
+    if query.get("add") == Some("token") {
+        draft::propose_token(&mut form);
     }
+    page::show(&viewer, Some(&name), &form, &html! {})
 }
 
 /// The form of an existing target.
@@ -233,7 +240,7 @@ async fn act(
     let guard = Guard::opening(handle.settings().allow_targets.clone());
     restricted::check(form, &guard, &definition, current).await;
     // A job that has no token so far would be locked out by one.
-    if !matches!(current.map(Probe::of), Some(Probe::Push(push)) if push.token.is_none()) {
+    if !current.is_some_and(|it| it.probe.is_push_without_token()) {
         definition = draft::with_token(definition);
     }
 

@@ -348,3 +348,20 @@ async fn the_empty_fields_of_a_heartbeat_stay_automatic_in_an_edit() {
     let keys = target_with_secrets(&stored(&handle).unwrap());
     assert_eq!(keys["push"]["token"].as_str().map(str::len), Some(32));
 }
+
+#[tokio::test]
+async fn the_editor_proposes_a_token_for_a_job_only_on_request() {
+    let (handle, user) = admin().await;
+    put(&user, &json!({ "push": "1d" })).await;
+    assert_eq!(open(&user, "/targets/t/edit").await["push_token"], "");
+
+    let form = open(&user, "/targets/t/edit?add=token").await;
+    assert_eq!(form["push_token"].len(), 32);
+    assert_eq!(save(&user, &form, &[]).await.status, 303);
+    let keys = target_with_secrets(&stored(&handle).unwrap());
+    assert_eq!(keys["push"]["token"], form["push_token"]);
+
+    let again = open(&user, "/targets/t/edit?add=token").await;
+    save(&user, &again, &[]).await;
+    assert_eq!(target_with_secrets(&stored(&handle).unwrap()), keys);
+}

@@ -55,7 +55,7 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
                     "Replace " code { "TOKEN" } " with the target's token"
                     @if is_editable(row) { ", which an admin sees here. " } @else { " from the config. " }
                 } @else if push.token.is_none() && handle.are_reads_closed() {
-                    "The target has no token, so the job needs credentials with read access. "
+                    "This URL is refused without credentials, because the target has no token."
                 }
             }
             p.quiet {
@@ -63,6 +63,27 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
                 code { "/log" } " for a message. Send output as the body, or as " code { "?msg=TEXT" } "."
             }
         }
+    }
+}
+
+/// The note about a job that has no token while reads require credentials.
+pub(super) fn missing_token(viewer: &Viewer, row: &OpenRow) -> Html {
+    if !row.definition.probe.is_push_without_token() || !viewer.app.handle.are_reads_closed() {
+        return html! {};
+    }
+
+    html! {
+        li.warning #missing-token { span {
+            b { "Heartbeats without credentials are refused" } ", because this target has no token. "
+            @if !is_editable(row) {
+                "Set " code { "push.token" } " or " code { "push.token_file" } " in the config file"
+            } @else if viewer.may(Role::Admin) {
+                a #add-token href={ (parts::target_path(row.name())) "/edit?add=token" } { "Add a token" }
+            } @else {
+                "Ask an admin to add one"
+            }
+            ", and then give the job its new URL."
+        } }
     }
 }
 

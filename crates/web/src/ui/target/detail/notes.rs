@@ -11,6 +11,7 @@ use maud::{Html, html};
 use service::targets::alerts::{quiet as suppression, scope_on, warnings};
 use service::targets::detail::TargetDetails;
 
+use super::heartbeat;
 use crate::ui::common::parts;
 use crate::ui::{Viewer, maintenance};
 
@@ -35,6 +36,7 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Html {
 
     html! {
         ul.notes aria-label="Alerts" {
+            (heartbeat::missing_token(viewer, row))
             @for warning in warnings(handle, row, details.audience) {
                 li.warning { span { b { "Warning: " } (parts::with_moments(&warning.text)) } }
             }

@@ -18,6 +18,8 @@ use crate::ui::common::form::{Field, Form};
 
 /// The timeout that an empty field stands for, unless the interval is shorter. A slow site is not down.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+/// The name of the field for a job's token.
+pub(super) const PUSH_TOKEN: &str = "push_token";
 /// The default of files and the API.
 pub(super) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -275,16 +277,28 @@ fn add_inputs(form: &mut Form, document: &mut Document, kind: &str, origin: Orig
     }
 }
 
+fn new_token() -> String {
+    format!(
+        "{:032x}",
+        u128::from_be_bytes(submission::unique("heartbeat token"))
+    )
+}
+
+/// Enters a new token in the form of a job that has none.
+pub(super) fn propose_token(form: &mut Form) {
+    if form.get(KIND.name) == "push" && form.get(PUSH_TOKEN).is_empty() {
+        form.set(PUSH_TOKEN, new_token());
+        form.focus(PUSH_TOKEN);
+    }
+}
+
 /// Gives a heartbeat a token unless it has one, so that its URL works without other credentials.
 pub(super) fn with_token(definition: Definition) -> Definition {
     let Probe::Push(mut push) = Probe::of(&definition) else {
         return definition;
     };
-    let token = format!(
-        "{:032x}",
-        u128::from_be_bytes(submission::unique("heartbeat token"))
-    );
-    push.token.get_or_insert(SecretSource::Text(token.into()));
+    push.token
+        .get_or_insert(SecretSource::Text(new_token().into()));
     let probe = Probe::Push(push).spec();
     Definition {
         probe,

@@ -56,7 +56,16 @@ pub(super) fn show(viewer: &Viewer, edited: Option<&str>, form: &Form, result: &
     let is_short = current
         .as_ref()
         .is_some_and(|it| draft::automatic_timeout(it) == draft::FILE_TIMEOUT);
-    let timeout = if is_short { "2s" } else { "10s" };
+    let lacks_token = current
+        .as_ref()
+        .is_some_and(|it| it.probe.is_push_without_token());
+    let examples = [
+        ("timeout", if is_short { "2s" } else { "10s" }),
+        (
+            draft::PUSH_TOKEN,
+            if lacks_token { "None" } else { "Generated" },
+        ),
+    ];
 
     let target = match current {
         // The ticks of a submitted form must agree with its review.
@@ -98,7 +107,7 @@ pub(super) fn show(viewer: &Viewer, edited: Option<&str>, form: &Form, result: &
                 }
             }
         }
-        @for it in SECTIONS.iter().filter(|it| it.title.is_empty()) { (grid(viewer, form, it, timeout)) }
+        @for it in SECTIONS.iter().filter(|it| it.title.is_empty()) { (grid(viewer, form, it, &examples)) }
         (ticks::show(&viewer.app.handle, form, &target))
         div.sections {
             @for it in SECTIONS.iter().filter(|it| !it.title.is_empty()) {
@@ -106,7 +115,7 @@ pub(super) fn show(viewer: &Viewer, edited: Option<&str>, form: &Form, result: &
                 @if is_open || it.title != "Zones" || view.cluster_view().is_some() {
                     details data-for=[kinds(it.inputs)] open[is_open] {
                         summary { (it.title) }
-                        (grid(viewer, form, it, timeout))
+                        (grid(viewer, form, it, &examples))
                     }
                 }
             }
@@ -189,7 +198,13 @@ fn publication(viewer: &Viewer, target: &Definition) -> Html {
 }
 
 /// `timeout` is what the field of that name stands for while it is empty.
-fn grid(viewer: &Viewer, form: &Form, section: &Section, timeout: &'static str) -> Html {
+/// `examples` has the placeholders that depend on the target, by the name of their field.
+fn grid(
+    viewer: &Viewer,
+    form: &Form,
+    section: &Section,
+    examples: &[(&str, &'static str)],
+) -> Html {
     // Targets are published on the Status page. One that has the label must still be able to lose it.
     let is_shown = |it: &&Input| it.field.name != "public" || is_used(form, "public");
     html! {
@@ -203,8 +218,8 @@ fn grid(viewer: &Viewer, form: &Form, section: &Section, timeout: &'static str) 
                             datalist id=(list) { @for value in values { option value=(value) {} } }
                         }
                         None => {
-                            @if input.field.name == "timeout" {
-                                (form.input(Field { example: timeout, ..input.field }))
+                            @if let Some(&(_, example)) = examples.iter().find(|it| it.0 == input.field.name) {
+                                (form.input(Field { example, ..input.field }))
                             } @else {
                                 (input.show(form))
                             }
