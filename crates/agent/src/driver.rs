@@ -9,6 +9,7 @@ mod auto_reload;
 mod by_slot;
 mod changes;
 mod checks;
+mod closed_reads;
 mod dispatcher;
 mod faults;
 mod heartbeats;
@@ -50,6 +51,7 @@ use crate::handle::NodeHandle;
 use crate::handle::running::RestartSettings;
 use crate::storage::disk::Disk;
 use by_slot::BySlot;
+use closed_reads::ClosedReads;
 use faults::Faults;
 use history::HistoryBuffer;
 use job_tokens::JobTokens;
@@ -162,6 +164,7 @@ pub struct Driver {
     api_refused: u64,
     history: HistoryBuffer,
     faults: Faults,
+    closed_reads: ClosedReads,
     job_tokens: JobTokens,
     /// When the machine's subnets are read next.
     next_subnets_at: Time,

@@ -68,6 +68,7 @@ use ownership::Member;
 pub(crate) use crate::cluster::keys::alerts::Key;
 pub use acknowledgements::{AlertId, AlertKind, Scope};
 use delivery::Delivery;
+pub use faults::FaultDelivery;
 pub(crate) use faults::Faults;
 pub(crate) use incidents::absences::Absences;
 pub(crate) use long_pauses::{LongPauses, add_long_pause};

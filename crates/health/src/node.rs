@@ -736,6 +736,13 @@ impl Node {
         }
     }
 
+    /// How far the warning about `fault` has got.
+    #[must_use]
+    pub fn fault_delivery(&self, fault: alerts::Fault) -> alerts::FaultDelivery {
+        self.incidents
+            .fault_delivery(&self.shared.members().name, fault)
+    }
+
     /// Counters of the messages from other nodes that were dropped.
     #[must_use]
     pub const fn dropped(&self) -> Dropped {

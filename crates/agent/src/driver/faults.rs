@@ -35,8 +35,8 @@ pub(super) struct Faults {
 }
 
 impl Driver {
-    /// Tells the node which faults this process has now: of the disk, the store, discovery and
-    /// secret files. Runs once a second.
+    /// Tells the node which faults this process has now: of the disk, the store, read access,
+    /// discovery and secret files. Runs once a second.
     pub(super) fn report_faults(&mut self) {
         let disk_error = self.disk.state().error().or_else(|| self.history_error());
         self.report_fault(Fault::Disk, disk_error.as_slice());
@@ -51,6 +51,8 @@ impl Driver {
         // for only a limited number.
         let origin_shortage = origins::fault(self.node.origin_usage());
         self.report_fault(Fault::Origins, origin_shortage.as_slice());
+
+        self.report_closed_reads();
 
         // `None` means that there is no new result, so the fault keeps its previous state.
         if let Some(errors) = self.discovery_errors() {
@@ -78,7 +80,7 @@ impl Driver {
 
     /// Passes the state of a fault to the node if it has changed. Without `errors`, the fault is
     /// absent.
-    fn report_fault(&mut self, fault: Fault, errors: &[String]) {
+    pub(super) fn report_fault(&mut self, fault: Fault, errors: &[String]) {
         let text = describe(errors);
         if self.faults.reported.get(&fault) != Some(&text) {
             self.faults.reported.insert(fault, text.clone());

@@ -12,6 +12,7 @@ use probes::{Shared, Workers};
 use transport::Transport;
 
 use super::by_slot::BySlot;
+use super::closed_reads::ClosedReads;
 use super::faults::Faults;
 use super::history::HistoryBuffer;
 use super::job_tokens::JobTokens;
@@ -71,6 +72,7 @@ impl Driver {
         let local = std::mem::take(&mut parts.local);
         let mut driver = Self::from_parts(parts, self_check);
 
+        driver.restore_closed_reads(&records);
         driver.restore(records);
         // Restoring and loading may each take long, so let failure detection catch up between them.
         driver.handle_urgent_packets();
@@ -134,6 +136,7 @@ impl Driver {
             api_refused: 0,
             history: HistoryBuffer::default(),
             faults,
+            closed_reads: ClosedReads::default(),
             job_tokens: JobTokens::default(),
             next_subnets_at: Time::ZERO,
         }

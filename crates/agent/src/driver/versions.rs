@@ -59,7 +59,7 @@ impl Driver {
     }
 
     /// Whether some member has an older wire version than this node.
-    fn has_older_member(&self) -> bool {
+    pub(super) fn has_older_member(&self) -> bool {
         let mut older = compat::lacking(self.node.view(), Feature::Target(health::WIRE));
         older.next().is_some()
     }

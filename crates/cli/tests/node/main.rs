@@ -12,6 +12,7 @@ mod auto_reload;
 mod backup;
 mod changes;
 mod client;
+mod closed_reads;
 mod cluster;
 mod compat;
 mod containers;

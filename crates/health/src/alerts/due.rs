@@ -509,7 +509,9 @@ impl Evaluation<'_> {
 
         // Warnings about the expiry of a certificate or domain repeat on their own schedule.
         let is_expiry = incident.kind.asset().is_some();
+        let is_sent_once = incident.kind == Kind::Fault(super::Fault::ReadsClosed);
         !is_expiry
+            && !is_sent_once
             && self
                 .sink
                 .remind

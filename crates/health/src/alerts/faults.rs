@@ -37,6 +37,17 @@ const FAULT_TAG: u64 = 1;
 /// One node's published faults, each with its start and description.
 type Entry = BTreeMap<Fault, (Wall, Arc<str>)>;
 
+/// How far the warning about a fault has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FaultDelivery {
+    /// No node has published the fault, or a sink has yet to receive the warning.
+    Pending,
+    /// The sinks have received this node's warning.
+    Own,
+    /// The sinks have received a peer's warning, and this node has published none.
+    Peer,
+}
+
 /// The agent's latest report about a fault.
 #[derive(Debug)]
 struct Report {
@@ -122,11 +133,21 @@ impl Faults {
         (entry != published).then(|| encode(&entry))
     }
 
-    /// Whether another node has already published the same fault of target discovery, so that one
-    /// warning suffices.
+    /// Whether another node has already published the same fault, and one warning suffices for the
+    /// cluster.
     fn is_published_by_peer(&self, fault: Fault, text: &Arc<str>) -> bool {
         let mut published = self.entries.values().filter_map(|entry| entry.get(&fault));
-        fault == Fault::Discovery && published.any(|(_, other)| other == text)
+        match fault {
+            Fault::Discovery => published.any(|(_, other)| other == text),
+            Fault::ReadsClosed => published.next().is_some(),
+            _ => false,
+        }
+    }
+
+    /// The nodes that have published `fault`.
+    pub(crate) fn publishers(&self, fault: Fault) -> impl Iterator<Item = &Arc<str>> {
+        let entries = self.entries.iter();
+        entries.filter_map(move |(node, entry)| entry.contains_key(&fault).then_some(node))
     }
 
     /// Applies the faults that `node` has published, such as a full disk, so that their warnings

@@ -93,6 +93,27 @@ impl Alerts {
         sinks.map(move |delivery| delivery.has_outage(id))
     }
 
+    /// Whether a sink has yet to receive the warning of this kind about `id`.
+    pub(crate) fn owes_warning(&self, id: &str, kind: Kind) -> bool {
+        let Some(subject) = self.subjects.get(id) else {
+            return false;
+        };
+        let patterns = self.silences.patterns;
+
+        self.deliveries.values().any(|delivery| {
+            let is_due = match &delivery.sink {
+                Some(sink) => {
+                    sink.subscriptions.warning
+                        && sink.is_routed(&subject.notify, |it| it.holds(subject, kind, patterns))
+                }
+                // Only the nodes that can use a sink know its filter.
+                None => delivery.is_elsewhere && delivery.failure_of_sink().is_some(),
+            };
+            let mut records = delivery.records(id).iter();
+            is_due && !records.any(|it| it.kind == kind && it.is_delivered)
+        })
+    }
+
     /// The start time of the latest outage of `id` that any sink may have been notified of.
     pub(crate) fn notified_outage_start(&self, id: &str) -> Option<Wall> {
         let records = self

@@ -23,7 +23,13 @@ pub enum Key {
     Alert(Vec<u8>),
     /// The tag of the reset of origins from which the store descends, if any. Only the agent uses it.
     Reset,
+    /// Whether reads were open when the node last ran. Only the agent uses it.
+    Reads,
 }
+
+/// Releases up to 0.5.0 take [`Key::Reads`] for an obsolete [`Key::Alert`], and delete it. That is intended:
+/// they open reads, so the record would be outdated after a rollback.
+const READS: &[u8] = b"\xffreads";
 
 impl Key {
     /// The key whose presence shows that the disk was restored from a backup. Every release, old or new,
@@ -46,6 +52,7 @@ impl Key {
             }
             Self::Alert(key) => (b'n', &key[..]),
             Self::Reset => (b'z', &[][..]),
+            Self::Reads => (b'n', READS),
         };
         [&[kind], rest].concat()
     }
@@ -62,6 +69,7 @@ impl Key {
             b'm' => Some(Self::Members),
             b'r' => Some(Self::Store(rest.to_vec())),
             b'e' => Some(Self::Event(u64::from_be_bytes(rest.try_into().ok()?))),
+            b'n' if rest == READS => Some(Self::Reads),
             b'n' => Some(Self::Alert(rest.to_vec())),
             b'z' => Some(Self::Reset),
             _ => None,
@@ -120,6 +128,8 @@ mod tests {
             Key::Store(vec![0, 255]),
             Key::Event(8_191),
             Key::Reset,
+            Key::Reads,
+            Key::RESTORED,
         ];
         for key in keys {
             assert_eq!(Key::from_bytes(&key.to_bytes()), Some(key));

@@ -54,8 +54,8 @@ impl Saved {
                 self.store.push(record);
             }
             Key::Alert(key) => self.alerts.push((key, value)),
-            // Only the agent uses this record.
-            Key::Reset => {}
+            // Only the agent uses these records.
+            Key::Reset | Key::Reads => {}
             // The counter that numbers the events, and whether the ring buffer on disk has all
             // recent events.
             Key::Origin => {

@@ -130,6 +130,9 @@ kinds! {
         /// The replicated store has used half of its origins, of which each start of a node takes one.
         Origins(13, "origins", "OriginsRunningOut",
             "will run out of store origins", "have enough store origins again"),
+        /// The node's previous run allowed reads without credentials, and the default now refuses them.
+        ReadsClosed(16, "reads", "ReadsClosed",
+            "stopped accepting reads without credentials", "ended the one-time warning about read access"),
     }
 }
 
@@ -164,7 +167,10 @@ impl Kind {
     /// Whether this kind reports a single event, so that its end is no news to a person.
     #[must_use]
     pub const fn is_event(self) -> bool {
-        matches!(self, Self::Condition(Condition::Crashed | Condition::Gone))
+        matches!(
+            self,
+            Self::Condition(Condition::Crashed | Condition::Gone) | Self::Fault(Fault::ReadsClosed)
+        )
     }
 
     /// The asset whose expiry this kind is about, if any.

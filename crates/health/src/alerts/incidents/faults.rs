@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use super::Incidents;
-use crate::alerts::{self, Fault, Key};
+use crate::alerts::{self, Fault, FaultDelivery, Key, Kind, fault_id};
 use crate::context::Context;
 use crate::targets::Pauses;
 use crate::uplink::Uplink;
@@ -16,6 +16,22 @@ use crate::uplink::Uplink;
 impl Incidents {
     pub(crate) fn report_fault(&mut self, cx: &mut Context<'_>, fault: Fault, text: Option<&str>) {
         self.faults.report(cx.now, fault, text);
+    }
+
+    /// How far the warning about `fault` has got, as seen by the node `me`.
+    pub(crate) fn fault_delivery(&self, me: &str, fault: Fault) -> FaultDelivery {
+        let is_delivered = |node: &str| {
+            !self
+                .alerts
+                .owes_warning(&fault_id(node, fault), Kind::Fault(fault))
+        };
+        let publishers = || self.faults.publishers(fault);
+
+        match publishers().any(|node| **node == *me) {
+            true if is_delivered(me) => FaultDelivery::Own,
+            false if publishers().any(|node| is_delivered(node)) => FaultDelivery::Peer,
+            _ => FaultDelivery::Pending,
+        }
     }
 
     /// Updates both kinds of warning about the checker itself: long pauses, and this node's faults.
