@@ -150,7 +150,10 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
         ));
     }
 
-    out::print_line(format!("access: {}", access_line(&restored)));
+    out::print_line(
+        "access: kept the revocations and later passwords that this directory had; if it was empty or \
+         new, and no other node has them, repeat them",
+    );
     out::print_line(
         "access: all sessions and invitations have ended; start the node, and sign in with your \
          password or with the link that `roundsman sign-in` prints",
@@ -170,15 +173,6 @@ const fn store_line(restored: &Restored) -> &'static str {
             "restored; statuses, silences and changes through the API are those of the backup"
         }
         None => "restored; the previous store is unreadable and was skipped",
-    }
-}
-
-const fn access_line(restored: &Restored) -> &'static str {
-    if restored.had_items {
-        "kept the revocations and the later passwords of the previous store"
-    } else {
-        "tokens and passwords are those of the backup; repeat later revocations and changes, \
-         unless other nodes have them"
     }
 }
 

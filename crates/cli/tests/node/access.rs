@@ -281,7 +281,7 @@ fn a_backup_restores_tokens_without_containing_one() {
     let content = String::from_utf8_lossy(&fs::read(&file).unwrap()).into_owned();
     assert!(content.contains("sha256") && !content.contains(&token) && !content.contains(&old));
     node.kill();
-    assert!(node.recover(&file).contains("repeat later revocations"));
+    assert!(node.recover(&file).contains("repeat them"));
     assert!(may_read(&node, &token) && !may_read(&node, &old));
 }
 

@@ -1,21 +1,21 @@
 //! A person's one invitation.
 //!
 //! Its link works only while the stored record names it, so a new invitation ends the earlier one. Using the link,
-//! choosing a password and restoring a backup end it too, without a write to that record.
+//! choosing a password, revoking its issuer and restoring a backup end it too, without a write to that record.
 
 use agent::handle::NodeHandle;
 use agent::handle::items::ApiItems;
 use base::Wall;
-use config::Token;
+use config::{Role, Token};
 use serde_json::json;
 
 use super::passwords::history;
 use super::sessions::until_restore;
-use super::tokens::{Tokens, fingerprint};
+use super::tokens::{Tokens, decode, fingerprint, in_effect};
 use super::{people, sign};
 use crate::change_log;
 use crate::error::Error;
-use crate::items::records::{INVITATIONS, StoredInvitation, USED_LINKS};
+use crate::items::records::{INVITATIONS, StoredInvitation, TOKENS, USED_LINKS};
 
 /// Changes whenever the holder of `issued` chooses a password, and with each restore.
 fn state(items: &ApiItems, issued: &Token) -> String {
@@ -27,7 +27,17 @@ fn state(items: &ApiItems, issued: &Token) -> String {
 /// The invitation of the holder of `issued`, unless something other than its use or its expiry has ended it.
 pub(super) fn latest(items: &ApiItems, issued: &Token) -> Option<StoredInvitation> {
     let invitation = INVITATIONS.get(items, &fingerprint(issued))?;
-    (invitation.state == state(items, issued)).then_some(invitation)
+    let has_issuer = (invitation.issuer.as_ref()).is_none_or(|it| is_administrator(items, it));
+    (has_issuer && invitation.state == state(items, issued)).then_some(invitation)
+}
+
+/// Whether the token with this fingerprint still has the role admin. Its holder may have kept the link.
+fn is_administrator(items: &ApiItems, issuer: &str) -> bool {
+    let mut tokens = TOKENS
+        .items(items)
+        .filter_map(|(name, it)| decode(name, it));
+    let found = tokens.find(|it| fingerprint(it) == issuer);
+    found.is_some_and(|it| in_effect(items, it).role == Role::Admin)
 }
 
 /// When the invitation of the holder of `issued` expires, if it can still be accepted.
@@ -44,9 +54,14 @@ pub(super) async fn replace(
     handle: &NodeHandle,
     issued: &Token,
     (nonce, expiry): (&str, Wall),
-    by: &str,
+    issuer: &Token,
 ) -> Result<(), Error> {
+    let by = &people::name_of(handle, issuer);
     let invitation = StoredInvitation {
+        issuer: Tokens::of(handle)
+            .as_issued(issuer)
+            .as_ref()
+            .map(fingerprint),
         nonce: nonce.to_owned(),
         expiry: expiry.0,
         state: state(&handle.items(), issued),

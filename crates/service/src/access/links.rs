@@ -102,8 +102,7 @@ pub async fn invite(
 
     let token = in_effect(&tokens.items, issued.clone());
     let link = Link::new(handle, Kind::Invitation, token);
-    let by = people::name_of(handle, by);
-    invitations::replace(handle, &issued, (&link.nonce, link.expiry), &by).await?;
+    invitations::replace(handle, &issued, (&link.nonce, link.expiry), by).await?;
     Ok(link.describe(handle, origin))
 }
 

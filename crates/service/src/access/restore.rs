@@ -3,6 +3,7 @@
 use agent::handle::access::{NAME, SECTION};
 use agent::handle::items::{ApiItems, StoredItem};
 use agent::storage::disk::{Amendments, RestoredItems};
+use base::Wall;
 use config::Token;
 use health::{ApiItem, ItemId};
 use net::clock::Clock;
@@ -89,7 +90,9 @@ fn keep_closed_reads(changes: &mut Changes, items: &RestoredItems) {
     };
     if is_stricter && restored.is_object() && is_later(items, SECTION, NAME) {
         restored[READ] = "tokens".into();
-        changes.write(SECTION, NAME, &restored);
+        // With the backup's time, it does not replace the later settings of a running cluster.
+        let at = items.backup.get(SECTION, NAME).map_or(Wall(0), |it| it.at);
+        changes.write(SECTION, NAME, &restored, at);
     }
 }
 
@@ -109,17 +112,17 @@ impl Changes {
         self.0.insert(ItemId { section, name }, item);
     }
 
-    fn write(&mut self, section: &str, name: &str, settings: &Value) {
+    fn write(&mut self, section: &str, name: &str, settings: &Value, at: Wall) {
         let item = ApiItem {
             content: settings.to_string().into_bytes().into(),
             by: "restore".into(),
-            at: Clock::start().wall(),
+            at,
         };
         self.set(section, name, Some(item));
     }
 
     fn mark(&mut self, section: &str, name: &str) {
-        self.write(section, name, &json!({}));
+        self.write(section, name, &json!({}), Clock::start().wall());
     }
 
     /// Keeps the item's time, so that a still later write on a peer wins.

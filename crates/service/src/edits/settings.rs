@@ -39,12 +39,14 @@ pub fn is_in_file(handle: &NodeHandle, key: &str) -> bool {
 pub(super) fn admit(handle: &NodeHandle, settings: &Value) -> Result<Value, Error> {
     let before = stored(handle);
     let mut after = Map::new();
+    let is_opened_locally =
+        !handle.are_reads_closed() && before.get(READ).is_none_or(|it| it != "open");
     let invalid = |message| Error::refused(vec![message]);
     for (key, value) in settings.as_object().into_iter().flatten() {
         let value = match (key.as_str(), value.as_str()) {
             (READ | URL, _) if value.is_null() => continue,
             // A client may send back the settings in effect, and that must not open the reads of other nodes.
-            (READ, Some("open")) if handle.settings().is_read_open => continue,
+            (READ, Some("open")) if is_opened_locally => continue,
             (READ, Some("open" | "tokens")) => value.clone(),
             (READ, _) => return Err(invalid("'read' must be 'open' or 'tokens'".to_owned())),
             (URL, text) => (address(handle, text.unwrap_or_default()).map_err(invalid)?).into(),

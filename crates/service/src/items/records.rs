@@ -23,7 +23,7 @@ pub(crate) const REVOKED: Records<Mark> = Records::new("revoked_tokens", ApiItem
 /// The password that was written last, by the name of its token. Each stays until its token is revoked.
 pub(crate) const PASSWORDS: Records<StoredPassword> = Records::new("passwords", Token::COUNT_MAX);
 /// The latest passwords of each token, as `FINGERPRINT/ID`. The limit applies to each token.
-pub(crate) const PASSWORD_HISTORY: Records<StoredPassword> = Records::new("password_history", 3);
+pub(crate) const PASSWORD_HISTORY: Records<StoredPassword> = Records::new("password_history", 20);
 /// The roles that administrators have given to people, by the fingerprint of their token. A token with such a record
 /// belongs to a person.
 pub(crate) const PEOPLE: Records<StoredPerson> = Records::new("people", Token::COUNT_MAX);
@@ -88,6 +88,14 @@ pub(crate) struct PasswordBasis {
     pub(crate) seen: Vec<String>,
     /// When the link was issued that has allowed it without the old password.
     pub(crate) link: Option<i64>,
+    /// The last link that has allowed this password or one before it.
+    pub(crate) last_link: Option<LinkUse>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub(crate) struct LinkUse {
+    pub(crate) issued: i64,
+    pub(crate) used: i64,
 }
 
 /// The content of an item whose name says everything.
@@ -107,6 +115,8 @@ pub(crate) struct StoredInvitation {
     pub(crate) expiry: i64,
     /// A tag of the person's password and of the restores at the time. The invitation ends when it differs.
     pub(crate) state: String,
+    /// The fingerprint of the token that has issued it, if that is from the API.
+    pub(crate) issuer: Option<String>,
 }
 
 /// Times are in milliseconds since 1970.

@@ -77,6 +77,18 @@ async fn the_public_address_applies_wherever_api_url_does() {
 }
 
 #[tokio::test]
+async fn sending_the_settings_back_does_not_open_the_reads_of_other_nodes() {
+    let (handle, router) = node(|_| {});
+    let (peer, peers_router) = node(|it| it.opens_reads_by_default = false);
+    let mut settings = read(&router, API).await["settings"].take();
+    settings["url"] = "https://ops.example".into();
+
+    assert_eq!(put(&router, API, &settings).await.status, 200);
+    peer.publish_items(handle.items_owned());
+    assert!(is_open(&router).await && !is_open(&peers_router).await);
+}
+
+#[tokio::test]
 async fn invalid_settings_are_refused() {
     let router = node(|_| {}).1;
     put(

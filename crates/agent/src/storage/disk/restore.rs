@@ -45,8 +45,6 @@ pub struct Restored {
     pub records: u64,
     /// How many records of the journal were kept from the previous store; `None` if that was unreadable.
     pub journal: Option<usize>,
-    /// Whether the previous store was readable and had any items.
-    pub had_items: bool,
     /// What happened to the history.
     pub history: RestoredHistory,
     /// How many of the backup's chunks the ledger lacked.
@@ -233,7 +231,6 @@ fn fill(
         reset: reset.transpose()?,
         records,
         journal,
-        had_items: !replaced.items().is_empty(),
         history: RestoredHistory::NotInBackup,
         chunks: 0,
         set_aside: Vec::new(),

@@ -117,13 +117,19 @@ fn a_restore_over_the_store_of_a_new_installation_revokes_nothing() {
 #[test]
 fn a_restore_in_a_running_cluster_ends_sessions_on_every_node() {
     let [mut a, b] = pair();
+    let earlier = r#"{"read": "open", "url": "http://earlier.example"}"#;
+    as_administrator(&a, ("PUT", "/v1/settings"), earlier);
     let backup = save_backup(&a, "backup");
+    let later = r#"{"url": "http://later.example"}"#;
+    as_administrator(&a, ("PUT", "/v1/settings"), later);
     let cookie = sign_in_with_cli(&b);
     assert!(is_signed_in(&b, &cookie));
 
     restore(&mut a, &backup, &[]);
     b.wait("the session ends", || !is_signed_in(&b, &cookie));
     assert!(is_signed_in(&a, &sign_in_with_cli(&b)));
+    let settings = call(&b, &generated(&b), ("GET", "/v1/settings"), "");
+    assert!(settings.text.contains("later.example"), "{}", settings.text);
 }
 
 /// A thief has Anna's session and password. While the nodes cannot reach each other, `defend` runs on the first,

@@ -7,21 +7,24 @@ use crate::support::client::request;
 
 /// The routes that respond without credentials. Before you add one, make sure that it reveals only what was
 /// published.
-const PUBLIC: [&str; 12] = [
-    "/-/healthy",
-    "/healthz",
-    "/readyz",
-    "/sign-in",
-    "/sign-in/oidc",
-    "/sign-in/oidc/callback",
-    "/invitation",
-    "/static/{file}",
-    "/status",
-    "/status/feed.atom",
-    "/status/logo",
+const PUBLIC: [(&str, &[&str]); 12] = [
+    ("/-/healthy", GET),
+    ("/healthz", GET),
+    ("/readyz", GET),
+    ("/sign-in", &["GET", "HEAD", "POST"]),
+    ("/sign-in/oidc", GET),
+    ("/sign-in/oidc/callback", GET),
+    ("/invitation", &["GET", "HEAD", "POST"]),
+    // No request below `/static` or `/status` reaches another route, whatever its method is.
+    ("/static/{file}", METHODS),
+    ("/status", METHODS),
+    ("/status/feed.atom", METHODS),
+    ("/status/logo", METHODS),
     // The name is the token of a job.
-    "/api/push/{name}",
+    ("/api/push/{name}", &["GET", "HEAD", "POST", "PUT", "PATCH"]),
 ];
+const GET: &[&str] = &["GET", "HEAD"];
+const METHODS: &[&str] = &["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"];
 /// Each private fact contains this.
 const PRIVATE: &str = "payroll";
 
@@ -40,11 +43,11 @@ fn only_the_public_routes_respond_without_credentials() {
     let mut responding = BTreeSet::new();
     for route in web::paths() {
         let path = route.replace("{name}", PRIVATE).replace("{file}", "x");
-        for method in ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"] {
+        for &method in METHODS {
             for accept in ["*/*", "text/html"] {
                 let response = request(method, &node.url(&path), &[("accept", accept)], "");
                 if response.status != 401 {
-                    responding.insert(route);
+                    responding.insert((route, method));
                 }
                 // The sign-in page repeats the path that it returns to.
                 let is_leak = response.text.contains("payroll-team")
@@ -53,7 +56,8 @@ fn only_the_public_routes_respond_without_credentials() {
             }
         }
     }
-    assert_eq!(responding, PUBLIC.into());
+    let public = PUBLIC.map(|(route, methods)| methods.iter().map(move |&method| (route, method)));
+    assert_eq!(responding, public.into_iter().flatten().collect());
 }
 
 #[test]

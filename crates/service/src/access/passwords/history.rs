@@ -14,8 +14,11 @@ use config::Token;
 use crate::access::people::names::invited_as;
 use crate::access::tokens::{fingerprint, sha256};
 use crate::error::Error;
-use crate::items::records::{PASSWORD_HISTORY, PASSWORDS, PasswordBasis, StoredPassword};
+use crate::items::records::{LinkUse, PASSWORD_HISTORY, PASSWORDS, PasswordBasis, StoredPassword};
 use crate::random::fresh_secret;
+
+/// How long a replaced password is kept, to prevail over a concurrent one that has yet to arrive.
+const KEPT_MS: i64 = 30 * 24 * 3_600_000;
 
 /// One password of a token.
 pub(in crate::access) struct Entry {
@@ -33,6 +36,7 @@ impl Entry {
             at: written.0,
             seen: Vec::new(),
             link: Some(written.0),
+            last_link: None,
         });
         Self {
             id: sha256(&password.hash)[..16].to_owned(),
@@ -49,7 +53,10 @@ impl Entry {
     /// Whether this later password takes the place of `current`.
     fn replaces(&self, current: &Self) -> bool {
         let has_seen_it = self.basis.seen.contains(&current.id);
-        let has_later_link = self.basis.link.is_some_and(|at| at > current.basis.at);
+        let has_later_link = self.basis.link.is_some_and(|issued| {
+            let has_replaced = |other: LinkUse| other.issued < issued && issued <= other.used;
+            issued > current.basis.at || current.basis.last_link.is_some_and(has_replaced)
+        });
         // Any session may set a first password, so one without a link proves nothing, and has ended nothing.
         let is_unproven = current.basis.seen.is_empty() && current.basis.link.is_none();
         has_seen_it || has_later_link || is_unproven
@@ -97,12 +104,14 @@ pub(super) async fn add(
 ) -> Result<(), Error> {
     let earlier = entries(&handle.items(), issued);
     let now = handle.clock().wall();
+    let at = (earlier.last()).map_or(now.0, |it| now.0.max(it.basis.at + 1));
+    let link = link.map(|issued| issued.0);
+    let inherited = || current_entry(&handle.items(), issued)?.basis.last_link;
     let basis = PasswordBasis {
-        at: earlier
-            .last()
-            .map_or(now.0, |it| now.0.max(it.basis.at + 1)),
+        at,
         seen: earlier.iter().map(|it| it.id.clone()).collect(),
-        link: link.map(|at| at.0),
+        link,
+        last_link: (link.map(|issued| LinkUse { issued, used: at })).or_else(inherited),
     };
     // Only one person has this token, so its other sessions come from an invitation that has ended.
     let is_accepted = link.is_some() && invited_as(&handle.items(), &issued.name).is_some();
@@ -122,8 +131,11 @@ pub(super) async fn add(
     // Either record puts the password into effect.
     in_history.or(as_last)?;
 
-    let surplus = earlier.iter().rev().skip(PASSWORD_HISTORY.limit - 1);
-    let surplus = Vec::from_iter(surplus.map(|it| it.name().into()));
+    let is_surplus = |(later, entry): &(usize, &Entry)| {
+        *later >= PASSWORD_HISTORY.limit || *later > 1 && entry.basis.at < now.0 - KEPT_MS
+    };
+    let surplus = (1..).zip(earlier.iter().rev()).filter(is_surplus);
+    let surplus = Vec::from_iter(surplus.map(|(_, it)| it.name().into()));
     PASSWORD_HISTORY.discard(handle, surplus).await;
     Ok(())
 }

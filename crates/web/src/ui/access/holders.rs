@@ -140,7 +140,7 @@ fn row(viewer: &Viewer, token: &api::Token) -> Html {
 fn person_buttons(viewer: &Viewer, token: &api::Token, name: &str) -> Html {
     let role = html! {
         input type="hidden" name="name" value=(token.name);
-        div.role {
+        div.role.field {
             select name="role" aria-label={ "Role of " (name) } {
                 @for role in ROLES.map(Role::name) {
                     option value=(role) selected[role == token.role] { (role) }

@@ -28,7 +28,7 @@ const READ: Field = Field::new(
     "Require sign-in to read",
     "",
     "Otherwise, anyone who can reach a node sees all targets, and can send the heartbeats of jobs that have \
-     no token. Status pages are public either way.",
+     no token. Status pages are not affected.",
 );
 const URL: Field = Field::new(
     settings::URL,

@@ -1,6 +1,7 @@
 //! The fields with which people enter their names and passwords.
 
 use maud::{Html, html};
+use service::access::named::OWNER;
 use service::access::passwords::LENGTH_MIN;
 use service::{Error, ErrorKind};
 
@@ -35,8 +36,12 @@ pub(crate) fn current(form: &Form) -> Html {
 }
 
 /// The field for the password that a new one replaces.
-pub(crate) fn old(form: &Form) -> Html {
-    let hint = "If you forgot it, ask an administrator for a new invitation. As owner, run `roundsman sign-in` on a node's machine.";
+pub(crate) fn old(form: &Form, name: &str) -> Html {
+    let hint = if name == OWNER {
+        "If you forgot it, run roundsman sign-in on a node's machine, and open its link."
+    } else {
+        "If you forgot it, ask an administrator for a new invitation."
+    };
     form.password(Field::new(OLD_PASSWORD, "Current password", "", hint))
 }
 

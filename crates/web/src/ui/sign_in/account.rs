@@ -158,7 +158,7 @@ fn password_form(viewer: &Viewer, session: &Session, form: &Form) -> Html {
 
     let fields = html! {
         input type="hidden" name="next" value=(SAVED_PATH);
-        @if is_change && session.fresh_link(handle).is_none() { (password::old(form)) }
+        @if is_change && session.fresh_link(handle).is_none() { (password::old(form, name)) }
         (password::new(form, name, "New password"))
         p.buttons {
             button.primary #set-password { @if is_change { "Change password" } @else { "Set password" } }

@@ -65,15 +65,14 @@ async fn an_ended_session_loses_however_often_it_changes_the_password() {
     set_password(&mut thief, STOLEN).await;
     for _ in 0..4 {
         change_password(&mut thief, STOLEN, STOLEN).await;
+        change_password(&mut anna, SECOND, SECOND).await;
     }
     heal(&handle, &other);
 
     assert!(accepts(&router, ANNA, SECOND).await && !accepts(&router, ANNA, STOLEN).await);
     assert!(is_signed_in(&anna).await && !is_signed_in(&at(&router, &thief)).await);
-    // The thief's records must not take effect once the earlier ones are gone.
-    for _ in 0..4 {
-        change_password(&mut anna, SECOND, SECOND).await;
-    }
+    change_password(&mut anna, SECOND, FIRST).await;
+    assert!(accepts(&router, ANNA, FIRST).await);
 }
 
 #[tokio::test]
@@ -104,6 +103,24 @@ async fn a_replaced_invitation_cannot_void_the_password_of_its_successor() {
 
     assert!(accepts(&router, ANNA, FIRST).await && !accepts(&router, ANNA, STOLEN).await);
     assert!(!is_signed_in(&at(&router, &thief)).await);
+}
+
+#[tokio::test]
+async fn a_replaced_invitation_loses_even_if_it_is_accepted_first() {
+    let (handle, router) = node(private);
+    let leaked = code_in(&invite(&router, ANNA).await.text);
+    let (other, other_router) = cut_off(&handle);
+    // A link has its time in whole seconds.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let code = invite_again(&router, ANNAS_TOKEN).await;
+
+    let mut thief = accept(&other_router, &leaked, STOLEN).await;
+    set_password(&mut thief, STOLEN).await;
+    change_password(&mut thief, STOLEN, STOLEN).await;
+    accept(&router, &code, FIRST).await;
+    heal(&handle, &other);
+
+    assert!(accepts(&router, ANNA, FIRST).await && !is_signed_in(&at(&router, &thief)).await);
 }
 
 #[tokio::test]

@@ -54,6 +54,24 @@ async fn a_person_has_one_invitation_which_is_listed_and_can_be_cancelled() {
 }
 
 #[tokio::test]
+async fn an_invitation_ends_when_its_issuer_is_no_longer_an_administrator() {
+    for (action, role) in [("/access/revoke", ""), ("/access/role", "operate")] {
+        let (_, router) = node(private);
+        let admin = User::sign_in(&router, "ada-token").await;
+        join(&router, ANNA).await;
+        let leaver = join(&router, "Ben").await;
+        let kept = leaver
+            .post("/access/invite", &[("name", ANNAS_TOKEN)])
+            .await;
+        let kept = code_in(&kept.text);
+        assert_eq!(status_of(&router, &kept).await, 200);
+
+        admin.post(action, &[("name", "Ben"), ("role", role)]).await;
+        assert_eq!(status_of(&router, &kept).await, 410);
+    }
+}
+
+#[tokio::test]
 async fn a_chosen_password_ends_the_invitation() {
     let (_, router) = node(private);
     let admin = User::sign_in(&router, "ada-token").await;
