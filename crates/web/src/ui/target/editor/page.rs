@@ -197,7 +197,6 @@ fn publication(viewer: &Viewer, target: &Definition) -> Html {
     }
 }
 
-/// `timeout` is what the field of that name stands for while it is empty.
 /// `examples` has the placeholders that depend on the target, by the name of their field.
 fn grid(
     viewer: &Viewer,
