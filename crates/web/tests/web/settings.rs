@@ -38,7 +38,7 @@ async fn the_form_closes_reads_and_open_streams_and_an_old_tab_does_not_open_the
     }
     assert_eq!(visit(&router, "/status").await.status, 200);
     admin
-        .assert_sees("/targets/job", "the job needs credentials")
+        .assert_sees("/targets/job", "Heartbeats without credentials are refused")
         .await;
     fake::change(&handle, "shop-eu-0000", State::Down, Reason::Refused);
     let events = axum::body::to_bytes(events, 1 << 20).await.unwrap();
