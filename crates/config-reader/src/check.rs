@@ -95,6 +95,9 @@ fn url(text: &str) -> Result<(), Message> {
     {
         return Err("'***' in the query is the placeholder for a hidden value; use the real value, or %2A for an asterisk".into());
     }
+    if url.path().split('/').any(|segment| segment == HIDDEN) {
+        return Err("'***' in the path is the placeholder for a hidden key; use the real value, or %2A for an asterisk".into());
+    }
     if url.port() == Some(0) {
         return Err("the URL's port must be from 1 to 65535".into());
     }

@@ -169,8 +169,11 @@ fn excerpt(text: &str) -> String {
             .is_some_and(|(user, _)| user.contains(':'));
     let text = if is_address {
         redact::url(text)
-    } else {
+    } else if text.starts_with(['/', '.']) {
         text.into()
+    } else {
+        // A URL may lack its scheme.
+        redact::path_keys(text)
     };
     let mut short: String = text.chars().take(LONGEST).collect();
     if short.len() < text.len() {

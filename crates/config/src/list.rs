@@ -324,6 +324,7 @@ fn qualified(row: &Row, stem: &str) -> String {
         .split(['?', '#', ';'])
         .next();
     let path = rest.and_then(|it| it.split_once('/')).map_or("", |it| it.1);
+    let path = Vec::from_iter(path.split('/').filter(|it| *it != redact::HIDDEN)).join("/");
     match (path.trim_end_matches('/'), &*row.group) {
         (path, _) if row.name.is_empty() && !path.is_empty() => format!("{stem}/{path}"),
         (_, "") => stem.to_owned(),

@@ -19,6 +19,7 @@ use crate::source::{Listing, Source};
 mod annotated;
 mod containers;
 mod names;
+mod path_keys;
 mod relabeling;
 
 pub use containers::{Departures, StoredTarget};
@@ -132,6 +133,7 @@ impl Discovery {
             }
         }
 
+        path_keys::hide(&mut defined.targets);
         (defined.targets, errors)
     }
 }

@@ -4,10 +4,14 @@
 //! is known to be harmless. These functions take text with unexpanded variables. `${NAME}` stays visible,
 //! because it only refers to a secret.
 
+mod key;
+
 use std::borrow::Cow;
 use std::fmt;
 
 use crate::SecretSource;
+
+pub use key::is_key;
 
 /// The placeholder for a secret.
 pub const HIDDEN: &str = "***";
@@ -48,9 +52,43 @@ pub fn is_harmless(name: &str, value: &str) -> bool {
     is_identifier(value) && !is_sensitive(name) && (value.len() <= 5 || is_setting())
 }
 
-/// A URL or `host:port` with its userinfo, query values and fragment hidden.
+/// A URL or `host:port` with its userinfo, the keys in its path, its query values and its fragment hidden.
 #[must_use]
 pub fn url(address: &str) -> Cow<'_, str> {
+    let shown = login_and_parameters(address);
+    match path_keys(&shown) {
+        Cow::Borrowed(_) => shown,
+        Cow::Owned(hidden) => Cow::Owned(hidden),
+    }
+}
+
+/// The path of a URL, which may lack its scheme or its host, and the position at which it begins.
+#[must_use]
+pub fn path_of(url: &str) -> (usize, &str) {
+    let head = url.split(['?', '#', ';']).next().unwrap_or(url);
+    let scheme = head.find("://").filter(|&end| !head[..end].contains('/'));
+    let host = scheme.map_or(0, |end| end + 3);
+    let start = head[host..].find('/').map_or(head.len(), |at| host + at);
+    (start, &head[start..])
+}
+
+/// Hides the segments of a URL's path that look like keys.
+#[must_use]
+pub fn path_keys(url: &str) -> Cow<'_, str> {
+    let (start, path) = path_of(url);
+    if !path.split('/').any(is_key) {
+        return Cow::Borrowed(url);
+    }
+    let segments = path
+        .split('/')
+        .map(|it| if is_key(it) { hide(it) } else { it });
+    let shown = Vec::from_iter(segments).join("/");
+    Cow::Owned([&url[..start], &shown, &url[start + path.len()..]].concat())
+}
+
+/// Like [`url`], but with the whole path.
+#[must_use]
+pub fn login_and_parameters(address: &str) -> Cow<'_, str> {
     if !address.contains(['@', '?', '#', ';']) {
         return Cow::Borrowed(address);
     }
@@ -151,6 +189,29 @@ mod tests {
             ("http://h/;sid=hunter2#t=hunter2", "http://h/;sid=***#t=***"),
         ] {
             assert_eq!(url(address), shown);
+        }
+    }
+
+    #[test]
+    fn redacting_a_url_hides_the_keys_in_its_path_and_nothing_else() {
+        for (address, shown) in [
+            ("https://h/bot1:KEY/getMe", "https://h/***/getMe"),
+            (
+                "wss://a:b@h/v3/KEY?n=1&t=KEY",
+                "wss://***@h/v3/***?n=1&t=***",
+            ),
+            ("h/KEY/", "h/***/"),
+            ("/KEY/KEY", "/***/***"),
+            ("${BASE}/KEY#top", "${BASE}/***#top"),
+            ("https://KEY.example/a", "https://KEY.example/a"),
+            (
+                "https://h/wp-json/wp/v2/posts",
+                "https://h/wp-json/wp/v2/posts",
+            ),
+        ] {
+            let [address, shown] =
+                [address, shown].map(|it| it.replace("KEY", "q7ZtLw2KpXv9RbN4mYc8"));
+            assert_eq!(url(&address), shown);
         }
     }
 

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
-use model::redact::{HIDDEN, is_harmless, is_sensitive, split_userinfo};
+use model::redact::{HIDDEN, is_harmless, is_key, is_sensitive, path_of, split_userinfo};
 use percent_encoding::percent_decode_str;
 
 use crate::expand::{Piece, Pieces};
@@ -70,10 +70,21 @@ impl Redactor {
         }
     }
 
-    /// Adds the userinfo and query values of a URL.
+    /// Adds the userinfo, the keys in the path and the query values of a URL.
     pub fn url(&mut self, url: &str) {
         if let Some((_, userinfo, _)) = split_userinfo(url) {
             self.login(&percent_decode_str(userinfo).decode_utf8_lossy());
+        }
+        let (_, path) = path_of(url);
+        for segment in path.split('/').filter(|it| is_key(it)).take(GUESSES_MAX) {
+            self.add(segment);
+            // A server may quote the key without its prefix, such as Telegram's `bot123:`.
+            self.add(
+                segment
+                    .rsplit([':', '='])
+                    .find(|it| is_key(it))
+                    .unwrap_or_default(),
+            );
         }
         for pair in url.split(['?', '&', ';', '#']).skip(1).take(GUESSES_MAX) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, pair));

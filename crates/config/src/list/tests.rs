@@ -158,3 +158,9 @@ fn a_default_retry_interval_gives_way_to_the_shorter_interval_of_a_row() {
     assert_eq!(retry_interval(&rows[0]), Some(base::Duration::from_secs(5)));
     assert_eq!(retry_interval(&rows[1]), None);
 }
+
+#[test]
+fn an_inferred_name_lacks_the_key_in_a_path() {
+    let list = targets("https://a.example/\nhttps://a.example/v3/q7ZtLw2KpXv9RbN4mYc8/health\n");
+    assert_eq!(list[1].name, "a.example/v3/health");
+}

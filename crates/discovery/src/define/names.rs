@@ -17,6 +17,11 @@ pub(super) struct Named {
     numbers: BTreeMap<Arc<str>, usize>,
 }
 
+/// The address as a name has it. The path is whole, because a name is permanent and must be unique.
+fn address_of(target: &Definition) -> String {
+    model::redact::login_and_parameters(probes::Probe::of(target).address()).into_owned()
+}
+
 impl Named {
     /// Adds a target unless an identical one exists. If its name is taken, the name gets a suffix
     /// that depends on the rest of the list as little as possible.
@@ -30,8 +35,7 @@ impl Named {
             return Ok(());
         }
 
-        let address = probes::safe_address(&definition.probe);
-        let address = Some(address).filter(|own| *own != probes::safe_address(&first.probe));
+        let address = Some(address_of(&definition)).filter(|own| *own != address_of(first));
         let labels = definition.labels.iter();
         let labels = labels.filter(|label| !first.labels.contains(label));
         let labels: Vec<String> = labels.map(|(k, v)| format!("{k}={v}")).collect();

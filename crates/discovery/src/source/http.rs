@@ -150,8 +150,8 @@ impl HttpSd {
         let text =
             String::from_utf8(body).map_err(|_| "the response is not valid UTF-8".to_owned())?;
 
-        // Relabeling can copy this label into names.
-        let url = without_credentials(&model::redact::url(&self.url));
+        // Relabeling can copy this label into names, which need the whole path to stay the same.
+        let url = without_credentials(&model::redact::login_and_parameters(&self.url));
         let found = groups::in_json(&text)?.into_iter();
         Ok(Listing {
             found: found

@@ -217,7 +217,7 @@ impl Importer<'_> {
                 };
                 let names = ["instance", "__param_target", "__address__"];
                 let name = names.iter().find_map(|name| labels.get(*name));
-                let mut target = Entry::named(without_credentials(name.unwrap_or(&address)));
+                let mut target = Entry::named(shown(name.unwrap_or(&address)));
                 target.group = Some(job.name.clone());
                 match self.target(job, &labels, &mut target) {
                     Ok(keys) => target.keys = keys,
@@ -264,22 +264,27 @@ impl Importer<'_> {
         }
 
         // The name and the group already show `instance` and `job`.
-        let shown = labels.iter().filter(|(name, value)| {
+        let kept = labels.iter().filter(|(name, value)| {
             !name.starts_with("__")
                 && *name != "instance"
                 && *name != config::status_page::LABEL
                 && (*name != "job" || **value != job.name)
         });
-        let shown = shown.map(|(name, value)| {
+        let kept = kept.map(|(name, value)| {
             if value.contains("://") {
-                (name.clone(), without_credentials(value))
+                (name.clone(), shown(value))
             } else {
                 (name.clone(), value.clone())
             }
         });
-        keys.put("labels", Node::pairs(shown.collect()));
+        keys.put("labels", Node::pairs(kept.collect()));
         Ok(keys)
     }
+}
+
+/// An address as a name or a label shows it.
+fn shown(address: &str) -> String {
+    model::redact::path_keys(&without_credentials(address)).into_owned()
 }
 
 /// The value of a label, which is empty if the label is missing.

@@ -365,3 +365,31 @@ fn probers_that_the_installed_exporter_cannot_run_here_are_converted() {
         imported.assert_reports(warning);
     }
 }
+
+#[test]
+fn an_imported_name_lacks_the_key_in_a_path() {
+    let url = "https://a.example/q7ZtLw2KpXv9RbN4mYc8/up";
+    let keys = format!(
+        "metrics_path: /probe, static_configs: [{{ targets: ['{url}'] }}], relabel_configs: [{{ source_labels: [__address__], target_label: __param_target }}, {{ target_label: __address__, replacement: 'exporter:9115' }}]"
+    );
+    let (_, config) = job(&keys, "http_2xx: { prober: http }");
+    let target = &config.targets[0];
+    assert_eq!(&*target.name, "https://a.example/***/up");
+    assert_eq!(address(target), url);
+}
+
+#[test]
+fn a_discovered_target_keeps_its_name_and_hides_the_key_in_its_title_and_labels() {
+    let source = "discover: [{ name: a, file_sd: { files: [/a.yml] }, probe: http }]";
+    let config = config::parse("c", source, &|_| None).unwrap();
+    let urls = ["A", "B"].map(|end| format!("https://a.example/q7ZtLw2KpXv9RbN4mYc8{end}"));
+    let list = format!(
+        "[{{ targets: {urls:?}, labels: {{ site: '{}' }} }}]",
+        urls[0]
+    );
+    let (targets, _) = discovered(&config, &list);
+    assert_eq!(targets[0]["name"], format!("a/{}", urls[0]));
+    assert_eq!(targets[0]["labels"]["site"], "https://a.example/***");
+    assert_eq!(targets[0]["title"], "a/https://a.example/***");
+    assert_eq!(targets[1]["title"], "a/https://a.example/*** (2)");
+}

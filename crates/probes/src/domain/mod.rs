@@ -130,15 +130,21 @@ impl ProbeKind for Domain {
         if let Some(date) = &self.expires {
             put(&mut out, "expires", &**date);
         }
+        let url = model::redact::url(&self.request.url);
         if self.has_server {
-            put(&mut out, "server", &*self.request.url);
+            put(&mut out, "server", &*url);
         } else {
-            put_if(&mut out, "bootstrap", &*self.request.url, IANA_BOOTSTRAP);
+            put_if(&mut out, "bootstrap", &*url, IANA_BOOTSTRAP);
         }
         out
     }
 
     fn reveal(&self, json: &mut Value) {
+        for key in ["server", "bootstrap"] {
+            if let Some(url) = json.get_mut(key) {
+                *url = Value::from(&*self.request.url);
+            }
+        }
         if let Some(proxy) = &self.request.proxy {
             json["proxy"] = Value::from(&**proxy);
         }

@@ -9,7 +9,7 @@ discovered_domain:
 domain:
   name!: text | A domain, or a host name in it
   expires: text | private | The expiry date as YYYY-MM-DD, for a registry that publishes none. It replaces the lookup.
-  server: text | private | The base URL of an RDAP server, which replaces the bootstrap file
-  bootstrap: text | private | The URL of the file that lists the RDAP servers. Defaults to that of IANA.
+  server: text | url | The base URL of an RDAP server, which replaces the bootstrap file
+  bootstrap: text | url | The URL of the file that lists the RDAP servers. Defaults to that of IANA.
   proxy: text | proxy | http://HOST:PORT or socks5://HOST:PORT
   tls: tls_options | public | TLS options for the bootstrap and RDAP servers

@@ -164,10 +164,11 @@ fn redact_header(name: &str, value: &str) -> String {
 /// Like [`redact::url`], but keeps variables in the userinfo, so that the result can be read back.
 fn hide_url(url: &str) -> String {
     let Some((scheme, userinfo, rest)) = redact::split_userinfo(url) else {
-        return redact::parameters(url);
+        return redact::url(url).into_owned();
     };
     let parts: Vec<&str> = userinfo.splitn(2, ':').map(hide).collect();
-    format!("{scheme}{}@{}", parts.join(":"), redact::parameters(rest))
+    let rest = redact::parameters(rest);
+    format!("{scheme}{}@{}", parts.join(":"), redact::path_keys(&rest))
 }
 
 #[cfg(test)]

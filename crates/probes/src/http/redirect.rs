@@ -172,13 +172,13 @@ pub(super) fn is_same_origin(from: &Url, next: &Url) -> bool {
     from.host() == next.host() && (is_upgrade || is_same)
 }
 
-/// A URL without credentials, query or path parameters.
+/// A URL without credentials, query, path parameters or the keys in its path.
 pub(crate) fn redacted(url: &Url) -> String {
     format!(
         "{}://{}{}",
         url.scheme(),
         authority(url),
-        model::redact::parameters(url.path())
+        model::redact::url(url.path())
     )
 }
 

@@ -338,6 +338,29 @@ async fn an_edit_changes_only_its_field_and_shows_no_secret() {
 }
 
 #[tokio::test]
+async fn an_edit_keeps_a_key_in_the_path_without_showing_it() {
+    let (handle, user) = admin().await;
+    let url = "https://a.example/v3/hunter2Lw2KpXv9RbN4mYc8/health";
+    for mut target in [
+        json!({ "http": url }),
+        json!({ "websocket": url.replace("https", "wss") }),
+        json!({ "http_steps": [{ "name": "a", "url": url }] }),
+        json!({ "domain": { "name": "example.org", "server": url }, "interval": "2h" }),
+    ] {
+        put(&user, &target).await;
+        let page = user.get("/targets/t/edit").await.text;
+        assert!(
+            page.contains("/v3/***/health") && !page.contains("hunter2"),
+            "{page}"
+        );
+        let saved = save(&user, &fields(&page), &[("interval", "7h")]).await;
+        assert_eq!(saved.status, 303, "{target}: {:?}", errors(&saved.text));
+        target["interval"] = "7h".into();
+        assert_eq!(stored(&handle), parsed(&target), "{target}");
+    }
+}
+
+#[tokio::test]
 async fn a_placeholder_is_never_stored_and_never_gets_another_secret() {
     let (handle, user) = admin().await;
     let tcp = |steps: Value| json!({ "tcp": { "address": "db:1", "dialogue": steps } });
