@@ -6,6 +6,7 @@
 
 pub mod blackbox;
 mod capacity;
+pub mod credentials;
 pub mod dialogue;
 pub mod discovered;
 #[doc(hidden)]

@@ -60,7 +60,7 @@ impl Driver {
             }
             Output::Event(event) => self.publish_event(event),
             Output::ZoneEvent(event) => {
-                node_log::transition(&event);
+                node_log::transition(&event, &self.handle.view());
                 self.history.recorder.transition(&event);
             }
             // This is the combined result of a target that is checked from each zone. It has no
@@ -169,7 +169,7 @@ impl Driver {
             .meters()
             .transitions_to(event.transition.to)
             .add(1);
-        node_log::transition(&event);
+        node_log::transition(&event, &self.handle.view());
         self.history.recorder.transition(&event);
         self.handle.events().push(event);
     }

@@ -5,12 +5,25 @@
 use std::sync::Arc;
 
 use base::Duration;
-use health::{CheckResult, Event, LogEvent, split_zone};
+use health::{CheckResult, Event, LogEvent, Private, Push, Reason, View, split_zone};
 
 /// The `target` of these log events. It is released, so it does not follow the module's path.
 const TARGET: &str = "roundsman_agent::telemetry::notices";
 
-pub(crate) fn transition(event: &Event) {
+/// The detail of `event`, unless it may be a job's output.
+fn loggable_detail<'a>(event: &'a Event, view: &View) -> &'a str {
+    let row = view.get(split_zone(&event.target).0);
+    let is_loggable = match event.transition.reason {
+        Reason::Reported => false,
+        Reason::Missed | Reason::Unfinished => true,
+        _ => row.is_some_and(|row| row.probe_tag() != Push::TAG),
+    };
+    let detail = event.detail.as_ref().filter(|_| is_loggable);
+    detail.map_or("", Private::for_log)
+}
+
+pub(crate) fn transition(event: &Event, view: &View) {
+    let detail = loggable_detail(event, view);
     let transition = &event.transition;
     let (name, zone) = split_zone(&event.target);
     if let Some(zone) = zone {
@@ -22,7 +35,7 @@ pub(crate) fn transition(event: &Event) {
             from = transition.from.name(),
             to = transition.to.name(),
             reason = transition.reason.description(),
-            detail = event.detail.as_ref().map_or("", health::Private::for_log),
+            detail,
             "target changed state in one zone"
         );
     }
@@ -34,7 +47,7 @@ pub(crate) fn transition(event: &Event) {
             from = transition.from.name(),
             to = transition.to.name(),
             reason = transition.reason.description(),
-            detail = event.detail.as_ref().map_or("", health::Private::for_log),
+            detail,
             seen_only_by = event.seen_only_by.as_deref(),
             "target changed state"
         );

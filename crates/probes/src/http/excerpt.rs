@@ -3,7 +3,6 @@
 //! A failure records the start of the body in the trace. It is redacted when the check has ended,
 //! because only then are all secrets known.
 
-mod credentials;
 mod readable;
 
 use std::sync::Arc;
@@ -16,13 +15,12 @@ use super::cookie::SECRET_COOKIE_MIN;
 use super::request::Request;
 use super::response::Response;
 use crate::Run;
+use crate::credentials::{self, GUESSES_MAX};
 
 /// The size limit of an excerpt in bytes, including the ellipsis.
 const EXCERPT_MAX: usize = 512;
 /// How much text is redacted. It is well above the limit, because secrets shrink to three bytes.
 const WINDOW: usize = 2_048;
-/// Limits the work for a response that consists of cookies or credentials.
-const GUESSES_MAX: usize = 64;
 
 /// Records `response` as the one with which the check fails.
 #[cold]
@@ -123,11 +121,7 @@ pub(crate) fn of(trace: &Trace, configured: Option<&Redactor>) -> Option<Arc<str
     if let Some(at) = last.find("://").filter(|_| is_cut) {
         text = &text[..text.len() - last.len() + at];
     }
-    // One pass for both kinds, because hiding a part of a value would disguise the rest.
-    let guesses = credentials::find(text).into_iter().take(GUESSES_MAX);
-    guesses.for_each(|range| secrets.add(&text[range]));
-    // The redactor ignores short values.
-    let safe = credentials::hide(&secrets.redact(text));
+    let safe = credentials::redact(text, secrets);
 
     let mut line = Vec::from_iter(safe.split_whitespace()).join(" ");
     if line.is_empty() {

@@ -35,7 +35,7 @@ fn plain(line: &str) -> String {
 }
 
 /// The lines that are not blank, without control characters. Progress bars end theirs with `\r`.
-fn lines(text: &str) -> impl DoubleEndedIterator<Item = String> {
+pub(super) fn lines(text: &str) -> impl DoubleEndedIterator<Item = String> {
     let all = text.split(['\n', '\r']).map(plain);
     all.filter(|line| !line.trim().is_empty())
 }

@@ -4,10 +4,11 @@
 //! that is not understood produces a warning instead.
 
 use base::Duration;
+use config_reader::secret::Redactor;
 use health::Heartbeat;
 use service::Parameters;
 
-use super::excerpt::{Excerpt, summary, tail};
+use super::excerpt::{Excerpt, lines, summary, tail};
 use super::fields::{Fields, NAMES, result_of};
 
 const UNKNOWN_MAX: usize = 8;
@@ -16,15 +17,17 @@ const UNKNOWN_MAX: usize = 8;
 #[derive(Default)]
 pub(super) struct Report {
     /// The token of the request. Output may contain it, for example under `set -x`.
-    token: Option<String>,
+    secrets: Redactor,
     text: Excerpt,
     fields: Fields,
 }
 
 impl Report {
     pub(super) fn new(token: Option<&str>) -> Self {
+        let mut secrets = Redactor::default();
+        secrets.add(token.unwrap_or_default());
         Self {
-            token: token.filter(|token| !token.is_empty()).map(str::to_owned),
+            secrets,
             ..Self::default()
         }
     }
@@ -71,6 +74,7 @@ impl Report {
                 is_well &= succeeded;
                 if !succeeded && (name == "exit" || result.is_none()) {
                     let label = if name == "exit" { "exit status" } else { name };
+                    let word = self.redact(word);
                     let word = summary(&word[..word.floor_char_boundary(20)]);
                     cause = Some(format!("{label} {word}"));
                 }
@@ -115,27 +119,22 @@ impl Report {
         }
     }
 
-    fn mask(&self, text: String) -> String {
-        let Some(token) = &self.token else {
-            return text;
-        };
-        let encoded: String = url::form_urlencoded::byte_serialize(token.as_bytes()).collect();
-        let in_path = net::text::encode_segment(token);
-        text.replace(token, "***")
-            .replace(&encoded, "***")
-            .replace(&in_path, "***")
+    /// `text` without credentials. Terminal sequences are removed first, because they would disguise one.
+    fn redact(&self, text: &str) -> String {
+        let plain = Vec::from_iter(lines(text)).join("\n");
+        probes::credentials::redact(&plain, self.secrets.clone())
     }
 
     fn words(&self, query: &Parameters, is_well: bool, cause: Option<String>) -> String {
-        let message = self.mask(self.values(query, "msg").join("\n"));
+        let message = self.redact(&self.values(query, "msg").join("\n"));
         let is_structured = self.fields.is_structured();
         let output = if is_structured && !self.fields.has_stray_text {
             self.fields.get("output").unwrap_or_default()
         } else {
-            // Without its zero bytes, a UTF-16 log is readable and its token can be masked.
+            // Without its zero bytes, a UTF-16 log is readable and its secrets can be found.
             String::from_utf8_lossy(self.text.bytes()).replace('\0', "")
         };
-        let text = format!("{message}\n{}", self.mask(output));
+        let text = format!("{message}\n{}", self.redact(&output));
         let first = summary(if is_structured { &message } else { &text });
         if is_well {
             return first;
@@ -238,6 +237,30 @@ mod tests {
         let (heartbeat, _) = read("status=down&msg=s3cret/", "+ curl ?token=s3cret%2F");
         assert_eq!(&*heartbeat.words, "***\n+ curl ?token=***");
         assert_eq!(&*read("", "s3cret/".replace("", "\0")).0.words, "***");
+    }
+
+    #[test]
+    fn credentials_in_the_output_are_hidden_and_messages_are_kept() {
+        for (output, shown) in [
+            (
+                "no postgres://me:tulip@db/shop",
+                "no postgres://***@db/shop",
+            ),
+            ("+ PGPASSWORD=tulip pg_dump", "+ PGPASSWORD=*** pg_dump"),
+            ("password=\u{1b}[1mtulip\u{1b}[0m", "password=***"),
+            ("rejected Bearer primrose", "rejected Bearer ***"),
+            ("+ dump --password tulip -v", "+ dump --password *** -v"),
+            ("+ curl -u me:tulip host", "+ curl -u *** host"),
+            ("url: /bot1:q7ZtLw2KpXv9RbN4mYc8/send.", "url: /***/send."),
+            (
+                "passed: 12 in /var/backups/shop",
+                "passed: 12 in /var/backups/shop",
+            ),
+        ] {
+            assert_eq!(&*read("", output).0.words, shown);
+            let query = String::from_iter(url::form_urlencoded::byte_serialize(output.as_bytes()));
+            assert_eq!(&*read(&format!("msg={query}"), "").0.words, shown);
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Finds a server's own credentials in its response, by their form or by the name before them.
+//! Finds the credentials in a server's response or a job's output, by their form or by the name before them.
 //!
 //! `Redactor::text` does this for requests. It would hide most of "login service unavailable",
 //! and every request id.
@@ -6,11 +6,14 @@
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use model::redact::{HIDDEN, is_sensitive};
+use config_reader::secret::Redactor;
+use model::redact::{HIDDEN, is_key, is_sensitive};
 use regex::{Captures, Regex};
 
-/// Names that `is_sensitive` accepts, but which usually start an error message.
-const MESSAGES: [&str; 3] = ["code", "unauthorized", "unauthenticated"];
+/// Limits the work for a text that consists of cookies or credentials.
+pub(crate) const GUESSES_MAX: usize = 64;
+/// Names that `is_sensitive` accepts, but which usually start a message.
+const MESSAGES: [&str; 4] = ["code", "passed", "unauthorized", "unauthenticated"];
 /// The values with which a health endpoint describes a component such as "auth".
 const STATES: [&str; 8] = ["true", "false", "null", "up", "down", "ok", "pass", "fail"];
 
@@ -33,6 +36,14 @@ static FORM: LazyLock<Regex> = LazyLock::new(|| {
 static NAME: LazyLock<Regex> =
     LazyLock::new(|| any_of(&[r#"([A-Za-z0-9_.-]+)(?:\\?["']\]?)? *(=>|[=:>]|%3[Dd])\s*"#]));
 
+/// A segment of a path. After two slashes it is a host, which the first alternative skips.
+static SEGMENT: LazyLock<Regex> =
+    LazyLock::new(|| any_of(&[r":\\?/\\?/", r"/([A-Za-z0-9_.:~%+=-]*[A-Za-z0-9_=-])"]));
+
+/// A long option with a separate value, and the login of curl, as a shell prints them under `set -x`.
+static OPTION: LazyLock<Regex> =
+    LazyLock::new(|| any_of(&[r#"(?:^|\s)(--[a-z-]+|-u) +["']?([^\s"'-][^\s"']*)"#]));
+
 static VALUE: LazyLock<Regex> = LazyLock::new(|| {
     any_of(&[
         r#"^\\"(.*?)(?:\\"|$)"#,
@@ -43,23 +54,44 @@ static VALUE: LazyLock<Regex> = LazyLock::new(|| {
     ])
 });
 
+/// Replaces the credentials in `text`, and the known `secrets`, with `***`.
+pub fn redact(text: &str, mut secrets: Redactor) -> String {
+    // One pass for both kinds, because hiding a part of a value would disguise the rest.
+    let guesses = find(text).into_iter().take(GUESSES_MAX);
+    guesses.for_each(|range| secrets.add(&text[range]));
+    let options = OPTION.captures_iter(text);
+    let options = options.filter(|it| is_sensitive(&it[1]) || it[2].contains(':'));
+    for option in options.take(GUESSES_MAX) {
+        secrets.option(&option[1], &option[2]);
+    }
+    // The redactor ignores short values.
+    hide(&secrets.redact(text))
+}
+
 /// The positions of the credentials in `text`, ordered by their start. They may overlap.
-pub(super) fn find(text: &str) -> Vec<Range<usize>> {
+fn find(text: &str) -> Vec<Range<usize>> {
+    // Names within a value are skipped, which keeps the work linear.
+    let mut covered = 0;
     let named = NAME.captures_iter(text).filter_map(|name| {
-        let start = name.get(0)?.end();
+        let start = Some(name.get(0)?.end()).filter(|start| *start >= covered)?;
         let length = name[0].len();
         let is_end_tag = text[..start - length].ends_with("</");
         let value = value(&name[1], &name[2], &text[start..]).filter(|_| !is_end_tag)?;
-        Some(start + value.start..start + value.end)
+        covered = start + value.end;
+        Some(start + value.start..covered)
     });
     let formed = FORM.captures_iter(text).filter_map(|it| first_group(&it));
-    let mut all = Vec::from_iter(named.chain(formed));
+    let segments = SEGMENT
+        .captures_iter(text)
+        .filter_map(|it| first_group(&it));
+    let keys = segments.filter(|range| is_key(&text[range.clone()]));
+    let mut all = Vec::from_iter(named.chain(formed).chain(keys));
     all.sort_by_key(|range| range.start);
     all
 }
 
 /// Replaces every credential in `text` with `***`.
-pub(super) fn hide(text: &str) -> String {
+fn hide(text: &str) -> String {
     let mut safe = String::new();
     let mut done = 0;
     for range in find(text) {
