@@ -18,6 +18,7 @@ use serde_json::Value;
 
 use crate::error::{Error, ErrorKind};
 use crate::format::time;
+use crate::published::readable::is_item_readable;
 
 /// The destinations of notifications.
 pub const SINKS: Section = Section {
@@ -88,12 +89,13 @@ impl Section {
 
     /// The items in effect, by name, without their secrets and the text of their errors.
     pub fn list(self, handle: &NodeHandle) -> Vec<api::Item> {
-        self.list_for(handle, Audience::Visitor)
+        self.list_where(handle, Audience::Visitor, |_| true)
     }
 
-    /// Like [`Self::list`], with the errors that `audience` may read.
+    /// Like [`Self::list`], with the items and the errors that `audience` may read.
     pub fn list_for(self, handle: &NodeHandle, audience: Audience) -> Vec<api::Item> {
-        self.list_where(handle, audience, |_| true)
+        let is_readable = |name: &str| is_item_readable(handle, self.key, name, audience);
+        self.list_where(handle, audience, is_readable)
     }
 
     fn list_where(
@@ -157,17 +159,19 @@ impl Section {
 
     /// The item in effect, without its secrets and the text of its error.
     pub fn get(self, handle: &NodeHandle, name: &str) -> Result<api::Item, Error> {
-        self.get_for(handle, name, Audience::Visitor)
+        let found = self.list_where(handle, Audience::Visitor, |it| it == name);
+        found.into_iter().next().ok_or_else(|| self.not_found(name))
     }
 
-    /// Like [`Self::get`], with the error if `audience` may read it.
+    /// Like [`Self::get`], if `audience` may read the item, and with the error if it may read that too.
     pub fn get_for(
         self,
         handle: &NodeHandle,
         name: &str,
         audience: Audience,
     ) -> Result<api::Item, Error> {
-        let found = self.list_where(handle, audience, |it| it == name);
+        let is_wanted = |it: &str| it == name && is_item_readable(handle, self.key, it, audience);
+        let found = self.list_where(handle, audience, is_wanted);
         found.into_iter().next().ok_or_else(|| self.not_found(name))
     }
 

@@ -2,6 +2,7 @@
 
 pub mod names;
 pub mod notices;
+pub mod readable;
 
 use std::sync::Arc;
 

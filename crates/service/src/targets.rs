@@ -23,6 +23,7 @@ use health::text::{millis, whole_millis};
 use health::{Audience, CheckResult, OpenRow, Row, View};
 
 use crate::format::{labels, time};
+use crate::published::readable::Labels;
 use failure::{code, error_of};
 
 /// The owner and its standbys, or this node if it is standalone.
@@ -91,7 +92,7 @@ pub fn with_reading(
         probe: probes::kind_of(definition.probe.tag()).into(),
         interval_ms: whole_millis(definition.interval),
         timeout_ms: whole_millis(definition.timeout),
-        labels: labels(&definition.labels),
+        labels: labels(&Labels::of(handle, audience).apply(definition).labels),
         group: definition.group.as_deref().map(String::from),
         source: found_by(definition)
             .map_or(row.source.name(), |_| "discover")

@@ -13,7 +13,9 @@ use crate::support::node::Node;
 use crate::support::targets::{Mode, Targets};
 
 /// Each source of private text has its own marker. No definition contains one.
-const MARKERS: [&str; 9] = [
+const MARKERS: [&str; 11] = [
+    "zq-value",
+    "zq-location",
     "zq-job-failed",
     "zq-job-output",
     "zq-job-passed",
@@ -26,7 +28,10 @@ const MARKERS: [&str; 9] = [
 ];
 /// A part of the warning about the sink `quiet`.
 const WARNING: &str = "receives no notifications";
-const NAMES: [&str; 9] = [
+const REDIRECT: &str = "HTTP/1.1 302 Found\r\nLocation: /zq-location\r\nContent-Length: 0\r\n\r\n";
+const NAMES: [&str; 11] = [
+    "json",
+    "moved",
     "job",
     "good-job",
     "plugin",
@@ -55,6 +60,8 @@ targets:
   - {{ name: plugin, labels: {{ status_page: Plugin }}, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin failed; exit 2"] }}
   - {{ name: good-plugin, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin passed"] }}
   - {{ name: shop, http: "{url}/shop" }}
+  - {{ name: json, http: {{ url: "{url}/json", expect: {{ body: {{ json: {{ path: $.db, equals: ok }} }} }} }} }}
+  - {{ name: moved, http: "{url}/moved" }}
   - {{ name: api, tcp: {{ address: "{host}", dialogue: [{{ send: "GET /api HTTP/1.0\r\n\r\n" }}, {{ expect: welcome }}] }} }}
   - {{ name: zoned, from: {{ each: all }}, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin failed; exit 2"] }}
 "#
@@ -62,7 +69,7 @@ targets:
 }
 
 /// Every path of the route tables, with each name, and the other forms of their responses.
-fn paths() -> BTreeSet<String> {
+pub(crate) fn paths() -> BTreeSet<String> {
     let today = &net::text::rfc3339(net::clock::Clock::start().wall())[..10];
     let mut all = BTreeSet::new();
     for path in web::paths() {
@@ -106,6 +113,8 @@ fn no_route_shows_private_text_to_a_visitor_even_if_it_is_replicated_or_stored()
         Server::start(
             |request| match request.line.split(' ').nth(1).unwrap_or_default() {
                 "/api" => "zq-reply\r\n".to_owned(),
+                "/json" => response(200, "application/json", r#"{"db": "zq-value"}"#),
+                "/moved" | "/zq-location" => REDIRECT.to_owned(),
                 "/shop" => response(500, "text/plain", "zq-excerpt"),
                 _ => response(500, "text/plain", "zq-sink"),
             },
@@ -120,7 +129,7 @@ fn no_route_shows_private_text_to_a_visitor_even_if_it_is_replicated_or_stored()
     report("/v1/push/job?exit=1&msg=zq-job-failed", "zq-job-output");
     report("/v1/push/good-job?msg=zq-job-passed", "");
     for node in &nodes {
-        assert_private(node, &MARKERS[..8]);
+        assert_private(node, &MARKERS[..10]);
     }
     assert_private(&nodes[0], &[WARNING]);
     assert!(

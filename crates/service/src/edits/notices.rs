@@ -12,6 +12,7 @@ use base::Duration;
 use config::status_page::DEFAULT;
 use config_reader::{Message, message, one_of, quote, term};
 use health::Answer;
+use health::Audience;
 use health::notice::{Change, Impact, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
 use net::text::rfc3339;
 use tokio::task::spawn_blocking;
@@ -21,7 +22,7 @@ use crate::error::Error;
 use crate::format::strings;
 use crate::items::submission::{self, derived_id};
 use crate::published::names::{self, Names};
-use crate::published::{is_on, pages_of};
+use crate::published::{is_on, pages_of, readable};
 
 /// In characters.
 const TITLE_MAX: usize = 200;
@@ -209,8 +210,13 @@ fn services_error(
 
 /// The notice with this ID.
 pub fn find(handle: &NodeHandle, id: &str) -> Result<Notice, Error> {
+    find_for(handle, id, Audience::Authenticated)
+}
+
+/// Like [`find`], among the notices that `audience` may read.
+pub fn find_for(handle: &NodeHandle, id: &str, audience: Audience) -> Result<Notice, Error> {
     let view = handle.view();
-    let notice = view.notices.iter().find(|notice| *notice.id == *id);
+    let notice = readable::notices(handle, &view.notices, audience).find(|it| *it.id == *id);
     notice.cloned().ok_or_else(|| not_found(id))
 }
 

@@ -10,10 +10,11 @@ use agent::handle::NodeHandle;
 use base::Wall;
 use config::status_page::StatusPage;
 use health::notice::{Impact, Notice};
-use health::{Placement, Reason, Row, State, Transition, View};
+use health::{Audience, Placement, Reason, Row, State, Transition, View};
 
+use crate::format::strings;
 use crate::published::names::Names;
-use crate::published::{is_on, public_name};
+use crate::published::{is_on, pages_of, public_name, readable};
 
 /// A notice about more targets is never reported as recovered, because each request would have to read them all.
 const TARGETS_MAX: usize = 1_000;
@@ -23,6 +24,8 @@ const TARGETS_MAX: usize = 1_000;
 pub struct LinkedNotice {
     /// The whole notice.
     pub notice: Notice,
+    /// The names of those of its pages that the reader may know of.
+    pub page_names: Vec<String>,
     pages: Vec<AffectedPage>,
 }
 
@@ -56,14 +59,20 @@ struct PageServices {
 pub struct ServicesCache(Mutex<BTreeMap<String, Arc<PageServices>>>);
 
 impl ServicesCache {
-    /// Looks up the services of `notice` on each of its pages.
-    pub fn link(&self, handle: &NodeHandle, notice: &Notice) -> LinkedNotice {
+    /// Looks up the services of `notice` on each of its pages that `audience` may know of.
+    pub fn link(&self, handle: &NodeHandle, notice: &Notice, audience: Audience) -> LinkedNotice {
         let items = handle.items();
         let affects_all = notice.services().is_empty() && notice.worst_impact() != Impact::None;
         let is_announcement = notice.services().is_empty() && !affects_all;
 
+        let readable = readable::pages(handle, audience);
+        let page_names = pages_of(notice).into_iter().filter(|name| {
+            audience == Audience::Authenticated || readable.iter().any(|page| page.id() == *name)
+        });
+        let page_names = page_names.map(str::to_owned).collect();
+
         let mut pages = Vec::new();
-        for page in handle.pages() {
+        for page in readable {
             if is_announcement || !is_on(&items, page.id(), notice) {
                 continue;
             }
@@ -74,6 +83,7 @@ impl ServicesCache {
 
         LinkedNotice {
             notice: notice.clone(),
+            page_names,
             pages,
         }
     }
@@ -136,6 +146,17 @@ impl LinkedNotice {
     /// Whether the notice is about a service of this target.
     pub fn concerns(&self, row: &Row) -> bool {
         self.pages.iter().any(|page| page.shows(row))
+    }
+
+    /// The names of the notice's services on the pages that the reader may know of.
+    pub fn services(&self) -> Vec<String> {
+        if self.page_names.len() == pages_of(&self.notice).len() {
+            return strings(self.notice.services());
+        }
+        let named = self.pages.iter().filter_map(|page| page.named.as_ref());
+        BTreeSet::from_iter(named.flatten().cloned())
+            .into_iter()
+            .collect()
     }
 
     /// The public name of the notice's service, if it has only one and each of its pages calls it the same.

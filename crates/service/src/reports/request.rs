@@ -16,6 +16,7 @@ use jiff::tz::TimeZone;
 use crate::access::Principal;
 use crate::error::Error;
 use crate::parameters::Parameters;
+use crate::published::readable::{self, Labels};
 use crate::targets::filter::Filter;
 
 /// 100 % in the unit of objectives and uptimes, which therefore have four decimals.
@@ -46,6 +47,7 @@ pub struct Request {
     /// The names of the requested targets; empty for all.
     pub targets: BTreeSet<String>,
     filter: Filter,
+    labels: Labels,
     /// Has the present titles, so that a search also finds the time before a rename.
     view: Arc<View>,
     /// The status page whose services are the rows.
@@ -87,7 +89,7 @@ impl Request {
     ) -> Result<Self, Error> {
         let view = handle.view_owned();
         let now = handle.clock().wall();
-        let page = page(query, handle)?;
+        let page = page(query, handle, caller.audience())?;
 
         let expected = "a time zone such as Europe/Berlin";
         let zone = query.parse("time_zone", expected, |name| TimeZone::get(name).ok())?;
@@ -119,6 +121,7 @@ impl Request {
             objective: query.parse("objective", expected, objective)?,
             targets: BTreeSet::from_iter(query.all("target").map(|it| view.name_of(it).to_owned())),
             filter,
+            labels: Labels::of(handle, caller.audience()),
             view,
             page,
             audience: caller.audience(),
@@ -141,6 +144,7 @@ impl Request {
     /// Whether the time in which a target had this profile belongs to the report.
     pub fn selects(&self, profile: &Profile) -> bool {
         let labels = profile.labels.iter().map(|(key, value)| (&**key, &**value));
+        let labels = labels.filter(|(key, _)| self.labels.shows(key));
         (self.targets.is_empty() || self.targets.contains(&*profile.name))
             && self.filter.selects(profile.group.as_deref(), &labels)
             && self.is_found(profile)
@@ -148,7 +152,9 @@ impl Request {
 
     fn is_found(&self, profile: &Profile) -> bool {
         let search = self.filter.search.as_ref();
-        search.is_none_or(|it| it.matches_profile(profile, self.view.title_of(&profile.name)))
+        search.is_none_or(|it| {
+            it.matches_profile(profile, self.view.title_of(&profile.name), self.labels)
+        })
     }
 
     /// The targets that exist now, and match the request now.
@@ -159,7 +165,7 @@ impl Request {
             Vec::from_iter(self.targets.iter().filter_map(|name| view.get(name)))
         };
         rows.retain(|row| {
-            let labels = Vec::from_iter(row.labels());
+            let labels = Vec::from_iter(row.labels().filter(|(key, _)| self.labels.shows(key)));
             self.filter.selects(row.group(), &labels.into_iter())
                 && (!self.filter.has_search() || self.is_found(&Profile::of(row)))
         });
@@ -172,7 +178,7 @@ impl Request {
             Some(label) => profile
                 .labels
                 .iter()
-                .find(|it| *it.0 == *label)
+                .find(|it| *it.0 == *label && self.labels.shows(label))
                 .map(|it| &it.1),
             None if self.by == "group" => profile.group.as_ref(),
             None => Some(&profile.name),
@@ -188,7 +194,11 @@ impl Request {
 }
 
 /// The page that the parameter `page` names. Its report has all its services, and nothing else.
-fn page(query: &Parameters, handle: &NodeHandle) -> Result<Option<Arc<StatusPage>>, Error> {
+fn page(
+    query: &Parameters,
+    handle: &NodeHandle,
+    audience: Audience,
+) -> Result<Option<Arc<StatusPage>>, Error> {
     let Some(name) = query.get("page") else {
         return Ok(None);
     };
@@ -201,14 +211,14 @@ fn page(query: &Parameters, handle: &NodeHandle) -> Result<Option<Arc<StatusPage
         )));
     }
 
-    let pages = handle.pages();
+    let pages = readable::pages(handle, audience);
     let Some(page) = pages.iter().find(|page| page.id() == name) else {
         let known = Vec::from_iter(pages.iter().map(|page| page.id()));
-        return Err(Error::not_found(format!(
-            "there is no status page {}; use {}",
-            quote(name),
-            one_of(&known)
-        )));
+        let missing = format!("there is no status page {}", quote(name));
+        return Err(Error::not_found(match known[..] {
+            [] => missing,
+            _ => format!("{missing}; use {}", one_of(&known)),
+        }));
     };
     if page.access == Access::Unavailable {
         return Err(Error::conflict(format!(

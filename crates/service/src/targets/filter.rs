@@ -2,12 +2,13 @@
 
 use agent::handle::NodeHandle;
 use base::Time;
-use health::{Flags, Row, State, View};
+use health::{Audience, Flags, Row, State, View};
 
 use super::alerts::has_warning;
 use super::search::Search;
 use crate::error::Error;
 use crate::parameters::Parameters;
+use crate::published::readable::Labels;
 
 /// A target must meet all conditions. The empty filter matches every target.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub struct Filter {
     labels: Vec<(String, String)>,
     /// The terms that a target must match.
     pub search: Option<Search>,
+    /// Who asks for `labels`. `None` without them, so that all empty filters are equal.
+    audience: Option<Audience>,
 }
 
 impl Filter {
@@ -43,6 +46,7 @@ impl Filter {
             group: query.get("group").map(str::to_owned),
             labels: query.all("label").map(label).collect::<Result<_, _>>()?,
             search: query.get("q").map(|it| Search::parse(it, query.audience())),
+            audience: query.get("label").map(|_| query.audience()),
         })
     }
 
@@ -103,10 +107,14 @@ impl Filter {
         now: Time,
         addresses: &[Box<str>],
     ) -> bool {
+        let is_shown = |key: &str| Labels::of(handle, self.audience.unwrap_or_default()).shows(key);
         self.group
             .as_deref()
             .is_none_or(|group| row.group() == Some(group))
-            && self.labels.iter().all(|wanted| has_label(row, wanted))
+            && self
+                .labels
+                .iter()
+                .all(|wanted| has_label(row, wanted) && is_shown(&wanted.0))
             && (self.warning).is_none_or(|wanted| has_warning(handle, row) == wanted)
             && (self.search.as_ref()).is_none_or(|it| it.matches(handle, row, now, addresses))
     }

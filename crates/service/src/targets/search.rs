@@ -11,6 +11,7 @@ use health::{Audience, CheckResult, Push, Row, State};
 use super::alerts::has_warning;
 use super::failure::error_of;
 use super::wording::reword;
+use crate::published::readable::Labels;
 
 /// A text with more terms is searched as one phrase.
 const TERMS_MAX: usize = 20;
@@ -85,14 +86,17 @@ impl Search {
     }
 
     /// Like [`Self::matches`], for a target of the past. `title` is its present title.
-    pub(crate) fn matches_profile(&self, profile: &Profile, title: &str) -> bool {
+    pub(crate) fn matches_profile(&self, profile: &Profile, title: &str, labels: Labels) -> bool {
         let former = profile.title.as_deref();
         let group = profile.group.as_deref();
         let texts = [Some(&*profile.name), Some(title), former, group];
         self.terms.iter().all(|term| match term {
             Term::Text(text) => {
                 texts.iter().flatten().any(|it| contains(it, text))
-                    || profile.labels.iter().any(|(k, v)| is_in_label(k, v, text))
+                    || profile
+                        .labels
+                        .iter()
+                        .any(|(k, v)| labels.shows(k) && is_in_label(k, v, text))
             }
             Term::Group(wanted) => group.unwrap_or_default().to_lowercase() == *wanted,
             Term::Kind(_) | Term::State(_) | Term::Stale | Term::Warning => false,
@@ -113,12 +117,15 @@ impl Search {
         });
         let error = LazyCell::new(|| error(handle, row, self.audience));
         let shown_error = LazyCell::new(|| error.as_deref().map(reword));
+        let labels = LazyCell::new(|| Labels::of(handle, self.audience));
 
         let mentions = |text: &str| {
             contains(row.name(), text)
                 || row.own_title().is_some_and(|title| contains(title, text))
                 || row.group().is_some_and(|group| contains(group, text))
-                || row.labels().any(|(k, v)| is_in_label(k, v, text))
+                || row
+                    .labels()
+                    .any(|(k, v)| is_in_label(k, v, text) && labels.shows(k))
                 || contains(&address, text)
                 || error.as_ref().is_some_and(|stored| contains(stored, text))
                 || shown_error

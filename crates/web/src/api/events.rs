@@ -18,6 +18,7 @@ use base::{Duration, Version};
 use health::{Audience, Event};
 use serde_json::json;
 use service::format::labels;
+use service::published::readable::Labels;
 use service::targets::detail::Change;
 use service::targets::failure::with_sole_voter;
 use tokio::sync::mpsc;
@@ -169,7 +170,9 @@ fn transition(handle: &NodeHandle, id: Version, event: &Event, audience: Audienc
         title: definition.and_then(|it| it.title.as_deref().map(String::from)),
         transition,
         group: definition.and_then(|it| it.group.as_deref().map(String::from)),
-        labels: definition.map(|it| labels(&it.labels)).unwrap_or_default(),
+        labels: definition
+            .map(|it| labels(&Labels::of(handle, audience).apply(it).labels))
+            .unwrap_or_default(),
     });
     format!("id: {id}\nevent: transition\ndata: {body}\n\n").into()
 }

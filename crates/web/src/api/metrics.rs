@@ -10,7 +10,6 @@ mod zones;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use agent::handle::NodeHandle;
 use axum::Extension;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -18,7 +17,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use base::Slot;
 use health::MemberState;
-use health::{Flags, Row};
+use health::{Audience, Flags, Row};
 
 use crate::extract::App;
 use families::{Family, PER_TARGET, Scrape, Target, node};
@@ -33,6 +32,7 @@ const ROWS: usize = 256;
 /// `GET /metrics`. The query string is ignored, because scrapers add their own parameters.
 pub(super) async fn exposition(
     State(app): App,
+    Extension(audience): Extension<Audience>,
     Extension(zone_uptimes): Extension<Arc<UptimeCache>>,
 ) -> Response {
     let handle = &app.handle;
@@ -42,7 +42,11 @@ pub(super) async fn exposition(
     } else {
         Uptimes::new()
     };
-    let exposition = Exposition::of(Arc::clone(handle), per_target, uptimes);
+    let exposition = Exposition::of(
+        Scrape::of(Arc::clone(handle), audience),
+        per_target,
+        uptimes,
+    );
     let chunks = exposition.map(Ok::<_, Infallible>);
     let kind = [(
         header::CONTENT_TYPE,
@@ -65,14 +69,14 @@ struct Exposition {
 }
 
 impl Exposition {
-    fn of(handle: Arc<NodeHandle>, per_target: bool, uptimes: Uptimes) -> Self {
+    fn of(scrape: Scrape, per_target: bool, uptimes: Uptimes) -> Self {
         let (families, zone_families) = if per_target {
             (PER_TARGET, PER_ZONE)
         } else {
             Default::default()
         };
         Self {
-            scrape: Scrape::of(handle),
+            scrape,
             has_begun: false,
             families,
             zone_families,
@@ -131,7 +135,7 @@ impl Iterator for Exposition {
             let Scrape {
                 handle, overview, ..
             } = &self.scrape;
-            node(handle, overview, &mut out);
+            node(&self.scrape, &mut out);
             zones::live_nodes(handle, overview, &mut out);
             return Some(out.into_bytes());
         }

@@ -13,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use health::{Audience, Flags, MemberView};
 use service::format::strings;
+use service::published::readable::is_item_readable;
 use service::state::overview::Freshness;
 use service::targets::version;
 use service::targets::zones::owned;
@@ -138,8 +139,11 @@ pub(super) async fn config(
     Extension(audience): Extension<Audience>,
     _: NoQuery,
 ) -> JsonResult<ConfigItems> {
-    let items = app.handle.applied().items();
-    let items = items.iter().map(|((section, name), item)| ConfigItem {
+    let all = app.handle.applied().items();
+    let items = all
+        .iter()
+        .filter(|((section, name), _)| is_item_readable(&app.handle, section, name, audience));
+    let items = items.map(|((section, name), item)| ConfigItem {
         section: section.to_string(),
         name: name.to_string(),
         nodes: strings(&item.nodes),

@@ -11,15 +11,17 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use health::Audience;
 use health::notice::Notice;
-use service::edits::notices::{FieldErrors, find, post, remove, validate};
+use service::edits::notices::{FieldErrors, find, find_for, post, remove, validate};
 use service::format::{strings, time};
-use service::published::pages_of;
+use service::published::{pages_of, readable};
 
 use super::JsonResult;
 use crate::caller::Caller;
 use crate::extract::{App, Authorized, Name, NoQuery, read_json};
 use crate::problem::Problem;
+use crate::state::AppState;
 
 fn refused(errors: FieldErrors) -> Problem {
     Problem::refused(errors.into_iter().map(|(_, error)| error).collect())
@@ -51,18 +53,28 @@ fn describe(notice: &Notice, shows_authors: bool) -> api::Notice {
     }
 }
 
+/// Like [`describe`], without the pages that `caller` may not know of, and their services.
+fn describe_for(app: &AppState, caller: &Caller, notice: &Notice) -> api::Notice {
+    let mut described = describe(notice, caller.reads_internal_notes());
+    if caller.audience() == Audience::Visitor && notice.pages().len() > 1 {
+        let linked = app
+            .page_services
+            .link(&app.handle, notice, Audience::Visitor);
+        described.services = linked.services();
+        described.pages = linked.page_names;
+    }
+    described
+}
+
 /// `GET /v1/notices`.
 pub(super) async fn list(
     State(app): App,
     Extension(caller): Extension<Caller>,
     _: NoQuery,
 ) -> JsonResult<Notices> {
-    let shows_authors = caller.reads_internal_notes();
     let view = app.handle.view();
-    let items = view
-        .notices
-        .iter()
-        .map(|notice| describe(notice, shows_authors));
+    let notices = readable::notices(&app.handle, &view.notices, caller.audience());
+    let items = notices.map(|notice| describe_for(&app, &caller, notice));
     Ok(Json(Notices {
         items: items.collect(),
     }))
@@ -75,8 +87,8 @@ pub(super) async fn one(
     Name(id): Name,
     _: NoQuery,
 ) -> JsonResult<api::Notice> {
-    let notice = find(&app.handle, &id)?;
-    Ok(Json(describe(&notice, caller.reads_internal_notes())))
+    let notice = find_for(&app.handle, &id, caller.audience())?;
+    Ok(Json(describe_for(&app, &caller, &notice)))
 }
 
 /// `POST /v1/notices`.

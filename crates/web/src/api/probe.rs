@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::extract::{RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use config_reader::Remedy;
+use health::Audience;
 use probes::blackbox::modules::{Module, Modules, PROBERS};
 use probes::blackbox::{Found, ProbeRequest};
 use url::form_urlencoded;
@@ -23,6 +25,7 @@ const OFFSET: f64 = 0.5;
 /// Runs the probe that the query describes and returns its metrics.
 pub(super) async fn probe(
     State(app): App,
+    Extension(audience): Extension<Audience>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Response {
@@ -83,6 +86,11 @@ pub(super) async fn probe(
     let Some(found) = app.handle.exporter().probe(request).await else {
         let busy = "too many probes are running";
         return (StatusCode::SERVICE_UNAVAILABLE, busy).into_response();
+    };
+
+    let found = match audience {
+        Audience::Authenticated => found,
+        Audience::Visitor => found.without_quotes(),
     };
 
     if parameter("debug") == "true" {

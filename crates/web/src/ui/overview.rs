@@ -17,6 +17,7 @@ use axum::response::Response;
 use config::Role;
 use health::{Row, State};
 use maud::{Html, html};
+use service::published::readable::Labels;
 use service::reports::uptime::{self, ResponseTimes};
 use service::targets::filter::Filter;
 use service::targets::inventory::term;
@@ -93,7 +94,7 @@ pub(super) async fn show(
         div.happening data-live="happening" { (open::show(&viewer, &fleet)) (changes::show(&viewer, &cache)) }
         div.floor {
             section.list aria-label="Targets" {
-                @if !options.is_fragment { (search(&fleet, &options)) }
+                @if !options.is_fragment { (search(&viewer, &fleet, &options)) }
                 @if viewer.may(Role::Operate) { (viewer.form("/selection/pause", &table)) } @else { (table) }
                 p.keys {
                     kbd { "/" } " search " kbd { "j" } kbd { "k" } " next and previous " kbd { "Enter" } " open "
@@ -176,7 +177,12 @@ fn tile(
     }
 }
 
-fn search(fleet: &Fleet, options: &ListOptions) -> Html {
+fn search(viewer: &Viewer, fleet: &Fleet, options: &ListOptions) -> Html {
+    let labels = Labels::of(&viewer.app.handle, viewer.audience());
+    let is_shown = |term: &str| {
+        term.split_once('=')
+            .is_none_or(|(key, _)| labels.shows(key))
+    };
     let groups = fleet.overview.groups.iter();
     let groups = groups.filter_map(|it| it.name.as_deref()).take(GROUPS_MAX);
     html! {
@@ -185,7 +191,7 @@ fn search(fleet: &Fleet, options: &ListOptions) -> Html {
                 autocapitalize="none" spellcheck="false" maxlength="200" aria-label="Search targets"
                 aria-keyshortcuts="/" placeholder="Search, such as: shop team=pay kind:http";
             datalist #terms {
-                @for term in fleet.inventory.terms.iter() { option value=(term) {} }
+                @for term in fleet.inventory.terms.iter().filter(|it| is_shown(it)) { option value=(term) {} }
                 @for state in State::ALL.map(State::name).iter().chain(&["warning", "stale"]) {
                     option value=(term("state:", state)) {}
                 }

@@ -12,6 +12,7 @@ use base64::prelude::BASE64_STANDARD;
 use config::status_page::DEFAULT;
 use maud::{Html, html};
 use service::Parameters;
+use service::published::readable::{self, Labels};
 use service::reports::generate;
 use service::reports::request::{DefaultMonth, Request};
 use url::form_urlencoded::Serializer;
@@ -88,7 +89,7 @@ async fn load(viewer: &Viewer, query: &Parameters) -> Result<Shown, Problem> {
     };
 
     let mut named = query.clone();
-    let pages = viewer.app.handle.pages();
+    let pages = readable::pages(&viewer.app.handle, viewer.audience());
     let page = pages
         .iter()
         .find(|it| it.id() == query.get("page").unwrap_or(DEFAULT));
@@ -171,6 +172,8 @@ fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Html {
     let sample = Vec::from_iter(view.rows(None).take(SAMPLE));
     let by = query.get("by").unwrap_or("target");
     let labels = sample.iter().flat_map(|row| row.labels()).map(|it| it.0);
+    let shown = Labels::of(&viewer.app.handle, viewer.audience());
+    let labels = labels.filter(|key| shown.shows(key));
     let labels = BTreeSet::from_iter(labels.chain(by.strip_prefix("label:")));
 
     let zones = jiff::tz::db().available().map(|name| name.to_string());
@@ -186,7 +189,7 @@ fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Html {
                     label for="page" { "For" }
                     select #page name="page" {
                         option value="" { "All targets" }
-                        @for it in viewer.app.handle.pages() {
+                        @for it in readable::pages(&viewer.app.handle, viewer.audience()) {
                             option value=(it.id()) selected[page == Some(it.id())] { "Status page: " @match &it.name { Some(name) => (name), None => (it.title) } }
                         }
                     }

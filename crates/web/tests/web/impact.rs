@@ -23,7 +23,7 @@ async fn post(router: &Router, notice: Value) -> String {
 async fn badge(router: &Router, target: &str) -> String {
     let path = format!("/v1/targets/{target}/badge.svg");
     let svg = visit(router, &path).await.text;
-    between(&svg, &format!("<title>{target}: "), "<").to_owned()
+    between(between(&svg, "<title>", "/title>"), ": ", "<").to_owned()
 }
 
 #[tokio::test]

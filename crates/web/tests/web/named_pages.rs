@@ -121,7 +121,10 @@ async fn a_service_is_degraded_by_what_visitors_notice_and_not_by_an_expiry() {
         let word = if n < 3 { "Degraded" } else { "Operational" };
         assert!(page.contains(&format!("{} {word}", names[n])), "{page}");
         let badge = get(&router, &format!("/v1/targets/t{n}/badge.svg")).await;
-        assert!(badge.text.contains(&format!("t{n}: {state}")), "{n}");
+        assert!(
+            badge.text.contains(&format!("{}: {state}", names[n])),
+            "{n}"
+        );
     }
 }
 

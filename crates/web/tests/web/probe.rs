@@ -11,7 +11,7 @@ use roundsman_web as web;
 use testkit::http::{Server, json, response};
 
 use crate::fake;
-use crate::schema::{Reply, assert_text, call, execute};
+use crate::schema::{Reply, assert_text, call, execute, visit};
 use crate::user::node;
 
 const MODULES: &str = r#"
@@ -110,6 +110,23 @@ async fn a_probe_ends_before_prometheus_gives_up() {
     }
     let (reply, _) = scraped("soon").await;
     assert_eq!(reply.status, StatusCode::INTERNAL_SERVER_ERROR);
+}
+
+#[tokio::test]
+async fn a_visitor_gets_the_result_but_no_text_from_the_server() {
+    let server = Server::start(|_| "greeting\n".to_owned());
+    let router = router_with(
+        r#"modules:
+  quoting:
+    prober: tcp
+    tcp: { query_response: [{ send: "GET / HTTP/1.0\r\n\r" }, { expect: "^(g.*)", labels: [{ name: word, value: "${1}" }] }] }"#,
+    );
+    for debug in [false, true] {
+        let query = format!("debug={debug}&module=quoting&target={}", server.address);
+        assert_text(&probe(&router, &query).await.text, &["greeting"], &[]);
+        let reply = visit(&router, &format!("/probe?{query}")).await;
+        assert_text(&reply.text, &["probe_success 1"], &["greeting"]);
+    }
 }
 
 #[tokio::test]

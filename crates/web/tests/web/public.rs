@@ -69,7 +69,7 @@ async fn a_stale_target_is_not_shown_or_counted_as_up_anywhere() {
     assert_text(&page, &["Shop No data"], &["All systems operational"]);
     let router = web::router(handle);
     for (path, part) in [
-        ("/v1/targets/t1/badge.svg", "t1: unknown"),
+        ("/v1/targets/t1/badge.svg", "Shop: unknown"),
         ("/v1/targets/t1", r#""state":"unknown""#),
         ("/v1/targets/t1", r#""reason":"unchecked""#),
         ("/v1/targets/t1", r#""stale":true"#),

@@ -10,7 +10,8 @@ use agent::telemetry::statistics::Statistics;
 use base::Way;
 use health::MemberState;
 use health::alerting::label_name;
-use health::{Asset, CheckResult, Flags, Overview, Phase, Row, State, View};
+use health::{Asset, Audience, CheckResult, Flags, Overview, Phase, Row, State, View};
+use service::published::readable::{Labels, is_item_readable};
 use transport::Reason;
 
 use super::writer::{Seconds, Writer};
@@ -25,14 +26,22 @@ const DOMAIN_EXPIRY: &str = "roundsman_domain_expiry_timestamp_seconds";
 pub(super) struct Scrape {
     pub(super) handle: Arc<NodeHandle>,
     pub(super) overview: Overview,
+    audience: Audience,
     /// The keys in `metrics.labels`, each with its name in the response.
     labels: Vec<(String, String)>,
 }
 
 impl Scrape {
-    pub(super) fn of(handle: Arc<NodeHandle>) -> Self {
+    pub(super) fn of(handle: Arc<NodeHandle>, audience: Audience) -> Self {
+        let shown = Labels::of(&handle, audience);
         let mut labels: Vec<(String, String)> = Vec::new();
-        for key in &handle.settings().metrics.labels {
+        for key in handle
+            .settings()
+            .metrics
+            .labels
+            .iter()
+            .filter(|key| shown.shows(key))
+        {
             let name = label_name(key);
             if !STATE_LABELS.contains(&&*name) && labels.iter().all(|(_, known)| *known != name) {
                 labels.push((String::from(&**key), name));
@@ -41,6 +50,7 @@ impl Scrape {
         Self {
             overview: handle.overview(),
             handle,
+            audience,
             labels,
         }
     }
@@ -211,7 +221,10 @@ fn tls_fallback(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Write
 }
 
 /// Writes the metrics that are not per target.
-pub(super) fn node(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
+pub(super) fn node(scrape: &Scrape, out: &mut Writer) {
+    let Scrape {
+        handle, overview, ..
+    } = scrape;
     let view = &*overview.view;
     checks(handle.meters(), out);
     targets(handle, overview, out);
@@ -222,7 +235,7 @@ pub(super) fn node(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
     alerts(handle, out);
     paths(handle, out);
     lists(handle.meters(), out);
-    config_items(handle, out);
+    config_items(handle, scrape.audience, out);
     history(handle, out);
     process(handle.meters(), out);
 }
@@ -466,11 +479,14 @@ fn alerts(handle: &NodeHandle, out: &mut Writer) {
     out.labelled(name, "gauge", help, "sink", rejecting);
 }
 
-fn config_items(handle: &NodeHandle, out: &mut Writer) {
+fn config_items(handle: &NodeHandle, audience: Audience, out: &mut Writer) {
     let name = "roundsman_config_item_nodes";
     let help = "Live nodes that can use a sink, maintenance window or discovery source.";
     out.family(name, "gauge", help);
     for ((section, item), availability) in handle.applied().items().iter() {
+        if !is_item_readable(handle, section, item, audience) {
+            continue;
+        }
         out.sample(
             name,
             &[("section", section), ("name", item)],

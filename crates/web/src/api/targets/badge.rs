@@ -3,8 +3,10 @@
 use axum::extract::State;
 use axum::response::Response;
 use base::Duration;
+use config::status_page::Access;
 use health::notice::Impact;
 use health::text;
+use service::published::readable::is_readable;
 use service::published::{is_degraded, notices, public_name};
 use service::reports::coverage::Coverage;
 use service::reports::uptime::{ResponseTimes, Uptime};
@@ -29,7 +31,8 @@ pub(crate) async fn badge(
     let what = query.get("show").unwrap_or("state");
     let wall = handle.clock().wall();
     let is_maintained = || handle.is_maintained(&row, wall);
-    let impact = if what == "state" {
+    let page = handle.status_page_owned();
+    let impact = if what == "state" && is_readable(&page, query.audience()) {
         notices::impact_on(handle, &row)
     } else {
         Impact::None
@@ -75,10 +78,9 @@ pub(crate) async fn badge(
         }
     };
 
-    // Visitors may know a public target only by another name, and its title may be internal.
-    let page = handle.status_page();
-    let is_internal = public_name(&page, &row).is_some_and(|it| it != row.title());
-    let title = if is_internal { row.name() } else { row.title() };
+    // The title of a public target may be internal.
+    let published = public_name(&page, &row).filter(|_| page.access == Access::Open);
+    let title = published.unwrap_or_else(|| row.title());
     let window = query.get("over").filter(|_| what != "state");
     let label = query.get("label").map_or_else(
         || match window {

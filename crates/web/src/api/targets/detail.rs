@@ -10,6 +10,7 @@ use health::text::whole_millis;
 use health::{Audience, CheckRecord, Missing, OpenRow, Row};
 use net::text::parse_rfc3339;
 use service::format::time;
+use service::published::readable::Labels;
 use service::targets::detail::{TargetDetails, outcome, provider, restore_messages, transitions};
 use service::targets::zones::{locations_text, selected};
 use service::targets::{self, alerts};
@@ -151,7 +152,9 @@ pub(crate) async fn explain(
         quiet: alerts::quiet(handle, row, audience),
         closed_sinks: alerts::closed_for(handle, row),
         warnings: alerts::warnings(handle, row, audience),
-        definition: probes::target::target_to_json(&row.definition),
+        definition: probes::target::target_to_json(
+            &Labels::of(handle, audience).apply(&row.definition),
+        ),
         shadowed: row.shadowed(),
         locations: row.definition.from.as_ref().map(locations_text),
         zones: row.is_overall().then_some(zones),

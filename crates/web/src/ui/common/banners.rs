@@ -10,6 +10,7 @@ use health::{Audience, ClusterView, Detail, Private, View};
 use maud::{Html, html};
 use service::access::passwords;
 use service::edits::settings::{READ, stored};
+use service::published::readable::is_readable;
 
 use super::{parts, password};
 use crate::caller::cookies::cookies;
@@ -31,7 +32,7 @@ pub(crate) fn show(handle: &NodeHandle, audience: Audience, undo: &Html) -> Html
     html! {
         section.banners data-live="banners" aria-label="Problems" {
             (undo)
-            @if let Some(cluster) = view.cluster_view() { (nodes(handle, cluster)) (older(handle, &view)) }
+            @if let Some(cluster) = view.cluster_view() { (nodes(handle, cluster)) (older(handle, &view, audience)) }
             (sinks(handle, audience))
             (config(&handle.config_warnings(), audience))
         }
@@ -142,7 +143,7 @@ fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Html {
 }
 
 /// The members that have joined or were rolled back after settings that restrict access were saved.
-fn older(handle: &NodeHandle, view: &View) -> Html {
+fn older(handle: &NodeHandle, view: &View, audience: Audience) -> Html {
     let settings = stored(handle);
     let older =
         compat::lacking(view, Feature::AccessSettings).filter(|it| it.state != MemberState::Dead);
@@ -151,7 +152,8 @@ fn older(handle: &NodeHandle, view: &View) -> Html {
         b { "An older release on " (some(&older)) " ignores the settings of the Access page." }
         @if settings.contains_key(READ) { " Reading there may need no sign-in." }
     };
-    let has_password = handle.status_page().access != Access::Open;
+    let page = handle.status_page();
+    let has_password = page.access != Access::Open && is_readable(&page, audience);
     let exposed = html! {
         b { "An older release on " (some(&older)) " serves the default status page without its password." }
     };

@@ -13,6 +13,7 @@ use health::{Row, View};
 use service::edits::acknowledgements;
 use service::incidents::notices::LinkedNotice;
 use service::incidents::{LIMIT_MAX, Part, find};
+use service::published::readable;
 
 use super::card::{self, Card, Period};
 use super::groups::Page;
@@ -68,7 +69,7 @@ impl Board {
             cards.extend(alerts.into_iter().map(Card::of_alert));
         }
 
-        let mut past = card::join(&viewer.app, cards);
+        let mut past = card::join(viewer, cards);
         let mut open = Vec::from_iter(past.extract_if(.., |card| card.is_open()));
         open.sort_by_cached_key(|card| urgency(card, linked));
         past.sort_by_cached_key(|card| Reverse(latest_start(card)));
@@ -107,7 +108,7 @@ impl Board {
         others.truncate(OpenAlerts::LIMIT);
 
         let cards = others.into_iter().map(Card::of_alert).collect();
-        let mut cards = card::join(&viewer.app, cards);
+        let mut cards = card::join(viewer, cards);
         cards.retain(|card| !card.keys().any(|key| waiting_keys.contains(&key)));
         cards
     }
@@ -158,12 +159,16 @@ async fn add_open_notices(
 ) -> Result<(), Problem> {
     let app = &viewer.app;
     let view = app.handle.view_owned();
-    let open: Vec<Arc<LinkedNotice>> = view
-        .notices
-        .iter()
-        .take_while(|notice| notice.is_open())
-        .map(|notice| Arc::new(app.page_services.link(&app.handle, notice)))
-        .collect();
+    let open: Vec<Arc<LinkedNotice>> =
+        readable::notices(&app.handle, &view.notices, viewer.audience())
+            .take_while(|notice| notice.is_open())
+            .map(|notice| {
+                Arc::new(
+                    app.page_services
+                        .link(&app.handle, notice, viewer.audience()),
+                )
+            })
+            .collect();
     cards.extend(open.iter().cloned().map(Card::of_notice));
 
     // Another search of the journal is needed only if the page ends after the start of a notice.
@@ -194,9 +199,12 @@ async fn add_open_notices(
 fn add_resolved_notices(viewer: &Viewer, cards: &mut Vec<Card>) {
     let app = &viewer.app;
     let view = app.handle.view();
-    let resolved = view.notices.iter().skip_while(|notice| notice.is_open());
+    let notices = readable::notices(&app.handle, &view.notices, viewer.audience());
+    let resolved = notices.skip_while(|notice| notice.is_open());
     for notice in resolved.take(RESOLVED_SHOWN) {
-        let linked = app.page_services.link(&app.handle, notice);
+        let linked = app
+            .page_services
+            .link(&app.handle, notice, viewer.audience());
         cards.push(Card::of_notice(Arc::new(linked)));
     }
 }

@@ -14,9 +14,10 @@ use health::journal::IncidentKind;
 use health::notice::Notice;
 use service::edits::acknowledgements::parse_key;
 use service::incidents::notices::LinkedNotice;
+use service::published::readable;
 
 use super::wording::{kind, wall};
-use crate::state::AppState;
+use crate::ui::Viewer;
 
 /// Everything that belongs to one incident, or to several that were notified or announced together.
 #[derive(Debug, Default)]
@@ -177,8 +178,8 @@ fn notified_keys(incident: &Incident) -> impl Iterator<Item = u64> {
 }
 
 /// Gives each outage its notices, and merges the related cards. Each keeps the position of its first part.
-pub(super) fn join(app: &AppState, mut cards: Vec<Card>) -> Vec<Card> {
-    attach_notices(app, &mut cards);
+pub(super) fn join(viewer: &Viewer, mut cards: Vec<Card>) -> Vec<Card> {
+    attach_notices(viewer, &mut cards);
     let owners = find_owners(&cards);
 
     let mut merged: BTreeMap<usize, Card> = BTreeMap::new();
@@ -214,7 +215,9 @@ impl Period {
 }
 
 /// Adds to each card the notices that concern one of its outages and overlap it in time.
-fn attach_notices(app: &AppState, cards: &mut [Card]) {
+fn attach_notices(viewer: &Viewer, cards: &mut [Card]) {
+    let app = &viewer.app;
+    let audience = viewer.audience();
     let view = app.handle.view();
     let mut outages = Vec::new();
     for (index, card) in cards.iter().enumerate() {
@@ -227,15 +230,16 @@ fn attach_notices(app: &AppState, cards: &mut [Card]) {
         }
     }
 
-    for notice in view.notices.iter() {
+    for notice in readable::notices(&app.handle, &view.notices, audience) {
         // Most notices overlap no outage on the page, and need no lookup.
         let mut linked = None;
         for (index, row, period) in &outages {
             if !period.overlaps(notice) {
                 continue;
             }
-            let linked =
-                linked.get_or_insert_with(|| Arc::new(app.page_services.link(&app.handle, notice)));
+            let linked = linked.get_or_insert_with(|| {
+                Arc::new(app.page_services.link(&app.handle, notice, audience))
+            });
             if linked.concerns(row) {
                 cards[*index].add_notice(linked);
             }

@@ -41,12 +41,12 @@ pub(in crate::ui) fn list(viewer: &Viewer, incidents: &[Incident], has_names: bo
         Place::Target
     };
     let cards = incidents.iter().map(card_of).collect();
-    show(viewer, &card::join(&viewer.app, cards), place)
+    show(viewer, &card::join(viewer, cards), place)
 }
 
 /// Whether an incident is ongoing, or its notice is not resolved yet.
 pub(in crate::ui) fn needs_attention(viewer: &Viewer, incident: &Incident) -> bool {
-    let cards = card::join(&viewer.app, vec![card_of(incident)]);
+    let cards = card::join(viewer, vec![card_of(incident)]);
     cards.iter().any(Card::is_open)
 }
 
@@ -196,7 +196,7 @@ impl<'a> Entry<'a> {
             }
             @for linked in card.open_notices() {
                 span.badge.active id={ "notice-" (&*linked.notice.id) } { "Notice: " (notices::label(linked.notice.latest().progress)) } " "
-                @for page in linked.notice.pages() { span.badge { (page) } " " }
+                @if !linked.notice.pages().is_empty() { @for page in &linked.page_names { span.badge { (page) } " " } }
             }
         }
     }

@@ -4,11 +4,12 @@ use agent::handle::{NodeHandle, SELF_CHECK};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use config::Role;
-use health::View;
+use health::{Audience, View};
 use maud::{Html, html};
 use service::access::named::OWNER;
 use service::access::tokens::Tokens;
 use service::published::public_name;
+use service::published::readable::is_readable;
 
 use crate::caller::cookies::{Scope, cookies};
 use crate::ui::Viewer;
@@ -45,13 +46,14 @@ const STEPS: [(&str, &str, &str); 4] = [
 ];
 
 /// Which of [`STEPS`] are done.
-fn progress(handle: &NodeHandle, view: &View) -> [bool; 4] {
+fn progress(handle: &NodeHandle, view: &View, audience: Audience) -> [bool; 4] {
     let page = handle.status_page();
     let tokens = Tokens::of(handle);
     [
         view.rows(None).any(|row| row.name() != SELF_CHECK),
         handle.has_sink_for_alerts(),
-        view.rows(None).any(|row| public_name(&page, row).is_some()),
+        is_readable(&page, audience)
+            && view.rows(None).any(|row| public_name(&page, row).is_some()),
         // The owner is the user of the generated token.
         tokens.all().filter(|it| *it.name != *OWNER).count() > 1,
     ]
@@ -60,7 +62,7 @@ fn progress(handle: &NodeHandle, view: &View) -> [bool; 4] {
 /// The whole checklist until the user has a target. After that, administrators see it in one line.
 pub(super) fn show(viewer: &Viewer, view: &View, headers: &HeaderMap) -> Html {
     let done = match view.len() {
-        ..=TARGETS_MAX => progress(&viewer.app.handle, view),
+        ..=TARGETS_MAX => progress(&viewer.app.handle, view, viewer.audience()),
         _ => [true; 4],
     };
     let is_hidden = cookies(headers).any(|(name, _)| name == COOKIE);

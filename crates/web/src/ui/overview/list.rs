@@ -13,6 +13,7 @@ use health::text;
 use health::{Audience, CheckResult, OpenRow, Row, State};
 use maud::{Html, html};
 use net::text::encode_target;
+use service::published::readable::Labels;
 use service::reports::uptime::{Histories, History};
 use service::targets::alerts::{is_flapping, quiet as suppression, suppression_label};
 use service::targets::failure::error_of;
@@ -183,7 +184,7 @@ fn line(
             }
             th scope="row" {
                 a href={ "/targets/" (encode_target(name)) } data-row { (row.title()) }
-                (parts::labels(&row.definition, LABELS_SHOWN))
+                (parts::labels(&Labels::of(handle, audience).apply(&row.definition), LABELS_SHOWN))
                 span.address { (parts::address(&row.definition)) }
                 @if row.is_overall() { (zones(handle, row, now)) }
             }

@@ -12,6 +12,7 @@ use health::notice::Notice;
 use health::{CheckResult, Flags, MemberState, Overview, Row, State, View};
 use maud::{Html, html};
 use service::incidents::notices::LinkedNotice;
+use service::published::readable;
 use service::targets::alerts::{quiet as suppression, suppression_label};
 use service::targets::failure::error_of;
 
@@ -66,12 +67,14 @@ fn gather(viewer: &Viewer, fleet: &Fleet) -> Lines {
     let app = &viewer.app;
     let overview = &fleet.overview;
     let view = &overview.view;
-    let notices: Vec<LinkedNotice> = view
-        .notices
-        .iter()
-        .take_while(|notice| notice.is_open())
-        .map(|notice| app.page_services.link(&app.handle, notice))
-        .collect();
+    let notices: Vec<LinkedNotice> =
+        readable::notices(&app.handle, &view.notices, viewer.audience())
+            .take_while(|notice| notice.is_open())
+            .map(|notice| {
+                app.page_services
+                    .link(&app.handle, notice, viewer.audience())
+            })
+            .collect();
     let reserved = notices.len().min(NOTICES_RESERVED);
 
     let mut lines = Lines::default();

@@ -151,7 +151,7 @@ fn list(viewer: &Viewer, notices: &[Notice]) -> Html {
 /// The URL of a notice on each of its pages that exists, with a label.
 fn links(viewer: &Viewer, notice: &Notice) -> Vec<(String, String)> {
     let items = viewer.app.handle.items();
-    let pages = viewer.app.handle.pages();
+    let pages = published::readable::pages(&viewer.app.handle, viewer.audience());
     let pages = pages
         .iter()
         .filter(|page| published::is_on(&items, page.id(), notice));

@@ -21,6 +21,7 @@ use net::text::encode_segment;
 use serde_json::{Value, json};
 use service::items::{NAMED_PAGES, PAGE, PAGES, Section};
 use service::published::public_name;
+use service::published::readable::is_readable;
 
 use crate::extract::Query;
 use crate::state::submissions::Effect;
@@ -84,12 +85,20 @@ pub(in crate::ui) async fn show(viewer: Viewer, query: Query) -> Response {
         return viewer.live_page(TITLE, &html! {}, true);
     }
     if let Subject::Named(name) = &subject
-        && let Err(problem) = NAMED_PAGES.get(&viewer.app.handle, name)
+        && let Err(problem) = NAMED_PAGES.get_for(&viewer.app.handle, name, viewer.audience())
     {
         return viewer.error(&problem);
     }
+    if matches!(subject, Subject::Default) && !is_default_readable(&viewer) {
+        let content = html! { header.page { h1 { "Status pages" } } (pages_card(&viewer, None)) };
+        return viewer.live_page(TITLE, &content, false);
+    }
     let form = filled(&viewer, &subject);
     page(&viewer, &subject, &form, query.get("saved").is_some())
+}
+
+fn is_default_readable(viewer: &Viewer) -> bool {
+    is_readable(&viewer.app.handle.status_page(), viewer.audience())
 }
 
 fn filled(viewer: &Viewer, subject: &Subject) -> Form {
@@ -298,7 +307,7 @@ fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Html {
             @match page.access {
                 Access::Open => p.quiet { "Visitors do not need to sign in." },
                 Access::Password(_) if !handle.are_reads_closed() => p.why.unknown {
-                    "Visitors need the password, but this web UI and the API show all targets and notices without one. "
+                    "Visitors need the password, but this web UI and the API show all targets without one. "
                     a href="/access#access-settings" { "Require sign-in to read" } "."
                 },
                 Access::Password(_) => p.quiet { "Visitors need the password of the page." },
@@ -354,18 +363,20 @@ fn summary(handle: &NodeHandle, page: &StatusPage) -> Html {
 }
 
 fn pages_card(viewer: &Viewer, current: Option<&StatusPage>) -> Html {
-    let named = NAMED_PAGES.list(&viewer.app.handle);
+    let named = NAMED_PAGES.list_for(&viewer.app.handle, viewer.audience());
     let access = viewer.app.handle.status_page().access.clone();
     let state = |name: &str| current.filter(|it| it.id() == name).map(|_| "true");
     html! {
         section.card #pages {
             h2 { "All pages" }
             ul.rows {
-                li {
-                    div.title {
-                        a href=(PATH) aria-current=[state(DEFAULT)] { "Default page" }
-                        @if matches!(access, Access::Password(_)) { span.badge { "password" } }
-                        @if access == Access::Unavailable { span.badge.failing { "unavailable" } }
+                @if is_default_readable(viewer) {
+                    li {
+                        div.title {
+                            a href=(PATH) aria-current=[state(DEFAULT)] { "Default page" }
+                            @if matches!(access, Access::Password(_)) { span.badge { "password" } }
+                            @if access == Access::Unavailable { span.badge.failing { "unavailable" } }
+                        }
                     }
                 }
                 @for item in &named {

@@ -101,7 +101,10 @@ async fn resolve(
 
     // The page may be older than the latest outage.
     let handle = &viewer.app.handle;
-    let linked = viewer.app.page_services.link(handle, notice);
+    let linked = viewer
+        .app
+        .page_services
+        .link(handle, notice, viewer.audience());
     if linked.recovery(&handle.view()).is_none() {
         return Err(Problem::conflict(
             "the notice was not resolved, because one of its targets is no longer up",

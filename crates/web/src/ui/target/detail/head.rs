@@ -3,6 +3,7 @@
 use agent::handle::NodeHandle;
 use health::OpenRow;
 use maud::{Html, html};
+use service::published::readable::Labels;
 use service::targets::detail::TargetDetails;
 use service::targets::order;
 use service::targets::zones::locations_text;
@@ -60,7 +61,7 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails, figures: &Html)
             @if let Some(why) = why { p class={ "why " (look) } { (parts::with_moments(&why)) "." } }
             (figures)
             div.about {
-                (parts::labels(definition, usize::MAX))
+                (parts::labels(&Labels::of(handle, details.audience).apply(definition), usize::MAX))
                 p { (notifications::recipients(handle, row)) }
             }
             @if let Some(from) = &definition.from { p.quiet { "Locations: " (locations_text(from)) } }

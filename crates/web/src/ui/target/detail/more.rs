@@ -7,6 +7,7 @@ use maud::{Html, html};
 use net::text::{encode_segment, encode_target};
 use probes::target::target_to_json;
 use serde_json::json;
+use service::published::readable::Labels;
 use service::reports::uptime::Uptime;
 
 use super::checks;
@@ -27,6 +28,7 @@ pub(super) fn card(
     window: &Window,
 ) -> Html {
     let is_job = row.definition.probe.is_push();
+    let definition = Labels::of(handle, shown.details.audience).apply(&row.definition);
     html! {
         details.card #details {
             summary { "More figures" }
@@ -49,7 +51,7 @@ pub(super) fn card(
                     }
                 }
             }
-            (parts::as_yaml(&json!({ "targets": [target_to_json(&row.definition)] })))
+            (parts::as_yaml(&json!({ "targets": [target_to_json(&definition)] })))
             (links(row.name()))
         }
     }

@@ -1,0 +1,89 @@
+//! What a reader may learn about status pages. A page with a password does not exist for a visitor,
+//! even if reads are open.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use config::replicated::{STATUS_PAGE, STATUS_PAGES};
+use config::status_page::{Access, GROUP_LABEL, LABEL, StatusPage};
+use health::notice::Notice;
+use health::{Audience, Definition};
+
+use super::is_on;
+
+/// Whether `audience` may know of `page`. An unavailable page may have a password that this node lacks.
+pub fn is_readable(page: &StatusPage, audience: Audience) -> bool {
+    audience == Audience::Authenticated || page.access == Access::Open
+}
+
+/// The pages that `audience` may know of, the default one first.
+pub fn pages(handle: &NodeHandle, audience: Audience) -> Vec<Arc<StatusPage>> {
+    let mut pages = handle.pages();
+    pages.retain(|page| is_readable(page, audience));
+    pages
+}
+
+/// Whether `audience` may know of an item of any section.
+pub fn is_item_readable(
+    handle: &NodeHandle,
+    section: &str,
+    name: &str,
+    audience: Audience,
+) -> bool {
+    match section {
+        _ if audience == Audience::Authenticated => true,
+        STATUS_PAGE => is_readable(&handle.status_page(), audience),
+        STATUS_PAGES => {
+            let pages = handle.named_pages();
+            let page = pages.iter().find(|page| page.id() == name);
+            page.is_some_and(|page| is_readable(page, audience))
+        }
+        _ => true,
+    }
+}
+
+/// The notices that `audience` may read, the open ones first. A visitor reads those of pages without a password.
+pub fn notices<'a>(
+    handle: &NodeHandle,
+    all: &'a [Notice],
+    audience: Audience,
+) -> impl Iterator<Item = &'a Notice> + use<'a> {
+    let pages = pages(handle, audience);
+    let items = handle.items_owned();
+    all.iter().filter(move |notice| {
+        audience == Audience::Authenticated
+            || pages.iter().any(|page| is_on(&items, page.id(), notice))
+    })
+}
+
+/// The labels of targets that a reader sees. Two labels name the services and groups of the default page.
+#[derive(Clone, Copy, Debug)]
+pub struct Labels {
+    shows_all: bool,
+}
+
+impl Labels {
+    /// The labels that `audience` sees now.
+    pub fn of(handle: &NodeHandle, audience: Audience) -> Self {
+        let shows_all = is_item_readable(handle, STATUS_PAGE, "", audience);
+        Self { shows_all }
+    }
+
+    /// Whether the reader sees the label with this key.
+    pub fn shows(self, key: &str) -> bool {
+        self.shows_all || ![LABEL, GROUP_LABEL].contains(&key)
+    }
+
+    /// `target` with only the labels that the reader sees.
+    pub fn apply(self, target: &Definition) -> Cow<'_, Definition> {
+        let shown = target.labels.iter().filter(|(key, _)| self.shows(key));
+        if shown.clone().count() == target.labels.len() {
+            return Cow::Borrowed(target);
+        }
+        Cow::Owned(Definition {
+            labels: shown.cloned().collect(),
+            ..target.clone()
+        })
+    }
+}
