@@ -100,9 +100,8 @@ impl Found {
     /// The result without the log, and without the series whose labels quote the server.
     #[must_use]
     pub fn without_quotes(self) -> Self {
-        const QUOTING: [&str; 2] = ["probe_expect_info", "probe_ssl_last_chain_info"];
         let lines = self.metrics.split_inclusive('\n');
-        let lines = lines.filter(|line| !QUOTING.iter().any(|name| line.contains(name)));
+        let lines = lines.filter(|line| !line.contains("probe_expect_info"));
         Self {
             metrics: lines.collect(),
             log: vec!["use a token to see the log".to_owned()],

@@ -362,8 +362,8 @@ fn invalid_settings_are_errors_and_doubtful_ones_are_warnings() {
         ("1h", "31d", "from 1s to 30d"),
         ("[leads]", "[]", "valid: [\"'api.oidc.roles' has no groups"),
         (
-            "admin:",
-            "read:",
+            "admin: [leads] }, session: 1h }",
+            "read: [leads] } }\n  read: open",
             "valid: [\"'api.oidc.roles' grants the role read",
         ),
         (SECRET, "short", "valid: [\"the client secret"),

@@ -6,7 +6,7 @@ use testkit::webhook::Webhook;
 
 use crate::private::paths;
 use crate::support::assert_has;
-use crate::support::client::TOKEN;
+use crate::support::client::{TOKEN, column};
 use crate::support::node::Node;
 
 const KEY: &str = "q7ZtLw2KpXv9RbN4mYc8HdSa";
@@ -75,6 +75,32 @@ targets:
     node.wait("the exported check", || {
         sent_paths(&server).contains(&format!("/bot1:{KEY}/again"))
     });
+}
+
+#[test]
+fn discovered_urls_that_differ_only_in_their_keys_get_stable_names_without_them() {
+    let server = server();
+    let urls = [KEY, "Zk3vQ8mTx1wPq7LrB5nYc2Hd"].map(|key| format!("{}/{key}/ping", server.url));
+    let mut node = Node::prepare(&[], &[], "");
+    let list = |node: &Node, urls: &[String]| {
+        node.write("list.json", json!([{ "targets": urls }]).to_string())
+    };
+    let file = list(&node, &urls);
+    node.write_config(&format!(
+        "defaults: {{ interval: 500ms, timeout: 400ms, fall: 1 }}
+discover: [{{ name: bots, file_sd: {{ files: ['{file}'] }}, probe: http }}]"
+    ));
+    node.boot();
+    node.wait("both are down", || node.count("down") == 2);
+    assert_has(&sent_paths(&server), &[KEY]);
+    for text in [node.log(), node.text("/v1/targets"), node.text("/metrics")] {
+        assert!(!text.contains(KEY), "{text}");
+    }
+
+    let before = column(&node.targets(), "name");
+    list(&node, &urls[1..]);
+    node.wait("one is left", || node.targets().len() == 1);
+    assert!(before.contains(&column(&node.targets(), "name")[0]));
 }
 
 #[test]

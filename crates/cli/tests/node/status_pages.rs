@@ -359,7 +359,6 @@ fn a_node_that_lacks_the_password_refuses_the_page() {
         )
     };
     assert!(first.reload(&config("s3cret")).contains("+ status_pages"));
-    first.wait_log("set 'api.read: tokens'");
     second.wait("the page is refused", || {
         get(second, "/status/a", "").status() == 503
     });

@@ -166,11 +166,11 @@ const RULES: &[(&str, &str)] = &[
     ("start end", "maintenance: [{ name: w, start: '2099-01-01T00:00', end: '<2099~2098>-01-02T00:00' }]"),
     ("target", "status_page: { targets: [a, { target: <b~c>, name: B }] }\ntargets: [{ name: a, tcp: 'a:1' }, { name: b, tcp: 'a:1' }]"),
     ("target", "status_page: { targets: [a] }\ntargets: [{ name: a, tcp: 'a:1', labels: { <status_page_group~status_page>: b } }]"),
-    ("status_pages", "api: { <read: tokens, ~>token: '0123456789abcdefghij' }\nstatus_pages: [{ name: p, targets: [a], password: b }]"),
+    ("status_pages", "api: { <~read: open, >token: '0123456789abcdefghij' }\nstatus_pages: [{ name: p, targets: [a], password: b }]"),
     ("host", "api: { url: 'http://a' }\nstatus_pages: [{ name: p, targets: [a], host: <b~a> }]"),
     ("match", "status_pages: [{ name: p, match: { team: <a~b> } }]\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
     ("groups", "status_pages: [{ name: p, match: { target: a }, groups: [{ name: g, services: <a~b> }] }]\ntargets: [{ name: a, tcp: 'a:1' }, { name: b, tcp: 'a:1' }]"),
-    ("password", "api: { <read: tokens, ~>token: '0123456789abcdefghij' }\nstatus_page: { targets: [a], password: b }"),
+    ("password", "api: { <~read: open, >token: '0123456789abcdefghij' }\nstatus_page: { targets: [a], password: b }"),
     ("match", "status_page: { match: { team: <a~b> }, groups: [{ name: g, services: a }] }\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
     ("notify", "alerts: [{ name: s, slack: 'http://a'<, alerts: false~> }, { name: t, slack: 'http://b' }]\nstatus_pages: [{ name: p, targets: [a], notify: s }]"),
     ("notify", "alerts: [{ name: s, slack: 'http://a', alerts: false }, { name: t, pagerduty: abc }]\nstatus_page: { targets: [a], notify: [s<~, t>] }"),
@@ -210,7 +210,7 @@ const RULES: &[(&str, &str)] = &[
     ("apprise urls", "alerts: [{ name: s, apprise: { url: 'http://a/notify<~/key>', urls: 'pbul://a' } }]"),
     ("tag", "alerts: [{ name: s, apprise: { url: 'http://a/notify', tag: a<~, urls: 'pbul://a'> } }]"),
     ("oidc roles admin operate", "api: { url: 'https://a', oidc: { issuer: 'https://b', client_id: c, client_secret: '0123456789abcdefghij', roles: { admin: [<ops~>], operate: [] } } }"),
-    ("role read", "api: { tokens: [{ name: a, token: '0123456789abcdefghij', role: <admin~read> }] }"),
+    ("role read", "api: { read: open, tokens: [{ name: a, token: '0123456789abcdefghij', role: <admin~read> }] }"),
 ];
 
 /// Keys without a rule, by the reason why they need none.

@@ -55,6 +55,6 @@ fn a_read_token_on_a_node_with_open_reads_is_a_warning() {
         let text = format!("api: {{ {read} tokens: [{{ name: tv, role: read, token: x1 }}] }}");
         valid(&text).warnings(base::Wall(0)).join("\n")
     };
-    assert!(warnings("").contains("set 'api.read: tokens'"));
-    assert!(!warnings("read: tokens,").contains("api.read"));
+    assert!(warnings("read: open,").contains("remove 'api.read: open'"));
+    assert!(!warnings("").contains("api.read"));
 }

@@ -17,7 +17,7 @@ pub(super) struct Named {
     numbers: BTreeMap<Arc<str>, usize>,
 }
 
-/// The address as a name has it. The path is whole, because a name is permanent and must be unique.
+/// The address as a name has it. The path is whole, because its keys are replaced last.
 fn address_of(target: &Definition) -> String {
     model::redact::login_and_parameters(probes::Probe::of(target).address()).into_owned()
 }

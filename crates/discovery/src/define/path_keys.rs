@@ -1,35 +1,42 @@
-//! Hides the keys of a listed URL's path in the title and the labels of its target.
-//!
-//! The name keeps them, because it identifies the target's history and silences.
+//! Hides the keys of a listed URL's path in the name and the labels of its target.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::{Definition, check_name, redact};
+use model::Definition;
+use model::redact::{HIDDEN, is_key, path_of};
 use probes::Probe;
 
 pub(super) fn hide(targets: &mut BTreeMap<Arc<str>, Definition>) {
-    let mut titles: BTreeMap<String, usize> = BTreeMap::new();
-    for target in targets.values_mut() {
+    let mut renamed = Vec::new();
+    for (name, target) in targets.iter_mut() {
         let probe = Probe::of(target);
-        let (_, path) = redact::path_of(probe.address());
-        let Cow::Owned(shown) = redact::path_keys(path) else {
+        let (_, path) = path_of(probe.address());
+        if !path.split('/').any(is_key) {
             continue;
-        };
+        }
 
+        let shown = Vec::from_iter(path.split('/').map(stand_in)).join("/");
+        target.name = target.name.replace(path, &shown).into();
         for (_, value) in &mut target.labels {
             *value = value.replace(path, &shown).into();
         }
-        if target.name.contains(path) {
-            let title = target.name.replace(path, &shown);
-            let uses = titles.entry(title.clone()).or_default();
-            *uses += 1;
-            let title = match *uses {
-                1 => title,
-                number => format!("{title} ({number})"),
-            };
-            target.title = check_name(&title).is_ok().then(|| title.into());
+        if target.name != *name {
+            renamed.push(Arc::clone(name));
         }
     }
+
+    for name in renamed {
+        if let Some(target) = targets.remove(&name) {
+            targets.insert(Arc::clone(&target.name), target);
+        }
+    }
+}
+
+/// A key gets a fingerprint, because URLs may differ in nothing else, and a name must not depend on the rest of the list.
+fn stand_in(segment: &str) -> String {
+    if !is_key(segment) {
+        return segment.to_owned();
+    }
+    format!("{HIDDEN}{:012x}", base::hash64(segment.as_bytes()) >> 16)
 }

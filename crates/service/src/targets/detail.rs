@@ -17,7 +17,7 @@ use health::{
     State as Condition, Transition,
 };
 
-use super::failure::{code, last_address, last_detail, shown_failure};
+use super::failure::{code, last_detail, shown_failure};
 use super::{order, pauses};
 use crate::format::{strings, time};
 use crate::state::Service;
@@ -319,7 +319,7 @@ impl TargetDetails {
             outcome: outcome(&reading.last?),
             detail: last_detail(reading, self.audience).map(String::from),
             phases_ms: phases_ms(&reading.phases),
-            address: last_address(reading, self.audience).map(|address| address.to_string()),
+            address: reading.address.map(|address| address.to_string()),
             http_status: reading.http_status,
             cert_expires: reading.cert_expiry.map(time),
             domain_expires: reading.domain_expiry.map(time),

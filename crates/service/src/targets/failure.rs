@@ -1,16 +1,16 @@
 //! Formats a target's error for the API, events and the UI.
 
-use std::net::IpAddr;
-
 use agent::telemetry::statistics::Reading;
 use health::journal::Incident;
-use health::{Audience, CheckResult, Detail, FIRST_HEARTBEAT, Private, Reason, Row, State};
+use health::{
+    Audience, CheckResult, Detail, FIRST_HEARTBEAT, InconclusiveReason, Phase, Private, Reason,
+    Row, State,
+};
 
 /// The detail of a check or status with this reason, if `audience` may read it.
 ///
-/// A visitor reads only the details that quote no output, file or response. Even the host that refused a connection
-/// may come from a redirect. The reason decides, because stored statuses, events and incidents do not record their
-/// kind of probe.
+/// A visitor reads only the details that quote no output, file or response.
+/// The reason decides, because stored statuses, events and incidents do not record their kind of probe.
 pub(crate) fn shown_detail(
     reason: Reason,
     detail: Option<&Private>,
@@ -20,12 +20,29 @@ pub(crate) fn shown_detail(
         Reason::None => [FIRST_HEARTBEAT, Incident::NO_CAUSE].contains(&text),
         // Any other detail may be the error of a token endpoint.
         Reason::Status(_) => matches!(Detail::parse(text), Detail::Expected(_)),
-        Reason::BodyMismatch
+        Reason::Refused
+        | Reason::Unreachable
+        | Reason::Timeout(Phase::Resolve | Phase::Connect)
+        | Reason::NameNotFound
+        | Reason::NameServer
+        | Reason::Denied
+        | Reason::BodyMismatch
         | Reason::HeaderMismatch
+        | Reason::CertExpired
+        | Reason::CertNotYetValid
+        | Reason::CertExpiresSoon
+        | Reason::CertWrongHost
+        | Reason::CertUntrusted
+        | Reason::CertIncompleteChain
+        | Reason::CertInvalid
+        | Reason::TlsHandshake
         | Reason::Unconfirmed
         | Reason::Missed
         | Reason::Unfinished
-        | Reason::NoLiveNode => true,
+        | Reason::NoLiveNode
+        | Reason::DomainExpired
+        | Reason::DomainNotRegistered
+        | Reason::DomainSuspended => true,
         _ => false,
     })
 }
@@ -34,6 +51,11 @@ pub(crate) fn shown_detail(
 pub fn last_detail(reading: &Reading, audience: Audience) -> Option<&str> {
     let reason = match reading.last?.result {
         CheckResult::Failed(reason) => reason,
+        CheckResult::Inconclusive(why)
+            if InconclusiveReason::PERMANENT_GAP_CAUSES.contains(&why) =>
+        {
+            return reading.detail.as_ref()?.show_if(audience, |_| true);
+        }
         // The date is never shown without its domain. It may be left from before an edit of the kind.
         CheckResult::Passed if reading.domain_expiry.is_some() => {
             let names_domain =
@@ -43,13 +65,6 @@ pub fn last_detail(reading: &Reading, audience: Audience) -> Option<&str> {
         CheckResult::Passed | CheckResult::Inconclusive(_) => Reason::None,
     };
     shown_detail(reason, reading.detail.as_ref(), audience)
-}
-
-/// The address of the last check, if `audience` may read it. A name server or a redirect has supplied it.
-pub fn last_address(reading: &Reading, audience: Audience) -> Option<IpAddr> {
-    reading
-        .address
-        .filter(|_| audience == Audience::Authenticated)
 }
 
 /// The detail of an overall status, which names the zones, and those that fail with their reasons.

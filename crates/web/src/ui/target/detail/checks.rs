@@ -4,7 +4,7 @@ use base::{Duration, Time, Wall};
 use health::{CheckResult, Explanation, State};
 use maud::{Html, html};
 use service::targets::detail::{TargetDetails, missing};
-use service::targets::failure::{last_address, last_detail};
+use service::targets::failure::last_detail;
 
 use super::{failure, rules};
 use crate::ui::common::{format, parts};
@@ -31,7 +31,7 @@ pub(super) fn card(details: &TargetDetails) -> Html {
             }
             dl {
                 @if let Some(status) = reading.http_status { dt { "HTTP status" } dd { (status) } }
-                @if let Some(address) = last_address(reading, details.audience) { dt { "Address" } dd { (address) } }
+                @if let Some(address) = reading.address { dt { "Address" } dd { (address) } }
                 @if let Some(report) = &details.path { (path(report, details.wall)) }
                 @if let Some(at) = reading.cert_expiry { (expiry("Certificate", at, details)) }
                 @if let Some(at) = reading.domain_expiry { (expiry("Domain", at, details)) }
