@@ -1,6 +1,6 @@
 //! Keeps credentials in discovered addresses out of names, labels and error messages.
 
-use model::redact::{self, HIDDEN, is_sensitive};
+use model::redact::{self, HIDDEN, is_key, is_sensitive, path_of};
 
 use crate::parts::ListedTarget;
 
@@ -18,6 +18,20 @@ pub(crate) fn userinfo(address: &str) -> &str {
 /// An address without user and password, and with `***` for sensitive query parameters.
 pub fn without_credentials(address: &str) -> String {
     hide_query(&address.replacen(userinfo(address), "", 1))
+}
+
+/// `url` with a fingerprint in place of each key in its path. URLs may differ in nothing else, and a name must
+/// not depend on the rest of the list.
+pub(crate) fn without_keys(url: &str) -> String {
+    let stand_in = |segment: &str| {
+        if !is_key(segment) {
+            return segment.to_owned();
+        }
+        format!("{HIDDEN}{:012x}", base::hash64(segment.as_bytes()) >> 16)
+    };
+    let (start, path) = path_of(url);
+    let shown = Vec::from_iter(path.split('/').map(stand_in)).join("/");
+    [&url[..start], &shown, &url[start + path.len()..]].concat()
 }
 
 /// Hides only parameters with sensitive names, because the others distinguish target names.

@@ -127,13 +127,14 @@ impl Discovery {
             });
             let networks = self.networks.clone();
             let target = target.map(|target| Definition { networks, ..target });
+            let target =
+                target.map(|it| path_keys::hide(it, [&relabeled.address, &listed.address]));
             if let Err(error) = target.and_then(|target| defined.insert(target)) {
                 let error = credentials.remove(&error);
                 errors.push(format!("{}: {error}", quote(&public.address)));
             }
         }
 
-        path_keys::hide(&mut defined.targets);
         (defined.targets, errors)
     }
 }

@@ -89,7 +89,7 @@ fn a_user_signs_in_at_the_provider_and_is_the_author_of_changes() {
     browser.until_text(".why.paused", "by sso:ann");
     browser.screenshot(&artifacts().join("sso-author.png"));
     browser.open(&format!("{url}/access"));
-    browser.until_text("main", "the user 'sso:ann' has the role 'operate'");
+    browser.until_text("main", "signed in as sso:ann, with the role operate");
     browser.follow("header button");
     browser.until_text(".account", "Sign in");
 

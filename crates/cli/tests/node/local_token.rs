@@ -166,7 +166,7 @@ fn another_user_sends_the_token_file_only_if_both_users_may_read_it() {
     // The node still accepts the token, so these commands would succeed if they sent it.
     chown(&file, Some(61_236), Some(61_236)).unwrap();
     for exit in [cli(&node, &["status"]), status_as("--clear-groups")] {
-        exit.assert_error(1, &format!("{unreadable}: the node's user may not read it"));
+        exit.assert_error(1, &format!("{unreadable}: its permissions do not show"));
         exit.assert_error(1, REMEDY);
     }
 }

@@ -88,10 +88,14 @@ fn discovered_urls_that_differ_only_in_their_keys_get_stable_names_without_them(
     let file = list(&node, &urls);
     node.write_config(&format!(
         "defaults: {{ interval: 500ms, timeout: 400ms, fall: 1 }}
-discover: [{{ name: bots, file_sd: {{ files: ['{file}'] }}, probe: http }}]"
+discover:
+  - {{ name: bots, file_sd: {{ files: ['{file}'] }}, probe: http }}
+  - {{ name: ports, file_sd: {{ files: ['{file}'] }}, probe: tcp }}"
     ));
     node.boot();
-    node.wait("both are down", || node.count("down") == 2);
+    node.wait("all are checked", || {
+        [node.count("down"), node.count("up")] == [2, 2]
+    });
     assert_has(&sent_paths(&server), &[KEY]);
     for text in [node.log(), node.text("/v1/targets"), node.text("/metrics")] {
         assert!(!text.contains(KEY), "{text}");
@@ -99,8 +103,9 @@ discover: [{{ name: bots, file_sd: {{ files: ['{file}'] }}, probe: http }}]"
 
     let before = column(&node.targets(), "name");
     list(&node, &urls[1..]);
-    node.wait("one is left", || node.targets().len() == 1);
-    assert!(before.contains(&column(&node.targets(), "name")[0]));
+    node.wait("one is left", || node.targets().len() == 2);
+    let after = column(&node.targets(), "name");
+    assert!(after.iter().all(|name| before.contains(name)), "{after:?}");
 }
 
 #[test]

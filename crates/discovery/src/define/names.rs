@@ -17,9 +17,10 @@ pub(super) struct Named {
     numbers: BTreeMap<Arc<str>, usize>,
 }
 
-/// The address as a name has it. The path is whole, because its keys are replaced last.
+/// The address as a name has it.
 fn address_of(target: &Definition) -> String {
-    model::redact::login_and_parameters(probes::Probe::of(target).address()).into_owned()
+    let probe = probes::Probe::of(target);
+    crate::credentials::without_keys(&model::redact::login_and_parameters(probe.address()))
 }
 
 impl Named {

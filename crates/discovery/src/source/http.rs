@@ -12,7 +12,7 @@ use probes::http::auth::{Auth, auth};
 use probes::http::config::{Pairs, headers};
 
 use super::{Listing, Poll, SourceKind, Update};
-use crate::credentials::without_credentials;
+use crate::credentials::{without_credentials, without_keys};
 use crate::groups;
 
 /// The maximum size of a list in bytes.
@@ -150,8 +150,9 @@ impl HttpSd {
         let text =
             String::from_utf8(body).map_err(|_| "the response is not valid UTF-8".to_owned())?;
 
-        // Relabeling can copy this label into names, which need the whole path to stay the same.
-        let url = without_credentials(&model::redact::login_and_parameters(&self.url));
+        // Relabeling can copy this label into names.
+        let url = without_keys(&model::redact::login_and_parameters(&self.url));
+        let url = without_credentials(&url);
         let found = groups::in_json(&text)?.into_iter();
         Ok(Listing {
             found: found

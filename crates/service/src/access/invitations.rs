@@ -1,21 +1,21 @@
 //! A person's one invitation.
 //!
 //! Its link works only while the stored record names it, so a new invitation ends the earlier one. Using the link,
-//! choosing a password, revoking its issuer and restoring a backup end it too, without a write to that record.
+//! choosing a password, revoking or demoting its issuer and restoring a backup end it too, without a write to that record.
 
 use agent::handle::NodeHandle;
 use agent::handle::items::ApiItems;
 use base::Wall;
-use config::{Role, Token};
+use config::Token;
 use serde_json::json;
 
 use super::passwords::history;
 use super::sessions::until_restore;
-use super::tokens::{Tokens, decode, fingerprint, in_effect};
+use super::tokens::{Tokens, fingerprint, stored};
 use super::{people, sign};
 use crate::change_log;
 use crate::error::Error;
-use crate::items::records::{INVITATIONS, StoredInvitation, TOKENS, USED_LINKS};
+use crate::items::records::{INVITATIONS, Issuer, PEOPLE, StoredInvitation, USED_LINKS};
 
 /// Changes whenever the holder of `issued` chooses a password, and with each restore.
 fn state(items: &ApiItems, issued: &Token) -> String {
@@ -27,17 +27,20 @@ fn state(items: &ApiItems, issued: &Token) -> String {
 /// The invitation of the holder of `issued`, unless something other than its use or its expiry has ended it.
 pub(super) fn latest(items: &ApiItems, issued: &Token) -> Option<StoredInvitation> {
     let invitation = INVITATIONS.get(items, &fingerprint(issued))?;
-    let has_issuer = (invitation.issuer.as_ref()).is_none_or(|it| is_administrator(items, it));
+    // An administrator who is revoked or demoted may have kept the link.
+    let is_unchanged = |it: &Issuer| issuer(items, &it.name).as_ref() == Some(it);
+    let has_issuer = invitation.issuer.as_ref().is_none_or(is_unchanged);
     (has_issuer && invitation.state == state(items, issued)).then_some(invitation)
 }
 
-/// Whether the token with this fingerprint still has the role admin. Its holder may have kept the link.
-fn is_administrator(items: &ApiItems, issuer: &str) -> bool {
-    let mut tokens = TOKENS
-        .items(items)
-        .filter_map(|(name, it)| decode(name, it));
-    let found = tokens.find(|it| fingerprint(it) == issuer);
-    found.is_some_and(|it| in_effect(items, it).role == Role::Admin)
+/// The token `name` from the API, as it is now.
+fn issuer(items: &ApiItems, name: &str) -> Option<Issuer> {
+    let fingerprint = fingerprint(&stored(items, name)?);
+    Some(Issuer {
+        name: name.to_owned(),
+        role_at: PEOPLE.item(items, &fingerprint).map(|it| it.at.0),
+        fingerprint,
+    })
 }
 
 /// When the invitation of the holder of `issued` expires, if it can still be accepted.
@@ -54,17 +57,16 @@ pub(super) async fn replace(
     handle: &NodeHandle,
     issued: &Token,
     (nonce, expiry): (&str, Wall),
-    issuer: &Token,
+    by: &Token,
 ) -> Result<(), Error> {
-    let by = &people::name_of(handle, issuer);
+    let tokens = Tokens::of(handle);
+    let stored_issuer = tokens.as_issued(by);
+    let by = &people::name_of(handle, by);
     let invitation = StoredInvitation {
-        issuer: Tokens::of(handle)
-            .as_issued(issuer)
-            .as_ref()
-            .map(fingerprint),
+        issuer: stored_issuer.and_then(|it| issuer(&tokens.items, &it.name)),
         nonce: nonce.to_owned(),
         expiry: expiry.0,
-        state: state(&handle.items(), issued),
+        state: state(&tokens.items, issued),
     };
     let key = fingerprint(issued);
     INVITATIONS.put(handle, &key, invitation, by).await?;

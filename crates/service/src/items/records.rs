@@ -115,8 +115,17 @@ pub(crate) struct StoredInvitation {
     pub(crate) expiry: i64,
     /// A tag of the person's password and of the restores at the time. The invitation ends when it differs.
     pub(crate) state: String,
-    /// The fingerprint of the token that has issued it, if that is from the API.
-    pub(crate) issuer: Option<String>,
+    /// The token that has issued it, if that is from the API.
+    pub(crate) issuer: Option<Issuer>,
+}
+
+/// A token from the API with one version of its role.
+#[derive(Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub(crate) struct Issuer {
+    pub(crate) name: String,
+    pub(crate) fingerprint: String,
+    /// When its role was last changed, in milliseconds since 1970.
+    pub(crate) role_at: Option<i64>,
 }
 
 /// Times are in milliseconds since 1970.

@@ -41,9 +41,9 @@ struct Entry {
 /// Opens the regular file at `path` below `root`. With `other`, that user must be able to read it too.
 pub(super) fn open(root: &Path, path: &Path, other: Option<&User>) -> io::Result<File> {
     let require = |file: &File, right: u32| match other {
-        Some(user) if user.rights(file)? & right == 0 => {
-            Err(io::Error::other("the node's user may not read it"))
-        }
+        Some(user) if user.rights(file)? & right == 0 => Err(io::Error::other(
+            "its permissions do not show that the node's user may read it",
+        )),
         _ => Ok(()),
     };
 

@@ -68,6 +68,10 @@ async fn an_invitation_ends_when_its_issuer_is_no_longer_an_administrator() {
 
         admin.post(action, &[("name", "Ben"), ("role", role)]).await;
         assert_eq!(status_of(&router, &kept).await, 410);
+        admin
+            .post("/access/role", &[("name", "Ben"), ("role", "admin")])
+            .await;
+        assert_eq!(status_of(&router, &kept).await, 410);
     }
 }
 
