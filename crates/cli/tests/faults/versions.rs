@@ -51,7 +51,7 @@ fn long_upgrade_and_back() {
 
 #[test]
 fn an_unsupported_wire_version_is_refused() {
-    for version in ["0", "9", "x"] {
+    for version in ["0", &(health::WIRE + 1).to_string(), "x"] {
         let exit = roundsman(&["run", "--wire-version", version]);
         assert_eq!(exit.code, 2, "{version}");
     }

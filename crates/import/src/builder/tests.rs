@@ -99,7 +99,7 @@ fn causes_of_monitors(monitors: &[(&str, Value)]) -> Vec<String> {
 #[test]
 fn a_marker_in_the_input_does_not_raise_the_harm_of_its_warning() {
     for marker in ["NO ALERT IS SENT", "ALERTS MAY BE LOST"] {
-        let push = json!({ "type": "push", "interval": 60 });
+        let push = json!({ "type": "push", "interval": 60, "pushToken": "abc" });
         let found = causes_of_monitors(&[
             ("a", json!({ marker: 1 })),
             (marker, push),

@@ -379,7 +379,7 @@ fn an_imported_name_lacks_the_key_in_a_path() {
 }
 
 #[test]
-fn a_discovered_target_keeps_its_name_and_hides_the_key_in_its_title_and_labels() {
+fn a_discovered_target_has_no_key_in_its_name_or_labels() {
     let source = "discover: [{ name: a, file_sd: { files: [/a.yml] }, probe: http }]";
     let config = config::parse("c", source, &|_| None).unwrap();
     let urls = ["A", "B"].map(|end| format!("https://a.example/q7ZtLw2KpXv9RbN4mYc8{end}"));
@@ -388,8 +388,12 @@ fn a_discovered_target_keeps_its_name_and_hides_the_key_in_its_title_and_labels(
         urls[0]
     );
     let (targets, _) = discovered(&config, &list);
-    assert_eq!(targets[0]["name"], format!("a/{}", urls[0]));
-    assert_eq!(targets[0]["labels"]["site"], "https://a.example/***");
-    assert_eq!(targets[0]["title"], "a/https://a.example/***");
-    assert_eq!(targets[1]["title"], "a/https://a.example/*** (2)");
+    assert_eq!(targets.len(), 2);
+    let name = targets[0]["name"].as_str().unwrap();
+    assert!(name.starts_with("a/https://a.example/***"), "{name}");
+    let first = targets
+        .iter()
+        .find(|it| it["name"] == "a/https://a.example/***1880288a4d32");
+    let site = &first.unwrap()["labels"]["site"];
+    assert_eq!(site, "https://a.example/***1880288a4d32");
 }

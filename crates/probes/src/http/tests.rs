@@ -501,10 +501,10 @@ fn non_ascii_location_bytes_are_preserved() {
 }
 
 #[test]
-fn a_caret_in_a_path_is_not_encoded() {
+fn a_caret_in_a_path_is_encoded_as_browsers_do() {
     let address = route(|request| match request.split(' ').nth(1) {
-        Some("/quote/^ABC") => redirect(302, "/chart/^ABC"),
-        Some("/chart/^ABC") => ok(""),
+        Some("/quote/%5EABC") => redirect(302, "/chart/^ABC"),
+        Some("/chart/%5EABC") => ok(""),
         _ => "HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n".to_owned(),
     });
 
