@@ -97,6 +97,7 @@ fn a_user_signs_in_at_the_provider_and_is_the_author_of_changes() {
     browser.follow("#sso");
     browser.until_text("main", "The identity provider is unavailable");
     site.wait_log("oidc_failed");
+    browser.click("#with-token summary");
     browser.fill("#token", TOKEN);
     browser.follow("#use-token");
     browser.until_text("#single-sign-on", &format!("{url}/sign-in/oidc/callback"));

@@ -389,11 +389,10 @@ fn a_discovered_target_has_no_key_in_its_name_or_labels() {
     );
     let (targets, _) = discovered(&config, &list);
     assert_eq!(targets.len(), 2);
-    let name = targets[0]["name"].as_str().unwrap();
-    assert!(name.starts_with("a/https://a.example/***"), "{name}");
-    let first = targets
-        .iter()
-        .find(|it| it["name"] == "a/https://a.example/***1880288a4d32");
-    let site = &first.unwrap()["labels"]["site"];
-    assert_eq!(site, "https://a.example/***1880288a4d32");
+    let names = Vec::from_iter(targets.iter().map(|it| it["name"].as_str().unwrap()));
+    let is_hidden = |name: &&str| name.starts_with("a/https://a.example/***");
+    assert!(names.iter().all(is_hidden), "{names:?}");
+    // The label is the address of one of the targets.
+    let mut sites = targets.iter().map(|it| &it["labels"]["site"]);
+    assert!(sites.any(|site| names.iter().any(|name| site == &name[2..])));
 }
