@@ -11,6 +11,7 @@ use std::sync::Arc;
 use agent::handle::{NodeHandle, NodeRequest};
 use config::items::{settings_of, without_secrets};
 use config::replicated::{ALERTS, STATUS_PAGE, STATUS_PAGES};
+use config::status_page::{Access, StatusPage};
 use config_reader::message;
 use health::section::MAINTENANCE;
 use health::{Answer, ApiItem, Audience, ItemId, Private};
@@ -18,7 +19,6 @@ use serde_json::Value;
 
 use crate::error::{Error, ErrorKind};
 use crate::format::time;
-use crate::published::readable::is_item_readable;
 
 /// The destinations of notifications.
 pub const SINKS: Section = Section {
@@ -192,6 +192,30 @@ impl Section {
             )),
             _ => Ok(()),
         }
+    }
+}
+
+/// Whether `audience` may know of `page`. An unavailable page may have a password that this node lacks.
+pub fn is_readable(page: &StatusPage, audience: Audience) -> bool {
+    audience == Audience::Authenticated || page.access == Access::Open
+}
+
+/// Whether `audience` may know of an item of any section.
+pub fn is_item_readable(
+    handle: &NodeHandle,
+    section: &str,
+    name: &str,
+    audience: Audience,
+) -> bool {
+    match section {
+        _ if audience == Audience::Authenticated => true,
+        STATUS_PAGE => is_readable(&handle.status_page(), audience),
+        STATUS_PAGES => {
+            let pages = handle.named_pages();
+            let page = pages.iter().find(|page| page.id() == name);
+            page.is_some_and(|page| is_readable(page, audience))
+        }
+        _ => true,
     }
 }
 

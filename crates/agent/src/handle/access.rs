@@ -15,6 +15,8 @@ use crate::telemetry::liveness::Liveness;
 pub const SECTION: &str = "settings";
 /// The name of the replicated item.
 pub const NAME: &str = "access";
+/// The key of that item that says who may read.
+pub const READ: &str = "read";
 
 fn stored<'a>(items: &'a ApiItems, key: &str) -> Option<&'a Value> {
     items.get(SECTION, NAME)?.settings.get(key)
@@ -68,7 +70,7 @@ impl NodeHandle {
             return Some(settings.readers.is_some());
         }
         // A value that only a newer release knows closes reads too.
-        stored(&self.items(), "read").map(|it| it != "open")
+        stored(&self.items(), READ).map(|it| it != "open")
     }
 
     /// The address at which browsers reach the web UI, if one is set.

@@ -1,6 +1,6 @@
 //! Keeps the access that has ended since a backup from returning when that backup is restored.
 
-use agent::handle::access::{NAME, SECTION};
+use agent::handle::access::{NAME, READ, SECTION};
 use agent::handle::items::{ApiItems, StoredItem};
 use agent::storage::disk::{Amendments, RestoredItems};
 use base::Wall;
@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 
 use super::passwords::history;
 use super::tokens::{decode, fingerprint, in_effect, stored};
-use crate::edits::settings::READ;
 use crate::items::records::{PASSWORD_HISTORY, PASSWORDS, PEOPLE, RESTORES, REVOKED, TOKENS};
 use crate::random::fresh_id;
 

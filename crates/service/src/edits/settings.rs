@@ -16,8 +16,8 @@ use crate::compat;
 use crate::error::Error;
 use crate::items::SETTINGS;
 
-/// The key that says who may read.
-pub const READ: &str = "read";
+pub use agent::handle::access::READ;
+
 /// The key of the public address.
 pub const URL: &str = "url";
 const URL_MAX: usize = 1_000;

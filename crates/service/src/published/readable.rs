@@ -5,42 +5,19 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use config::replicated::{STATUS_PAGE, STATUS_PAGES};
-use config::status_page::{Access, GROUP_LABEL, LABEL, StatusPage};
+use config::replicated::STATUS_PAGE;
+use config::status_page::{GROUP_LABEL, LABEL, StatusPage};
 use health::notice::Notice;
 use health::{Audience, Definition};
 
 use super::is_on;
-
-/// Whether `audience` may know of `page`. An unavailable page may have a password that this node lacks.
-pub fn is_readable(page: &StatusPage, audience: Audience) -> bool {
-    audience == Audience::Authenticated || page.access == Access::Open
-}
+pub use crate::items::{is_item_readable, is_readable};
 
 /// The pages that `audience` may know of, the default one first.
 pub fn pages(handle: &NodeHandle, audience: Audience) -> Vec<Arc<StatusPage>> {
     let mut pages = handle.pages();
     pages.retain(|page| is_readable(page, audience));
     pages
-}
-
-/// Whether `audience` may know of an item of any section.
-pub fn is_item_readable(
-    handle: &NodeHandle,
-    section: &str,
-    name: &str,
-    audience: Audience,
-) -> bool {
-    match section {
-        _ if audience == Audience::Authenticated => true,
-        STATUS_PAGE => is_readable(&handle.status_page(), audience),
-        STATUS_PAGES => {
-            let pages = handle.named_pages();
-            let page = pages.iter().find(|page| page.id() == name);
-            page.is_some_and(|page| is_readable(page, audience))
-        }
-        _ => true,
-    }
 }
 
 /// The notices that `audience` may read, the open ones first. A visitor reads those of pages without a password.
