@@ -1,5 +1,7 @@
 //! Keeps the access that has ended since a backup from returning when that backup is restored.
 
+use std::collections::BTreeSet;
+
 use agent::handle::access::{NAME, READ, SECTION};
 use agent::handle::items::{ApiItems, StoredItem};
 use agent::storage::disk::{Amendments, RestoredItems};
@@ -14,9 +16,31 @@ use super::tokens::{decode, fingerprint, in_effect, stored};
 use crate::items::records::{PASSWORD_HISTORY, PASSWORDS, PEOPLE, RESTORES, REVOKED, TOKENS};
 use crate::random::fresh_id;
 
+/// [`RestoredItems`], parsed.
+struct Sides {
+    backup: ApiItems,
+    replaced: ApiItems,
+    unknown: BTreeSet<ItemId>,
+}
+
+impl Sides {
+    /// Whether the replaced store has the backup's version of an item, or has changed or deleted it since.
+    fn is_replaced_current(&self, section: &str, name: &str) -> bool {
+        !self.unknown.contains(&ItemId {
+            section: section.into(),
+            name: name.into(),
+        })
+    }
+}
+
 /// What to change in the backup: all sessions and links end, and the revocations, later passwords, lowered
 /// roles and closed reads of the replaced store are kept.
-pub fn amendments(items: &RestoredItems) -> Amendments {
+pub fn amendments(items: RestoredItems) -> Amendments {
+    let items = &Sides {
+        backup: items.backup.into_iter().collect(),
+        replaced: items.replaced.into_iter().collect(),
+        unknown: items.unknown,
+    };
     let mut changes = Changes(Amendments::new());
     changes.mark(RESTORES.key, &fresh_id());
 
@@ -39,7 +63,7 @@ pub fn amendments(items: &RestoredItems) -> Amendments {
     changes.0
 }
 
-fn is_revoked(items: &RestoredItems, issued: &Token) -> bool {
+fn is_revoked(items: &Sides, issued: &Token) -> bool {
     let key = fingerprint(issued);
     // Only the latest revocations have a record.
     let is_gone = stored(&items.replaced, &issued.name).is_none_or(|it| fingerprint(&it) != key);
@@ -47,7 +71,7 @@ fn is_revoked(items: &RestoredItems, issued: &Token) -> bool {
     was_deleted || REVOKED.has(&items.replaced, &key)
 }
 
-fn keep_later_password(changes: &mut Changes, items: &RestoredItems, issued: &Token) {
+fn keep_later_password(changes: &mut Changes, items: &Sides, issued: &Token) {
     let set_at = |items| history::current_entry(items, issued).map(|it| it.basis.at);
     if set_at(&items.replaced) <= set_at(&items.backup) {
         return;
@@ -63,7 +87,7 @@ fn keep_later_password(changes: &mut Changes, items: &RestoredItems, issued: &To
     }
 }
 
-fn keep_lowered_role(changes: &mut Changes, items: &RestoredItems, issued: &Token) {
+fn keep_lowered_role(changes: &mut Changes, items: &Sides, issued: &Token) {
     let key = fingerprint(issued);
     let role = |items| in_effect(items, issued.clone()).role;
     if let Some(item) = PEOPLE.item(&items.replaced, &key)
@@ -74,7 +98,7 @@ fn keep_lowered_role(changes: &mut Changes, items: &RestoredItems, issued: &Toke
     }
 }
 
-fn keep_closed_reads(changes: &mut Changes, items: &RestoredItems) {
+fn keep_closed_reads(changes: &mut Changes, items: &Sides) {
     let settings = |items: &ApiItems| {
         let item = items.get(SECTION, NAME);
         item.map_or_else(|| json!({}), |it| it.settings.clone())
@@ -96,7 +120,7 @@ fn keep_closed_reads(changes: &mut Changes, items: &RestoredItems) {
 }
 
 /// Whether the replaced store's version of an item, or its deletion, is at least as recent as the backup's.
-fn is_later(items: &RestoredItems, section: &str, name: &str) -> bool {
+fn is_later(items: &Sides, section: &str, name: &str) -> bool {
     // A reset of the origins forgets what a store has received.
     let written = |items: &ApiItems| items.get(section, name).map(|it| it.at);
     items.is_replaced_current(section, name) || written(&items.replaced) >= written(&items.backup)

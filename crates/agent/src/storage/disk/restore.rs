@@ -29,7 +29,7 @@ pub struct RestoreOptions {
     /// Whether to rewrite the replicated entries under a new origin, and forget all others.
     pub resets_origins: bool,
     /// Chooses the items that must differ from those of the backup.
-    pub amend: fn(&RestoredItems) -> Amendments,
+    pub amend: fn(RestoredItems) -> Amendments,
 }
 
 /// What a restore reads from the store that it replaces.
