@@ -88,7 +88,7 @@ fn an_upgrade_warns_once_despite_a_crash_a_restart_and_reminders() {
     assert_eq!(warnings(&webhook).len(), 1);
     assert!(!node.log().contains("event=\"reads_closed\""));
 
-    // A decision ends the warning, which only a sink that tracks incidents is told.
+    // A decision ends the warning, and only a sink that tracks incidents is notified of that.
     node.write_api_config(
         &format!("token: {TOKEN}, read: tokens"),
         &format!("node: {{ name: test }}\n{config}"),

@@ -1,8 +1,8 @@
-//! Tells a generated key from words and numbers, in a segment of a URL's path.
+//! Distinguishes a generated key from words and numbers, in a segment of a URL's path.
 //!
 //! The test is a guess. It also accepts hashes and random IDs, because they have the same form.
 
-/// Shorter keys cannot be told from IDs and abbreviations.
+/// Shorter keys cannot be distinguished from IDs and abbreviations.
 const LENGTH_MIN: usize = 16;
 /// A timestamp such as `20260105T100000Z` has three.
 const SWITCHES_MIN: usize = 4;

@@ -122,7 +122,7 @@ fn the_alert_of_a_job_without_a_token_says_that_heartbeats_are_refused() {
     assert_has(&item["detail"].to_string(), &[REFUSED]);
     assert_has(&message["text"].to_string(), &[REFUSED]);
     for sink in [slack, alertmanager] {
-        nodes[0].wait("each kind of sink is told", || {
+        nodes[0].wait("each kind of sink is notified", || {
             json!(sink.messages()).to_string().contains(REFUSED)
         });
     }
