@@ -3,6 +3,8 @@
 //! Its link works only while the stored record names it, so a new invitation ends the earlier one. Using the link,
 //! choosing a password, revoking or demoting its issuer and restoring a backup end it too, without a write to that record.
 
+use std::sync::Arc;
+
 use agent::handle::NodeHandle;
 use agent::handle::items::ApiItems;
 use base::Wall;
@@ -10,12 +12,15 @@ use config::Token;
 use serde_json::json;
 
 use super::passwords::history;
-use super::sessions::until_restore;
+use super::sessions::{self, SessionId, link_id, until_restore};
 use super::tokens::{Tokens, fingerprint, stored};
 use super::{people, sign};
 use crate::change_log;
 use crate::error::Error;
 use crate::items::records::{INVITATIONS, Issuer, PEOPLE, StoredInvitation, USED_LINKS};
+
+/// How long after an invitation's expiry a session that has begun with it may still be valid, unless it is renewed.
+const SESSION_MS: i64 = 60 * 24 * 3_600_000;
 
 /// Changes whenever the holder of `issued` chooses a password, and with each restore.
 fn state(items: &ApiItems, issued: &Token) -> String {
@@ -43,22 +48,42 @@ fn issuer(items: &ApiItems, name: &str) -> Option<Issuer> {
     })
 }
 
+/// The invitation of the holder of `issued`, if it can still be accepted.
+fn acceptable(handle: &NodeHandle, issued: &Token) -> Option<StoredInvitation> {
+    let items = handle.items();
+    let now = handle.clock().wall();
+    latest(&items, issued).filter(|it| !USED_LINKS.has(&items, &it.nonce) && now.0 < it.expiry)
+}
+
 /// When the invitation of the holder of `issued` expires, if it can still be accepted.
 pub(super) fn pending(handle: &NodeHandle, issued: &Token) -> Option<Wall> {
-    let items = handle.items();
-    let invitation = latest(&items, issued)?;
-    let expiry = Wall(invitation.expiry);
-    let is_used = USED_LINKS.has(&items, &invitation.nonce);
-    (!is_used && handle.clock().wall() < expiry).then_some(expiry)
+    acceptable(handle, issued).map(|it| Wall(it.expiry))
+}
+
+/// Ends what a cut-off node grants for the pending invitation. Returns whether there is one.
+async fn withdraw(handle: &Arc<NodeHandle>, issued: &Token) -> Result<bool, Error> {
+    let Some(invitation) = acceptable(handle, issued) else {
+        return Ok(false);
+    };
+    let sessions = SessionId {
+        id: &link_id(&invitation.nonce),
+        holder: &issued.name,
+        began: handle.clock().wall(),
+        link: None,
+    };
+    sessions::end(handle, sessions, Wall(invitation.expiry + SESSION_MS)).await?;
+    Ok(true)
 }
 
 /// Makes the link with this nonce and expiry the only invitation of the holder of `issued`.
 pub(super) async fn replace(
-    handle: &NodeHandle,
+    handle: &Arc<NodeHandle>,
     issued: &Token,
     (nonce, expiry): (&str, Wall),
     by: &Token,
 ) -> Result<(), Error> {
+    withdraw(handle, issued).await?;
+
     let tokens = Tokens::of(handle);
     let stored_issuer = tokens.as_issued(by);
     let by = &people::name_of(handle, by);
@@ -75,9 +100,9 @@ pub(super) async fn replace(
 }
 
 /// Ends the invitation of the person `name`. It is no error if there is none.
-pub async fn cancel(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Error> {
+pub async fn cancel(handle: &Arc<NodeHandle>, name: &str, by: &str) -> Result<(), Error> {
     let issued = people::find(&Tokens::of(handle), name)?;
-    let was_pending = pending(handle, &issued).is_some();
+    let was_pending = withdraw(handle, &issued).await?;
     INVITATIONS.delete(handle, &fingerprint(&issued)).await?;
     if was_pending {
         log(handle, &issued, "cancelled", by).await;

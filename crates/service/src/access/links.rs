@@ -16,7 +16,8 @@ use config_reader::message;
 use net::text::encode_segment;
 
 use super::named::for_browsers;
-use super::sessions::until_restore;
+use super::passwords::Permit;
+use super::sessions::{link_id, until_restore};
 use super::tokens::{Tokens, in_effect};
 use super::{constant_time_eq, invitations, passwords, people, sign};
 use crate::error::{Error, ErrorKind};
@@ -86,7 +87,7 @@ pub fn issue_to_session(handle: &NodeHandle, token: &Token, origin: Option<&str>
 
 /// Like [`issue`], for an invitation that replaces the earlier one of the person `name`.
 pub async fn invite(
-    handle: &NodeHandle,
+    handle: &Arc<NodeHandle>,
     name: &str,
     origin: Option<&str>,
     by: &Token,
@@ -163,6 +164,16 @@ impl Link {
     /// When the link was issued.
     pub const fn issued_at(&self) -> Wall {
         Wall(self.expiry.0 - self.kind.lifetime_ms())
+    }
+
+    /// Identifies the link in the sessions and passwords that come from it.
+    pub fn id(&self) -> String {
+        link_id(&self.nonce)
+    }
+
+    /// Lets the user of an invitation choose a password.
+    pub fn permit(&self) -> Permit {
+        Permit::of_link(self.id(), self.issued_at())
     }
 
     /// Whether the link's user may choose a password without knowing the old one.

@@ -19,6 +19,7 @@ use config_reader::{Secret, message};
 use serde_json::json;
 
 use super::people;
+use super::sessions::SessionId;
 use super::tokens::{Tokens, in_effect};
 use crate::change_log;
 use crate::compat;
@@ -26,6 +27,7 @@ use crate::error::{Error, ErrorKind};
 use crate::state::Service;
 use attempts::{Attempts, QueueFull, Source};
 use hasher::{Hasher, Password, Queue};
+use history::Authority;
 
 /// The fewest characters of a password.
 pub const LENGTH_MIN: usize = 8;
@@ -45,7 +47,11 @@ pub struct NewPassword(Secret);
 
 /// Why someone may set a password.
 #[derive(Debug)]
-pub struct Permit(Proof);
+pub struct Permit {
+    proof: Proof,
+    /// The IDs of the session and of the link that the user has.
+    sources: Vec<String>,
+}
 
 #[derive(Debug)]
 enum Proof {
@@ -56,21 +62,29 @@ enum Proof {
 }
 
 impl Permit {
-    /// For the user of a link that [allows a new password](super::links::Link::allows_password).
-    pub const fn of_link(issued: Wall) -> Self {
-        Self(Proof::Link(issued))
+    /// For the user of the link `id`, who has no session yet.
+    pub(super) fn of_link(id: String, issued: Wall) -> Self {
+        Self {
+            proof: Proof::Link(issued),
+            sources: vec![id],
+        }
     }
 
-    /// For a session of `token`. If its holder has a password, `old` must be that.
+    /// For a session that has just begun with a link that [allows a new password](super::links::Link::allows_password).
+    pub fn of_new_session(session: SessionId<'_>, issued: Wall) -> Self {
+        Self::new(Proof::Link(issued), session)
+    }
+
+    /// For any other session of `token`. If its holder has a password, `old` must be that.
     pub async fn of_session(
         handle: &NodeHandle,
         limits: &Limits,
-        token: &Token,
+        (token, session): (&Token, SessionId<'_>),
         old: &str,
     ) -> Result<Self, Error> {
         let issued = holder(handle, token)?;
         let Some(current) = history::current_entry(&handle.items(), &issued) else {
-            return Ok(Self(Proof::OldPassword(None)));
+            return Ok(Self::new(Proof::OldPassword(None), session));
         };
 
         // A stolen session must not allow fast guessing.
@@ -89,7 +103,12 @@ impl Permit {
             return Err(Error::new(ErrorKind::Invalid, detail));
         }
         limits.attempts.forgive(&source);
-        Ok(Self(Proof::OldPassword(Some(current.id))))
+        Ok(Self::new(Proof::OldPassword(Some(current.id)), session))
+    }
+
+    fn new(proof: Proof, session: SessionId<'_>) -> Self {
+        let sources = session.sources().map(str::to_owned).collect();
+        Self { proof, sources }
     }
 }
 
@@ -159,9 +178,12 @@ impl NewPassword {
         // A revocation or another change may have ended the caller's session during the hashing.
         let issued = holder(handle, token)?;
         let current = history::current_entry(&handle.items(), &issued).map(|it| it.id);
-        let link = match permit.0 {
-            Proof::Link(issued_at) => Some(issued_at),
-            Proof::OldPassword(old) if old == current => None,
+        let Permit { proof, sources } = permit;
+        let access = |link| Authority::Access { sources, link };
+        let authority = match proof {
+            Proof::Link(issued_at) => access(Some(issued_at)),
+            Proof::OldPassword(None) if current.is_none() => access(None),
+            Proof::OldPassword(old) if old == current => Authority::OldPassword,
             Proof::OldPassword(_) => {
                 let detail = message!("a password was set in the meantime")
                     .with_advice("enter it as the current password");
@@ -170,7 +192,8 @@ impl NewPassword {
         };
 
         let person = people::name_of(handle, token);
-        history::add(handle, &issued, self.0.expose().to_owned(), link, &person).await?;
+        let hash = self.0.expose().to_owned();
+        history::add(handle, &issued, hash, authority, &person).await?;
         log(handle, &token.name, &person).await;
 
         Ok(in_effect(&handle.items(), issued))

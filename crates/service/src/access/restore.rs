@@ -13,7 +13,9 @@ use serde_json::{Value, json};
 
 use super::passwords::history;
 use super::tokens::{decode, fingerprint, in_effect, stored};
-use crate::items::records::{PASSWORD_HISTORY, PASSWORDS, PEOPLE, RESTORES, REVOKED, TOKENS};
+use crate::items::records::{
+    ENDED_SESSIONS, PASSWORD_HISTORY, PASSWORDS, PEOPLE, RESTORES, REVOKED, TOKENS,
+};
 use crate::random::fresh_id;
 
 /// [`RestoredItems`], parsed.
@@ -47,6 +49,12 @@ pub fn amendments(items: RestoredItems) -> Amendments {
     // A later restore may bring a token that this backup lacks.
     for (name, item) in REVOKED.items(&items.replaced) {
         changes.copy(REVOKED.key, name, item);
+    }
+
+    for name in history::needed_endings(&items.replaced) {
+        if let Some(item) = ENDED_SESSIONS.item(&items.replaced, &name) {
+            changes.copy(ENDED_SESSIONS.key, &name, item);
+        }
     }
 
     let tokens = TOKENS.items(&items.backup);

@@ -1,6 +1,7 @@
 //! The browser sessions that have ended.
 //!
-//! A session is a signed cookie, so only its end is stored: a sign-out for one session, and a restore for all.
+//! A session is a signed cookie, so only its end is stored: a sign-out for one session, a cancelled invitation for
+//! any that a cut-off node begins with it, and a restore for all.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,8 +10,11 @@ use agent::handle::NodeHandle;
 use agent::handle::items::ApiItems;
 use base::Wall;
 
+use super::passwords::history;
+use super::tokens::sha256;
 use crate::error::Error;
 use crate::items::records::{ENDED_SESSIONS, EndedSession, RESTORES};
+use crate::random::fresh_id;
 
 /// The start of the name of a merged record. No session's ID begins with it.
 const MERGED: &str = "~";
@@ -24,6 +28,20 @@ pub struct SessionId<'a> {
     pub holder: &'a str,
     /// When the holder signed in.
     pub began: Wall,
+    /// The ID of the link with which it began, if that allows a new password.
+    pub link: Option<&'a str>,
+}
+
+impl<'a> SessionId<'a> {
+    /// The IDs whose end is also the end of the session.
+    pub(super) fn sources(self) -> impl Iterator<Item = &'a str> {
+        [self.id].into_iter().chain(self.link)
+    }
+}
+
+/// The ID of the link with this nonce. It has only hex digits.
+pub(super) fn link_id(nonce: &str) -> String {
+    sha256(nonce)[..24].to_owned()
 }
 
 /// The purpose for which to [sign](super::sign) something that a restore must end.
@@ -38,7 +56,11 @@ pub fn has_ended(items: &ApiItems, session: SessionId<'_>) -> bool {
         session.began.0 <= merged.began && merged.holder.is_none_or(|it| it == session.holder)
     };
     let mut merged = ENDED_SESSIONS.with_prefix(items, MERGED);
-    ENDED_SESSIONS.has(items, session.id) || merged.any(|(_, it)| covers(it))
+    let has_record = |id: &str| {
+        let prefix = format!("{id}/");
+        ENDED_SESSIONS.with_prefix(items, &prefix).next().is_some()
+    };
+    session.sources().any(has_record) || merged.any(|(_, it)| covers(it))
 }
 
 /// Ends a session on all nodes. No copy of its cookie may be valid after `expiry`.
@@ -47,12 +69,18 @@ pub async fn end(
     session: SessionId<'_>,
     expiry: Wall,
 ) -> Result<(), Error> {
+    // The passwords that this node knows of were set earlier, whatever the clocks say.
+    let now = handle.clock().wall();
+    let last_use = history::last_use(&handle.items(), session.id);
     let record = EndedSession {
+        at: last_use.map_or(now.0, |it| now.0.max(it.0 + 1)),
         holder: Some(session.holder.to_owned()),
         began: session.began.0,
         expiry: expiry.0,
     };
-    let write = ENDED_SESSIONS.put(handle, session.id, record, session.holder);
+    // A second sign-out on a cut-off node must not replace the time of the first.
+    let name = format!("{}/{}", session.id, fresh_id());
+    let write = ENDED_SESSIONS.put(handle, &name, record, session.holder);
     let (written, ()) = tokio::join!(write, make_room(handle));
     written
 }
@@ -61,7 +89,9 @@ pub async fn end(
 async fn make_room(handle: &Arc<NodeHandle>) {
     let items = handle.items_owned();
     let now = handle.clock().wall();
+    let needed = history::needed_endings(&items);
     let all = ENDED_SESSIONS.with_prefix(&items, "");
+    let all = all.filter(|(name, _)| !needed.contains(*name));
     let (expired, mut valid): (Vec<_>, Vec<_>) = all.partition(|(_, it)| it.expiry < now.0);
     let mut obsolete = Vec::from_iter(expired.into_iter().map(|(name, _)| Arc::clone(name)));
 
@@ -71,7 +101,7 @@ async fn make_room(handle: &Arc<NodeHandle>) {
         // A time from a clock that was ahead would also end the sessions to come.
         valid.retain(|(_, it)| it.began <= now.0 && (holder.is_none() || it.holder == holder));
         if let Some(merged) = merge(holder, valid.iter().map(|(_, it)| it)) {
-            let name = format!("{MERGED}{}", crate::random::fresh_id());
+            let name = format!("{MERGED}{}", fresh_id());
             let by = &*handle.identity().name;
             if ENDED_SESSIONS.put(handle, &name, merged, by).await.is_ok() {
                 obsolete.extend(valid.into_iter().map(|(name, _)| Arc::clone(name)));
@@ -98,6 +128,7 @@ fn merge<'a>(
 ) -> Option<EndedSession> {
     Some(EndedSession {
         holder,
+        at: records.clone().map(|it| it.at).max()?,
         began: records.clone().map(|it| it.began).max()?,
         expiry: records.map(|it| it.expiry).max()?,
     })

@@ -30,7 +30,8 @@ pub(crate) const PEOPLE: Records<StoredPerson> = Records::new("people", Token::C
 /// The latest invitation of each person, by the fingerprint of the person's token.
 pub(crate) const INVITATIONS: Records<StoredInvitation> =
     Records::new("invitations", Token::COUNT_MAX);
-/// The sessions that were signed out, until they expire. At the limit, several records are merged.
+/// The sessions and invitations that were ended, as `ID/RANDOM`, until they expire. At the limit, several records are
+/// merged.
 pub(crate) const ENDED_SESSIONS: Records<EndedSession> =
     Records::new("ended_sessions", ApiItem::COUNT_MAX / 2);
 /// One item with a random name for each restore from which the store descends.
@@ -88,14 +89,17 @@ pub(crate) struct PasswordBasis {
     pub(crate) seen: Vec<String>,
     /// When the link was issued that has allowed it without the old password.
     pub(crate) link: Option<i64>,
-    /// The last link that has allowed this password or one before it.
-    pub(crate) last_link: Option<LinkUse>,
+    /// `None` if the origin is a password without a basis.
+    pub(crate) origin: Option<PasswordOrigin>,
 }
 
-#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-pub(crate) struct LinkUse {
-    pub(crate) issued: i64,
-    pub(crate) used: i64,
+/// The last time that a password was set without the old one. Changes that enter the old one inherit it.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct PasswordOrigin {
+    /// In milliseconds since 1970.
+    pub(crate) at: i64,
+    /// The IDs of the session and of the link that have allowed it.
+    pub(crate) sources: Vec<String>,
 }
 
 /// The content of an item whose name says everything.
@@ -131,6 +135,8 @@ pub(crate) struct Issuer {
 /// Times are in milliseconds since 1970.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct EndedSession {
+    /// When it was ended.
+    pub(crate) at: i64,
     /// The name of the session's token or user. `None` in a record that covers all holders.
     pub(crate) holder: Option<String>,
     /// When the session began. A merged record covers all sessions of its holder up to this time.

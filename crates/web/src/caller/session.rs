@@ -175,11 +175,12 @@ impl Session {
         })
     }
 
-    fn identity(&self) -> SessionId<'_> {
+    pub(crate) fn identity(&self) -> SessionId<'_> {
         SessionId {
             id: &self.id.0,
             holder: &self.token.name,
             began: self.id.began(),
+            link: self.id.link(),
         }
     }
 

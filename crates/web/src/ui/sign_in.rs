@@ -71,7 +71,10 @@ async fn redeem(viewer: &Viewer, headers: &HeaderMap, kind: Kind, code: &str) ->
 
 fn proof_of(link: &Link) -> Proof {
     if link.allows_password() {
-        Proof::Link(link.issued_at())
+        Proof::Link {
+            id: link.id(),
+            issued: link.issued_at(),
+        }
     } else {
         Proof::Person
     }

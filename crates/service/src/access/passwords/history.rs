@@ -4,6 +4,7 @@
 //! void the new password from the other side. Each password therefore has its own record, and every node replays
 //! them in the order of time: one counts only if its author would still have been allowed to set it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
@@ -14,11 +15,27 @@ use config::Token;
 use crate::access::people::names::invited_as;
 use crate::access::tokens::{fingerprint, sha256};
 use crate::error::Error;
-use crate::items::records::{LinkUse, PASSWORD_HISTORY, PASSWORDS, PasswordBasis, StoredPassword};
+use crate::items::records::{
+    ENDED_SESSIONS, PASSWORD_HISTORY, PASSWORDS, PasswordBasis, PasswordOrigin, StoredPassword,
+};
 use crate::random::fresh_secret;
 
 /// How long a replaced password is kept, to prevail over a concurrent one that has yet to arrive.
 const KEPT_MS: i64 = 30 * 24 * 3_600_000;
+
+/// What has allowed a new password.
+#[derive(Debug)]
+pub(super) enum Authority {
+    /// The password in effect was entered.
+    OldPassword,
+    /// There was none, or a link has allowed it.
+    Access {
+        /// The IDs of the session and of the link.
+        sources: Vec<String>,
+        /// When the link was issued, if it allows a password without the old one.
+        link: Option<Wall>,
+    },
+}
 
 /// One password of a token.
 pub(in crate::access) struct Entry {
@@ -36,7 +53,7 @@ impl Entry {
             at: written.0,
             seen: Vec::new(),
             link: Some(written.0),
-            last_link: None,
+            origin: None,
         });
         Self {
             id: sha256(&password.hash)[..16].to_owned(),
@@ -53,14 +70,40 @@ impl Entry {
     /// Whether this later password takes the place of `current`.
     fn replaces(&self, current: &Self) -> bool {
         let has_seen_it = self.basis.seen.contains(&current.id);
-        let has_later_link = self.basis.link.is_some_and(|issued| {
-            let has_replaced = |other: LinkUse| other.issued < issued && issued <= other.used;
-            issued > current.basis.at || current.basis.last_link.is_some_and(has_replaced)
-        });
+        let has_later_link = self.basis.link.is_some_and(|it| it > current.basis.at);
         // Any session may set a first password, so one without a link proves nothing, and has ended nothing.
         let is_unproven = current.basis.seen.is_empty() && current.basis.link.is_none();
         has_seen_it || has_later_link || is_unproven
     }
+}
+
+/// The records which show that a source of `origin` had ended by then.
+fn endings(items: &ApiItems, origin: &PasswordOrigin) -> Vec<Arc<str>> {
+    let of_source = |source: &String| {
+        let prefix = format!("{source}/");
+        let endings = ENDED_SESSIONS.with_prefix(items, &prefix);
+        let earlier = endings.filter(|(_, it)| it.at <= origin.at);
+        Vec::from_iter(earlier.map(|(name, _)| Arc::clone(name)))
+    };
+    origin.sources.iter().flat_map(of_source).collect()
+}
+
+/// The origins of all people's passwords.
+fn origins(items: &ApiItems) -> impl Iterator<Item = PasswordOrigin> {
+    let passwords = PASSWORD_HISTORY.with_prefix(items, "");
+    let passwords = passwords.chain(PASSWORDS.with_prefix(items, ""));
+    passwords.filter_map(|(_, it)| it.basis?.origin)
+}
+
+/// The records of ended sessions without which a void password would take effect.
+pub(in crate::access) fn needed_endings(items: &ApiItems) -> BTreeSet<Arc<str>> {
+    origins(items).flat_map(|it| endings(items, &it)).collect()
+}
+
+/// When the session or link `source` has last set a password without the old one.
+pub(in crate::access) fn last_use(items: &ApiItems, source: &str) -> Option<Wall> {
+    let uses = origins(items).filter(|origin| origin.sources.iter().any(|it| it == source));
+    uses.map(|it| Wall(it.at)).max()
 }
 
 /// The passwords of `issued`, which is a token as it was created, from the earliest to the latest.
@@ -86,7 +129,12 @@ pub(in crate::access) fn current_entry(items: &ApiItems, issued: &Token) -> Opti
             current
         }
     };
-    entries(items, issued).into_iter().reduce(next)
+    let is_valid = |entry: &Entry| {
+        let origin = entry.basis.origin.as_ref();
+        origin.is_none_or(|it| endings(items, it).is_empty())
+    };
+    let valid = entries(items, issued).into_iter().filter(is_valid);
+    valid.reduce(next)
 }
 
 /// The password in effect.
@@ -94,34 +142,53 @@ pub(in crate::access) fn current(items: &ApiItems, issued: &Token) -> Option<Sto
     current_entry(items, issued).map(|it| it.password)
 }
 
-/// Stores a password in place of all that this node knows. `link` is when the link was issued that allows it.
+/// Stores a password in place of all that this node knows.
 pub(super) async fn add(
     handle: &Arc<NodeHandle>,
     issued: &Token,
     hash: String,
-    link: Option<Wall>,
+    authority: Authority,
     by: &str,
 ) -> Result<(), Error> {
-    let earlier = entries(&handle.items(), issued);
+    let items = handle.items_owned();
+    let earlier = entries(&items, issued);
     let now = handle.clock().wall();
     let at = (earlier.last()).map_or(now.0, |it| now.0.max(it.basis.at + 1));
-    let link = link.map(|issued| issued.0);
-    let inherited = || current_entry(&handle.items(), issued)?.basis.last_link;
-    let basis = PasswordBasis {
-        at,
-        seen: earlier.iter().map(|it| it.id.clone()).collect(),
-        link,
-        last_link: (link.map(|issued| LinkUse { issued, used: at })).or_else(inherited),
+    let (link, origin) = match authority {
+        Authority::OldPassword => {
+            let current = current_entry(&items, issued);
+            (None, current.and_then(|it| it.basis.origin))
+        }
+        Authority::Access { sources, link } => (link, Some(PasswordOrigin { at, sources })),
     };
+    let surplus = surplus(&earlier, origin.as_ref(), now);
+
     // Only one person has this token, so its other sessions come from an invitation that has ended.
-    let is_accepted = link.is_some() && invited_as(&handle.items(), &issued.name).is_some();
+    let is_accepted = link.is_some() && invited_as(&items, &issued.name).is_some();
     let ends_sessions = !earlier.is_empty() || is_accepted;
     let password = StoredPassword {
         hash,
         token: fingerprint(issued),
         generation: ends_sessions.then(|| fresh_secret().expose().to_owned()),
-        basis: Some(basis),
+        basis: Some(PasswordBasis {
+            at,
+            seen: earlier.iter().map(|it| it.id.clone()).collect(),
+            link: link.map(|issued| issued.0),
+            origin,
+        }),
     };
+
+    // The last write is about to be replaced, and must be in effect again if the new password is void.
+    for entry in earlier {
+        let name = entry.name();
+        if !PASSWORD_HISTORY.has(&items, &name) {
+            let password = StoredPassword {
+                basis: Some(entry.basis),
+                ..entry.password
+            };
+            PASSWORD_HISTORY.put(handle, &name, password, by).await?;
+        }
+    }
 
     let name = Entry::new(password.clone(), now).name();
     let (in_history, as_last) = tokio::join!(
@@ -131,13 +198,28 @@ pub(super) async fn add(
     // Either record puts the password into effect.
     in_history.or(as_last)?;
 
-    let is_surplus = |(later, entry): &(usize, &Entry)| {
-        *later >= PASSWORD_HISTORY.limit || *later > 1 && entry.basis.at < now.0 - KEPT_MS
-    };
-    let surplus = (1..).zip(earlier.iter().rev()).filter(is_surplus);
-    let surplus = Vec::from_iter(surplus.map(|(_, it)| it.name().into()));
     PASSWORD_HISTORY.discard(handle, surplus).await;
     Ok(())
+}
+
+/// The names of the `earlier` passwords that one with this origin makes unnecessary.
+fn surplus(earlier: &[Entry], origin: Option<&PasswordOrigin>, now: Wall) -> Vec<Arc<str>> {
+    let is_old = |at: i64| at < now.0 - KEPT_MS;
+    // The password to which the person returns if the origin turns out to have ended.
+    let fallback = origin.filter(|it| !is_old(it.at)).and_then(|origin| {
+        let is_independent = |entry: &&Entry| {
+            let mut sources = entry.basis.origin.iter().flat_map(|it| &it.sources);
+            !sources.any(|it| origin.sources.contains(it))
+        };
+        earlier.iter().rfind(is_independent).map(|it| &it.id)
+    });
+
+    let is_surplus = |(later, entry): &(usize, &Entry)| {
+        let is_outdated = *later >= PASSWORD_HISTORY.limit || *later > 1 && is_old(entry.basis.at);
+        is_outdated && Some(&entry.id) != fallback
+    };
+    let surplus = (1..).zip(earlier.iter().rev()).filter(is_surplus);
+    surplus.map(|(_, it)| it.name().into()).collect()
 }
 
 /// Deletes the passwords of a revoked token.

@@ -1,6 +1,6 @@
 //! The ID of a session, which also records how and when the session began.
 //!
-//! Its form is `[m]RANDOM_BEGAN[_ISSUED][s]`, with times in milliseconds since 1970. It is part of what the
+//! Its form is `[m]RANDOM_BEGAN[_ISSUED_LINK][s]`, with times in milliseconds since 1970. It is part of what the
 //! cookie's tag signs.
 
 use base::Wall;
@@ -17,14 +17,14 @@ const MONTH: &str = "m";
 const HTTPS: &str = "s";
 
 /// What a user has presented to sign in.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Proof {
     /// The token itself. The session lasts a day without use, because the user can sign in again with it.
     Token,
     /// A password, a sign-in key, a link from another browser, or the word of the provider.
     Person,
-    /// A link that allows a new password, with the time at which it was issued.
-    Link(Wall),
+    /// A link that allows a new password.
+    Link { id: String, issued: Wall },
 }
 
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ impl Id {
         Self(match proof {
             Proof::Token => format!("{unique}{scheme}"),
             Proof::Person => format!("{MONTH}{unique}{scheme}"),
-            Proof::Link(issued) => format!("{MONTH}{unique}_{}{scheme}", issued.0),
+            Proof::Link { id, issued } => format!("{MONTH}{unique}_{}_{id}{scheme}", issued.0),
         })
     }
 
@@ -65,9 +65,17 @@ impl Id {
         self.time(2).filter(|_| is_fresh)
     }
 
+    /// The ID of the link with which the session began, if that allows a new password.
+    pub(super) fn link(&self) -> Option<&str> {
+        self.part(3)
+    }
+
     fn time(&self, position: usize) -> Option<Wall> {
-        let part = self.0.trim_end_matches(HTTPS).split('_').nth(position)?;
-        part.parse().ok().map(Wall)
+        self.part(position)?.parse().ok().map(Wall)
+    }
+
+    fn part(&self, position: usize) -> Option<&str> {
+        self.0.trim_end_matches(HTTPS).split('_').nth(position)
     }
 }
 
@@ -78,7 +86,8 @@ mod tests {
     #[test]
     fn only_a_link_allows_a_new_password_and_only_for_a_quarter_of_an_hour() {
         let (issued, began) = (Wall(1_000), Wall(5_000));
-        let by_link = Id::new(Proof::Link(issued), true, began);
+        let id = "0a".to_owned();
+        let by_link = Id::new(Proof::Link { id, issued }, true, began);
         assert_eq!(by_link.fresh_link(Wall(5_000 + FRESH_MS)), Some(issued));
         assert_eq!(by_link.fresh_link(Wall(5_001 + FRESH_MS)), None);
 

@@ -68,7 +68,7 @@ pub(super) async fn invitation(viewer: &Viewer, headers: &HeaderMap, name: &str)
     let origin = caller::origin_of(handle, headers);
     let own = viewer.caller.token.as_ref();
     let own = own.expect("the role admin requires a token");
-    let link = links::invite(handle, name, origin.as_deref(), own).await;
+    let link = links::invite(&viewer.app.handle, name, origin.as_deref(), own).await;
     let SignInLink { url, expires_at } = match link {
         Ok(link) => link,
         Err(error) => return viewer.error(error),

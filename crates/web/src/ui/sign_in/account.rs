@@ -107,11 +107,17 @@ async fn store(
 ) -> Result<Token, (&'static str, Error)> {
     let app = &viewer.app;
     let token = &session.token;
+    let identity = session.identity();
     let permit = match session.fresh_link(&app.handle) {
-        Some(issued) => Permit::of_link(issued),
-        None => Permit::of_session(&app.handle, &app.passwords, token, form.raw(OLD_PASSWORD))
-            .await
-            .map_err(|error| (OLD_PASSWORD, error))?,
+        Some(issued) => Permit::of_new_session(identity, issued),
+        None => Permit::of_session(
+            &app.handle,
+            &app.passwords,
+            (token, identity),
+            form.raw(OLD_PASSWORD),
+        )
+        .await
+        .map_err(|error| (OLD_PASSWORD, error))?,
     };
 
     let stored = async {

@@ -6,7 +6,7 @@ use config::Token;
 use maud::html;
 use service::Error;
 use service::access::links::{Kind, Link};
-use service::access::passwords::{self, NewPassword, Permit};
+use service::access::passwords::{self, NewPassword};
 use service::access::people;
 
 use super::{proof_of, redeem, start, unusable};
@@ -60,7 +60,7 @@ pub(crate) async fn accept(viewer: Viewer, headers: HeaderMap, mut form: Form) -
 }
 
 async fn redeem_with(viewer: &Viewer, link: Link, password: NewPassword) -> Result<Token, Error> {
-    let permit = Permit::of_link(link.issued_at());
+    let permit = link.permit();
     let token = link.redeem(&viewer.app).await?;
     password.store(&viewer.app, &token, permit).await
 }

@@ -11,6 +11,7 @@ use super::{
     ANNA, ANNAS_TOKEN, FIRST, SECOND, accepts, at, change_password, code_in, create_shared_person,
     enter, invite, invite_again, is_signed_in, join, set_password, sign_in,
 };
+use crate::schema::call;
 use crate::user::{User, node, private};
 
 const STOLEN: &str = "the password of a thief";
@@ -22,10 +23,10 @@ fn cut_off(handle: &NodeHandle) -> (Arc<NodeHandle>, Router) {
     (other, router)
 }
 
-/// Gives `handle` the passwords that `other` has. Of two writes of one item, the later wins.
+/// Gives `handle` the passwords and sign-outs that `other` has. Of two writes of one item, the later wins.
 fn heal(handle: &NodeHandle, other: &NodeHandle) {
     let theirs = other.items_owned();
-    for section in ["passwords", "password_history"] {
+    for section in ["passwords", "password_history", "ended_sessions"] {
         for (name, item) in theirs.section(section) {
             let ours = handle.items_owned();
             if ours.get(section, name).is_some_and(|it| it.at >= item.at) {
@@ -110,8 +111,6 @@ async fn a_replaced_invitation_loses_even_if_it_is_accepted_first() {
     let (handle, router) = node(private);
     let leaked = code_in(&invite(&router, ANNA).await.text);
     let (other, other_router) = cut_off(&handle);
-    // A link has its time in whole seconds.
-    tokio::time::sleep(Duration::from_secs(1)).await;
     let code = invite_again(&router, ANNAS_TOKEN).await;
 
     let mut thief = accept(&other_router, &leaked, STOLEN).await;
@@ -137,4 +136,75 @@ async fn a_later_invitation_replaces_a_password_that_its_node_has_not_seen() {
     heal(&handle, &other);
 
     assert!(accepts(&router, ANNA, SECOND).await && !is_signed_in(&at(&router, &thief)).await);
+}
+
+#[tokio::test]
+async fn a_signed_out_session_neither_sets_a_password_nor_voids_a_later_one() {
+    let (handle, router) = node(private);
+    let stolen = join(&router, ANNA).await;
+    let mut anna = sign_in(&router, ANNA, FIRST).await;
+    let (other, other_router) = cut_off(&handle);
+    let mut thief = at(&other_router, &stolen);
+
+    stolen.post("/sign-out", &[]).await;
+    set_password(&mut thief, STOLEN).await;
+    // More changes than the history holds.
+    for _ in 0..21 {
+        change_password(&mut thief, STOLEN, STOLEN).await;
+    }
+    heal(&other, &handle);
+    assert!(accepts(&other_router, ANNA, FIRST).await && !is_signed_in(&thief).await);
+
+    change_password(&mut anna, FIRST, SECOND).await;
+    heal(&handle, &other);
+    assert!(accepts(&router, ANNA, SECOND).await && !accepts(&router, ANNA, STOLEN).await);
+    assert!(is_signed_in(&anna).await);
+}
+
+#[tokio::test]
+async fn a_second_sign_out_does_not_make_a_first_password_valid() {
+    let (handle, router) = node(private);
+    let ben = User::sign_in(&router, &create_shared_person(&router, "ben").await).await;
+    let (other, other_router) = cut_off(&handle);
+    let mut thief = at(&other_router, &ben);
+
+    ben.post("/sign-out", &[]).await;
+    set_password(&mut thief, STOLEN).await;
+    thief.post("/sign-out", &[]).await;
+    heal(&handle, &other);
+
+    assert!(!accepts(&router, "ben", STOLEN).await);
+}
+
+#[tokio::test]
+async fn a_password_outlives_the_later_sign_out_of_the_session_that_has_set_it() {
+    let (handle, router) = node(private);
+    let ben = User::sign_in(&router, &create_shared_person(&router, "ben").await).await;
+    let (other, other_router) = cut_off(&handle);
+
+    set_password(&mut at(&other_router, &ben), FIRST).await;
+    tokio::time::sleep(Duration::from_millis(2)).await;
+    ben.post("/sign-out", &[]).await;
+    heal(&handle, &other);
+
+    assert!(accepts(&router, "ben", FIRST).await);
+}
+
+#[tokio::test]
+async fn a_cancelled_invitation_grants_neither_a_password_nor_a_session() {
+    let (handle, router) = node(private);
+    let leaked = code_in(&invite(&router, ANNA).await.text);
+    let (first, first_router) = cut_off(&handle);
+    let (_, second_router) = cut_off(&handle);
+
+    let path = "/v1/tokens/anna-m%C3%BCller/invitation";
+    assert_eq!(call(&router, "DELETE", path, "").await.status, 204);
+    let with_password = accept(&first_router, &leaked, STOLEN).await;
+    let without = enter(&second_router, "/invitation", &[("code", &leaked)]).await;
+    heal(&handle, &first);
+
+    assert!(!accepts(&router, ANNA, STOLEN).await);
+    for thief in [with_password, without] {
+        assert!(is_signed_in(&thief).await && !is_signed_in(&at(&router, &thief)).await);
+    }
 }
