@@ -150,7 +150,15 @@ fn permissions_follow_the_config(release: &Release) -> Result<()> {
 }
 
 fn optional_objects_are_valid(release: &Release) -> Result<()> {
+    let config_volume = || -> Result<Value> {
+        Ok(release.get("statefulset", NAME)?["spec"]["template"]["spec"]["volumes"][0].take())
+    };
+    let unmonitored = config_volume()?;
     release.upgrade(&json!({ "existingSecret": NAME, "serviceMonitor": { "enabled": true } }))?;
+    ensure!(
+        config_volume()? != unmonitored,
+        "running pods would reload a config that names a file which they lack"
+    );
     let monitor = release.get("servicemonitor", NAME)?;
     let labels = monitor["spec"]["selector"]["matchLabels"].as_object();
     let labels = labels.into_iter().flatten();

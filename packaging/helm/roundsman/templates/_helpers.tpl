@@ -24,6 +24,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- end -}}
 
+{{/* Running pods reload their ConfigMap, so one that names the token's file is separate from that of pods without the file. */}}
+{{- define "roundsman.configMap" -}}
+{{- include "roundsman.name" . }}{{ if include "roundsman.metricsSecret" . }}-monitored{{ end -}}
+{{- end -}}
+
 {{/* The config file: `config` with the chart's own settings. */}}
 {{- define "roundsman.config" -}}
 {{- $config := deepCopy .Values.config -}}

@@ -1,7 +1,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "roundsman.name" . }}
+  name: {{ include "roundsman.configMap" . }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "roundsman.labels" . | nindent 4 }}

@@ -98,7 +98,7 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
-        - { name: config, configMap: { name: {{ $name }} } }
+        - { name: config, configMap: { name: {{ include "roundsman.configMap" . }} } }
         - name: keys
           secret:
             secretName: {{ .Values.existingSecret | default $name | quote }}
