@@ -11,8 +11,9 @@ use std::sync::Arc;
 use agent::handle::{NodeHandle, NodeRequest};
 use config::items::{settings_of, without_secrets};
 use config::replicated::{ALERTS, STATUS_PAGE, STATUS_PAGES};
-use config::status_page::{Access, StatusPage};
+use config::status_page::{Access, LABEL, StatusPage};
 use config_reader::message;
+use health::redact::HIDDEN;
 use health::section::MAINTENANCE;
 use health::{Answer, ApiItem, Audience, ItemId, Private};
 use serde_json::Value;
@@ -95,7 +96,31 @@ impl Section {
     /// Like [`Self::list`], with the items and the errors that `audience` may read.
     pub fn list_for(self, handle: &NodeHandle, audience: Audience) -> Vec<api::Item> {
         let is_readable = |name: &str| is_item_readable(handle, self.key, name, audience);
-        self.list_where(handle, audience, is_readable)
+        self.list_readable(handle, audience, is_readable)
+    }
+
+    /// Like [`Self::list_where`], without the settings that belong to a page that `audience` may not know of.
+    fn list_readable(
+        self,
+        handle: &NodeHandle,
+        audience: Audience,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Vec<api::Item> {
+        let hides_text = self.kind == ItemKind::Window && !reads_announcements(handle, audience);
+        let hides_services = !is_item_readable(handle, STATUS_PAGE, "", audience);
+
+        let mut items = self.list_where(handle, audience, is_wanted);
+        for settings in items.iter_mut().map(|it| &mut it.settings) {
+            if hides_text {
+                settings.remove("text");
+            }
+            // The name of the label for groups begins with `LABEL` too.
+            let names_service = |it: &&mut Value| hides_services && it.to_string().contains(LABEL);
+            if let Some(selection) = settings.get_mut("match").filter(names_service) {
+                *selection = HIDDEN.into();
+            }
+        }
+        items
     }
 
     fn list_where(
@@ -171,7 +196,7 @@ impl Section {
         audience: Audience,
     ) -> Result<api::Item, Error> {
         let is_wanted = |it: &str| it == name && is_item_readable(handle, self.key, it, audience);
-        let found = self.list_where(handle, audience, is_wanted);
+        let found = self.list_readable(handle, audience, is_wanted);
         found.into_iter().next().ok_or_else(|| self.not_found(name))
     }
 
@@ -198,6 +223,11 @@ impl Section {
 /// Whether `audience` may know of `page`. An unavailable page may have a password that this node lacks.
 pub fn is_readable(page: &StatusPage, audience: Audience) -> bool {
     audience == Audience::Authenticated || page.access == Access::Open
+}
+
+/// Whether `audience` may read the texts of all maintenance windows. Any page may announce any of them.
+pub fn reads_announcements(handle: &NodeHandle, audience: Audience) -> bool {
+    audience == Audience::Authenticated || handle.pages().iter().all(|it| is_readable(it, audience))
 }
 
 /// Whether `audience` may know of an item of any section.

@@ -8,7 +8,11 @@ use crate::support::client::TOKEN;
 use crate::support::node::Node;
 
 /// Everything that belongs to a protected page begins with `zq-`. Each text is shown to a token.
-const MARKERS: [&str; 9] = [
+const MARKERS: [&str; 13] = [
+    "zq-announcement",
+    "zq-covered",
+    "zq-silenced",
+    "zq-routed",
     "zq-title",
     "zq-label",
     "zq-group",
@@ -23,6 +27,10 @@ const CONFIG: &str = "metrics: { labels: [status_page] }
 targets:
   - { name: shop, tcp: '127.0.0.1:9', interval: 500ms, fall: 1, labels: { status_page: zq-label, status_page_group: zq-group } }
   - { name: api, push: { every: 1h, token: a-token }, labels: { status_page: zq-label } }
+maintenance:
+  - { name: nightly, cron: '* * * * *', for: 1h, text: zq-announcement, match: { status_page: [zq-label, zq-covered] } }
+alerts:
+  - { name: hook, webhook: { url: 'http://127.0.0.1:9/' }, match: { status_page_group: zq-routed } }
 status_page: { title: zq-title, password: a-password }
 status_pages:
   - { name: open, targets: [{ target: shop, name: Store }] }
@@ -57,11 +65,20 @@ fn no_route_tells_a_visitor_of_a_page_with_a_password() {
         &["Store", "zq-service"],
     );
 
+    let silence = json!({
+        "matchers": [{ "name": "status_page", "value": "zq-silenced", "isRegex": false }],
+        "startsAt": "2020-01-01T00:00:00Z", "endsAt": "2099-01-01T00:00:00Z", "createdBy": "ada", "comment": "A test",
+    });
+    let silence = node.send("POST", "/api/v2/silences", &silence.to_string());
+    let silence = silence.json()["silenceID"].take();
+
     let mut paths = paths();
-    paths.retain(|path| !path.starts_with("/status"));
+    paths.retain(|path| !path.starts_with("/status") || path == "/status");
+    paths.insert(format!("/api/v2/silence/{}", silence.as_str().unwrap()));
     paths.extend(hidden.iter().chain([&shared]).cloned());
     let others = [
         "/page?name=open",
+        "/v1/maintenance/nightly",
         "/v1/report?page=none",
         "/v1/report?page=default&from=2020-01-01",
         "/v1/report?by=label:status_page&from=2020-01-01",

@@ -7,11 +7,13 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use config::replicated::STATUS_PAGE;
 use config::status_page::{GROUP_LABEL, LABEL, StatusPage};
+use health::alerting::Matcher;
 use health::notice::Notice;
+use health::redact::HIDDEN;
 use health::{Audience, Definition};
 
 use super::is_on;
-pub use crate::items::{is_item_readable, is_readable};
+pub use crate::items::{is_item_readable, is_readable, reads_announcements};
 
 /// The pages that `audience` may know of, the default one first.
 pub fn pages(handle: &NodeHandle, audience: Audience) -> Vec<Arc<StatusPage>> {
@@ -50,6 +52,15 @@ impl Labels {
     /// Whether the reader sees the label with this key.
     pub fn shows(self, key: &str) -> bool {
         self.shows_all || ![LABEL, GROUP_LABEL].contains(&key)
+    }
+
+    /// `matchers` without the values of the labels that the reader does not see.
+    pub fn matchers(self, matchers: &[Matcher]) -> Vec<Matcher> {
+        let mut shown = matchers.to_vec();
+        for matcher in shown.iter_mut().filter(|it| !self.shows(&it.name)) {
+            matcher.value = HIDDEN.into();
+        }
+        shown
     }
 
     /// `target` with only the labels that the reader sees.

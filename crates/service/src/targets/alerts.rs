@@ -16,8 +16,10 @@ use notify::format_duration;
 
 use super::failure::zones_detail;
 use super::routing::receives_outages;
+use notify::MaintenanceWindow;
+
 use crate::format::time;
-use crate::items::SINKS;
+use crate::items::{SINKS, reads_announcements};
 
 /// A target with more failed ancestors is not searched for a cycle, and not shown as dependent.
 const ANCESTORS_MAX: usize = 100;
@@ -43,7 +45,7 @@ pub fn closed_for(handle: &NodeHandle, row: &OpenRow) -> BTreeMap<String, api::T
 }
 
 /// Describes a silence, acknowledgement or window. A window's end is shown in its time zone.
-pub fn suppression(silence: &Silence, audience: Audience) -> Suppression {
+pub fn suppression(handle: &NodeHandle, silence: &Silence, audience: Audience) -> Suppression {
     let (kind, zone) = match &silence.kind {
         Quieting::Silence => ("silence", None),
         Quieting::Acknowledgement(_) => ("acknowledgement", None),
@@ -61,6 +63,11 @@ pub fn suppression(silence: &Silence, audience: Audience) -> Suppression {
 
     // Visitors do not get the author of a window from the list of windows either.
     let hides_author = kind == "window" && audience == Audience::Visitor;
+    let why = if kind != "window" || reads_announcements(handle, audience) {
+        &silence.why
+    } else {
+        MaintenanceWindow::NO_TEXT
+    };
 
     Suppression {
         id: silence.id.to_string(),
@@ -72,7 +79,7 @@ pub fn suppression(silence: &Silence, audience: Audience) -> Suppression {
         } else {
             silence.by.to_string()
         },
-        why: silence.why.to_string(),
+        why: why.to_owned(),
         text: what,
     }
 }
@@ -172,7 +179,7 @@ pub fn quiet(handle: &NodeHandle, row: &OpenRow, audience: Audience) -> Option<S
         .over(&subject, Kind::Outage, now)
         .or_else(acknowledgement)
     {
-        Some(silence) => Some(suppression(silence, audience)),
+        Some(silence) => Some(suppression(handle, silence, audience)),
         None => dependency(handle, row, &subject),
     }
 }

@@ -13,6 +13,7 @@ use health::Audience;
 use health::alerting::Standing;
 use service::edits::sinks::test_sink;
 use service::format::time;
+use service::published::readable::Labels;
 use service::targets::alerts::{closed_sinks, suppression};
 
 use super::JsonResult;
@@ -37,14 +38,19 @@ pub(super) async fn board(
         window.until > now && *count <= OPENINGS
     });
     let silences = alert_status.quiet.silences.values();
+    let labels = Labels::of(&app.handle, audience);
     let closed = closed_sinks(&app.handle, |_| true);
     let sink = |it: &Standing| sink(it, closed.get(&*it.name).cloned(), audience);
     Ok(Json(Alerts {
         sinks: alert_status.sinks.iter().map(sink).collect(),
         windows: windows
-            .map(|window| suppression(window, audience))
+            .map(|window| suppression(&app.handle, window, audience))
             .collect(),
-        silences: Silences(silences.map(|it| describe(&app.handle, it)).collect()),
+        silences: Silences(
+            silences
+                .map(|it| describe(&app.handle, it, labels))
+                .collect(),
+        ),
     }))
 }
 

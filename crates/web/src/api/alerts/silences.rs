@@ -4,20 +4,26 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use api::{PostedSilence, SilenceId, SilenceStatus, Silences};
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
+use health::Audience;
 use health::alerting::{Matcher, Silence};
 use service::edits::silences::{check_pattern, expire, find, has_recovered, post};
 use service::format::time;
+use service::published::readable::Labels;
 
 use crate::api::JsonResult;
 use crate::extract::{App, Authorized, Name, NoQuery, Query, read_json};
 use crate::problem::Problem;
 
 /// `GET /api/v2/silences`.
-pub(crate) async fn list(State(app): App, query: Query) -> JsonResult<Silences> {
+pub(crate) async fn list(
+    State(app): App,
+    Extension(audience): Extension<Audience>,
+    query: Query,
+) -> JsonResult<Silences> {
     query.allow(&[], &["filter"])?;
     let filters = query
         .all("filter")
@@ -26,10 +32,14 @@ pub(crate) async fn list(State(app): App, query: Query) -> JsonResult<Silences> 
     let alert_status = app.handle.alert_status();
     let silences = alert_status.quiet.silences.values();
     // As in Alertmanager, a filter selects the silences that contain that very matcher.
-    let fits = |silence: &&Arc<Silence>| filters.iter().all(|m| silence.of.contains(m));
+    let labels = Labels::of(&app.handle, audience);
+    let fits = |silence: &&Arc<Silence>| {
+        let contains = |it: &Matcher| labels.shows(&it.name) && silence.of.contains(it);
+        filters.iter().all(contains)
+    };
     let listed = silences
         .filter(fits)
-        .map(|silence| describe(&app.handle, silence));
+        .map(|silence| describe(&app.handle, silence, labels));
     Ok(Json(Silences(listed.collect())))
 }
 
@@ -79,7 +89,7 @@ fn word<'a>(text: &'a str, ends: &[char]) -> Option<(String, &'a str)> {
 }
 
 /// Formats a silence as Alertmanager does.
-pub(super) fn describe(handle: &NodeHandle, silence: &Silence) -> api::Silence {
+pub(super) fn describe(handle: &NodeHandle, silence: &Silence, labels: Labels) -> api::Silence {
     let now = handle.clock().wall();
     let state = match silence {
         over if over.until <= now || has_recovered(handle, over) => "expired",
@@ -91,7 +101,7 @@ pub(super) fn describe(handle: &NodeHandle, silence: &Silence) -> api::Silence {
         status: SilenceStatus {
             state: state.into(),
         },
-        matchers: silence.of.iter().map(api::Matcher::from).collect(),
+        matchers: Vec::from_iter(labels.matchers(&silence.of).iter().map(api::Matcher::from)),
         starts_at: time(silence.from),
         ends_at: time(silence.until),
         updated_at: time(silence.updated),
@@ -113,9 +123,15 @@ pub(crate) async fn put(
 }
 
 /// `GET /api/v2/silence/{id}`.
-pub(crate) async fn one(State(app): App, Name(id): Name, _: NoQuery) -> JsonResult<api::Silence> {
+pub(crate) async fn one(
+    State(app): App,
+    Extension(audience): Extension<Audience>,
+    Name(id): Name,
+    _: NoQuery,
+) -> JsonResult<api::Silence> {
     let silence = find(&app.handle, &id)?;
-    Ok(Json(describe(&app.handle, &silence)))
+    let labels = Labels::of(&app.handle, audience);
+    Ok(Json(describe(&app.handle, &silence, labels)))
 }
 
 /// `DELETE /api/v2/silence/{id}`: expires the silence, which stays readable for a few days.

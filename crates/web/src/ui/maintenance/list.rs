@@ -8,6 +8,7 @@ use net::text::encode_segment;
 use notify::MaintenanceWindow;
 use service::edits::windows::window_of;
 use service::items::WINDOWS;
+use service::published::readable::{Labels, reads_announcements};
 
 use super::{PATH, card, schedule};
 use crate::ui::Viewer;
@@ -97,6 +98,10 @@ pub(super) fn windows(viewer: &Viewer) -> Html {
 
 fn row(viewer: &Viewer, entry: &Entry<'_>, now: Wall) -> Html {
     let item = &entry.item;
+    let handle = &*viewer.app.handle;
+    let labels = Labels::of(handle, viewer.audience());
+    let text = entry.window.and_then(|it| it.text.as_ref());
+    let text = text.filter(|_| reads_announcements(handle, viewer.audience()));
     html! {
         li data-key={ "window:" (item.name) } {
             div {
@@ -114,7 +119,7 @@ fn row(viewer: &Viewer, entry: &Entry<'_>, now: Wall) -> Html {
                 p.quiet {
                     @if let Some(window) = entry.window {
                         (schedule::describe(&item.settings, window)) " · "
-                        (coverage::describe(&viewer.app.handle, &window.of)) " · "
+                        (coverage::describe(handle, &labels.matchers(&window.of))) " · "
                         @if window.is_announced { "announced · " } @else { "not announced · " }
                     }
                     @match &item.updated_by {
@@ -123,7 +128,7 @@ fn row(viewer: &Viewer, entry: &Entry<'_>, now: Wall) -> Html {
                         Some(_) => "from the API",
                     }
                 }
-                @if let Some(text) = entry.window.and_then(|it| it.text.as_ref()) { p.announcement dir="auto" { (text) } }
+                @if let Some(text) = text { p.announcement dir="auto" { (text) } }
             }
             @if item.source == "api" && viewer.may(Role::Operate) { (buttons(viewer, entry)) }
         }

@@ -9,6 +9,7 @@ use health::alerting::{AlertKind, Quieting, Scope, Silence};
 use health::{Pause, Selector};
 use maud::{Html, html};
 use service::edits::{acknowledgements, silences};
+use service::published::readable::Labels;
 
 use super::{PATH, card};
 use crate::problem::Problem;
@@ -66,7 +67,8 @@ pub(super) fn silences(viewer: &Viewer) -> Html {
 fn heading(viewer: &Viewer, silence: &Silence) -> Html {
     let handle = &*viewer.app.handle;
     let Some(Scope { alert, .. }) = Scope::of(silence) else {
-        return coverage::describe(handle, &silence.of);
+        let labels = Labels::of(handle, viewer.audience());
+        return coverage::describe(handle, &labels.matchers(&silence.of));
     };
     if !alert.kind.is_of_target() {
         return html! { (acknowledgements::label(alert.kind, &alert.name)) };

@@ -145,7 +145,7 @@ impl Lock<'_> {
         (cookie, Redirect::to(&format!("./{}", topic.link()))).into_response()
     }
 
-    /// The document that asks for the password. Of the page, it shows only the title.
+    /// The document that asks for the password. It omits the title, which may name a customer.
     pub(super) fn form(
         &self,
         has_slash: bool,
@@ -163,7 +163,7 @@ impl Lock<'_> {
         let content = html! {
             main {
                 form.locked method="post" action=(address) {
-                    h1 { (self.page.title) }
+                    h1 { (strings.get(Text::ShowStatus)) }
                     label for="password" { (strings.get(Text::Password)) }
                     input #password name="password" type="password" autocomplete="current-password"
                         aria-describedby="password-notes" aria-invalid=[error.map(|_| "true")] autofocus;
@@ -174,7 +174,7 @@ impl Lock<'_> {
             }
         };
         let head = html! {
-            title { (self.page.title) }
+            title { (strings.get(Text::ShowStatus)) }
             meta name="robots" content="noindex";
             link rel="icon" href={ (base) (assets::ICON.path()) };
             @if problem.is_some() { script defer src={ (base) (assets::CLOCK.path()) } {} }
