@@ -35,6 +35,8 @@ use crate::timing::{
 
 /// An older update is not sent.
 pub const AGE_MAX_MS: i64 = BULLETIN_AGE_MAX.as_millis() as i64;
+/// How far ahead a page announces maintenance.
+pub const AHEAD_MS: i64 = 30 * 86_400_000;
 /// A bulletin that some recipients have is given up after this many failures.
 const PARTIAL_ATTEMPTS: u32 = 8;
 /// Limits the messages about one period, so that nodes that disagree cannot flood a sink.
@@ -220,6 +222,8 @@ impl Subscription {
     /// Takes in the present state, and starts a delivery if one is due.
     fn apply_snapshot(&mut self, now: Time, snapshot: &Snapshot) {
         self.deadline = None;
+        // The clock may have been ahead when the subscription began.
+        self.began = self.began.min(snapshot.wall);
         self.sync_record(now, snapshot);
         self.update_nodes(now, &snapshot.nodes);
         self.send_if_due(now, snapshot);
@@ -286,7 +290,7 @@ impl Subscription {
         let (Some(record), Some(timeout)) = (&self.record, snapshot.timeout) else {
             return;
         };
-        let Some((id, content)) = next_bulletin(record, snapshot) else {
+        let Some((id, content)) = next_bulletin(record, self.began, snapshot) else {
             return;
         };
 
@@ -345,8 +349,9 @@ impl Subscription {
 }
 
 /// The next bulletin, with its ID. Updates come first, then announcements, then withdrawals.
-fn next_bulletin(record: &Record, snapshot: &Snapshot) -> Option<(u64, News)> {
-    let oldest = record.since.max(Wall(snapshot.wall.0 - AGE_MAX_MS));
+fn next_bulletin(record: &Record, began: Wall, snapshot: &Snapshot) -> Option<(u64, News)> {
+    let since = record.complete_since(began, snapshot.wall);
+    let oldest = since.max(Wall(snapshot.wall.0 - AGE_MAX_MS));
     let is_due = |post: &&Post| post.at >= oldest && !record.posts.contains_key(&post.id);
     if let Some(post) = snapshot.posts.iter().find(is_due) {
         return Some((post.id, News::Post(*post)));
@@ -404,9 +409,15 @@ fn removed_periods<'a>(
     shown: &[Planned],
     wall: Wall,
 ) -> impl Iterator<Item = (&'a Span, &'a Announcement)> {
-    record.unended_periods(wall).filter(|(span, announcement)| {
-        announcement.is_announced() && shown.iter().all(|period| period.span != **span)
-    })
+    record
+        .unended_periods(wall)
+        .filter(move |(span, announcement)| {
+            // A node whose clock was ahead may have announced a period that is not due to be shown yet.
+            let is_soon = span.0.0.saturating_sub(wall.0) <= AHEAD_MS;
+            announcement.is_announced()
+                && is_soon
+                && shown.iter().all(|period| period.span != **span)
+        })
 }
 
 /// The ID of the next bulletin about a period. It includes the count, so that each further message
@@ -443,7 +454,7 @@ fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: A
     record.attempt = attempt;
 
     if !needs_retry {
-        mark_sent(record, news, wall);
+        mark_sent(record, news);
     }
     record.trim();
 }
@@ -493,9 +504,8 @@ fn back_off(failures: u32) -> Duration {
     Duration::from_secs(1 << failures.min(16)).min(BULLETIN_RETRY_MAX)
 }
 
-/// Records that a bulletin needs no further attempt. Also advances the time before which updates
-/// are too old to be sent.
-fn mark_sent(record: &mut Record, news: News, wall: Wall) {
+/// Records that a bulletin needs no further attempt.
+fn mark_sent(record: &mut Record, news: News) {
     match news {
         News::Post(post) => {
             record.posts.insert(post.id, post.at);
@@ -508,22 +518,6 @@ fn mark_sent(record: &mut Record, news: News, wall: Wall) {
         }
         News::Withdrawn(span) => mark_withdrawn(record, span),
     }
-
-    advance_since(record, news, wall);
-}
-
-/// Moves `record.since` forward to [`AGE_MAX_MS`] ago. Older updates are never sent, so the record
-/// need not remember them, and stays small.
-fn advance_since(record: &mut Record, news: News, wall: Wall) {
-    let trusted_now = match news {
-        // If this node's clock were far ahead, `record.since` would move into the future, and no
-        // further update would be sent. So use the time of the post if that is earlier.
-        News::Post(post) => wall.min(post.at),
-        // Maintenance has no time of posting, so this node's clock is taken as it is.
-        News::Planned(..) | News::Withdrawn(_) => wall,
-    };
-    let cutoff = Wall(trusted_now.0 - AGE_MAX_MS);
-    record.since = record.since.max(cutoff);
 }
 
 fn mark_announced(record: &mut Record, period: &Planned) {

@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::Wall;
 use health::alerting::Quiet;
+use health::alerting::bulletins::AHEAD_MS;
 
 use super::period::Period;
 use super::services::Services;
 
-/// How far ahead windows are announced.
-pub const AHEAD_MS: i64 = 30 * 86_400_000;
 /// The most periods that a page describes.
 pub const PERIODS_SHOWN: usize = 10;
 

@@ -36,7 +36,7 @@ mod tag {
 /// The replicated state of a subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// Earlier updates are neither sent nor listed.
+    /// Earlier updates are not sent. It never decreases, so no reading of a clock may advance it.
     pub(super) since: Wall,
     /// The updates that were sent, by ID, each with the time at which it was posted.
     pub(super) posts: BTreeMap<u64, Wall>,
@@ -120,6 +120,15 @@ impl Record {
         record
     }
 
+    /// The time from which the record lists every update that was sent. This node has had the subscription since `began`.
+    pub(super) fn complete_since(&self, began: Wall, wall: Wall) -> Wall {
+        if self.since <= wall {
+            return self.since;
+        }
+        // `since` is from a clock that was ahead.
+        self.posts.values().copied().fold(began, Wall::min)
+    }
+
     /// Since when deliveries have failed, and the latest error.
     #[must_use]
     pub fn failure(&self) -> Option<(Wall, Private)> {
@@ -182,19 +191,17 @@ impl Record {
         times.sort_unstable();
         if let Some(newest_dropped) = times.iter().rev().nth(POSTS_MAX) {
             self.since = self.since.max(Wall(newest_dropped.0 + 1));
+            self.posts.retain(|_, at| *at > *newest_dropped);
         }
-        self.posts.retain(|_, at| *at >= self.since);
     }
 
-    /// Drops the periods that have ended before `since`. If too many remain, drops those that end
-    /// first.
+    /// If there are too many periods, drops those that end first.
     fn trim_periods(&mut self) {
         let mut spans = Vec::from_iter(self.periods.keys().copied());
         spans.sort_unstable_by_key(|&(from, until)| (until, from));
 
-        let ended = spans.partition_point(|(_, until)| *until < self.since);
         let excess = spans.len().saturating_sub(PERIODS_MAX);
-        for span in &spans[..ended.max(excess)] {
+        for span in &spans[..excess] {
             self.periods.remove(span);
         }
     }

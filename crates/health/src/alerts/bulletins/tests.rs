@@ -18,6 +18,8 @@ struct Host {
 
 struct Cluster {
     second: u64,
+    /// The error of all wall clocks.
+    ahead_ms: i64,
     hosts: [Host; 3],
     posts: Vec<Post>,
     periods: Vec<Planned>,
@@ -30,6 +32,7 @@ impl Cluster {
     fn new() -> Self {
         Self {
             second: 0,
+            ahead_ms: 0,
             hosts: NAMES.map(|name| Host {
                 subscription: Some(Subscription::new(name.into(), START)),
                 item: None,
@@ -45,7 +48,7 @@ impl Cluster {
     }
 
     fn wall(&self) -> Wall {
-        Wall(START.0 + self.second as i64 * 1_000)
+        Wall(START.0 + self.second as i64 * 1_000 + self.ahead_ms)
     }
 
     fn post(&mut self) {
@@ -196,6 +199,51 @@ fn maintenance_is_sent_when_it_appears_moves_or_is_cancelled_and_nothing_older_i
     cluster.second = 3_600;
     cluster.periods.clear();
     assert_eq!(cluster.run(100), []);
+}
+
+#[test]
+fn a_clock_that_was_ahead_stops_no_update_and_withdraws_no_maintenance() {
+    let from = Wall(START.0 + AHEAD_MS + 86_400_000);
+    let period = Planned {
+        span: (from, Wall(from.0 + 3_600_000)),
+        window: 1,
+        parts: 1,
+        written: None,
+        is_news: true,
+    };
+    for (began_ahead, restarts) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut cluster = Cluster::new();
+        if !began_ahead {
+            cluster.post();
+            assert_eq!(cluster.run(100).len(), 1);
+        }
+
+        cluster.ahead_ms = AHEAD_MS;
+        (0..3).for_each(|at| cluster.restart(at));
+        cluster.run(10);
+        cluster.post();
+        cluster.periods = vec![period];
+        assert_eq!(cluster.run(100).len(), 2);
+
+        cluster.ahead_ms = 0;
+        cluster.periods.clear();
+        for round in 0..2 {
+            // The second update is posted just before a restart.
+            if round == 1 {
+                cluster.post();
+                cluster.second += 1;
+            }
+            if restarts {
+                (0..3).for_each(|at| cluster.restart(at));
+            }
+            if round == 0 {
+                assert_eq!(cluster.run(100), []);
+                cluster.post();
+            }
+            let latest = *cluster.posts.last().unwrap();
+            assert_eq!(cluster.run(100), [News::Post(latest)]);
+        }
+    }
 }
 
 #[test]
