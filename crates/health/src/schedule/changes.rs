@@ -98,18 +98,14 @@ fn adapt_counters_to_pause(cx: &mut Context<'_>, verdicts: &Verdicts, new_row: &
         // `Paused` state in the counters also stops a queued check from starting.
         discard_streak_and_running_probe(active, State::Paused);
     } else if old_row.is_paused() {
-        resume(active, verdicts, old_row, new_row);
+        resume(active, verdicts, new_row);
     }
 }
 
-/// Adapts a target's counters to the end of its pause. Requests an early check only if an operator
-/// had paused the target.
-fn resume(active: &mut ActiveCheck, verdicts: &Verdicts, old_row: &Row, new_row: &Row) {
-    let was_paused_by_operator = old_row.is_suspended();
-    if was_paused_by_operator {
-        // The operator would otherwise see `unknown` until the target's next due time.
-        request_early_check(active);
-    }
+/// Adapts a target's counters to the end of its pause.
+fn resume(active: &mut ActiveCheck, verdicts: &Verdicts, new_row: &Row) {
+    // The target would otherwise be `unknown` until its next due time.
+    request_early_check(active);
 
     // The counters must leave `Paused`. `status_stored` sees to that when the next status reaches
     // the disk. After a pause too short to change the status, none is on its way, so do it here.

@@ -24,7 +24,7 @@
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
-use model::Definition;
+use model::{Definition, State};
 use ownership::Change;
 
 use super::checks::renew_ticket;
@@ -32,7 +32,7 @@ use super::watermarks::name_index;
 use super::{Effect, Scheduler, UncheckedPeriod};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::targets::{ActiveCheck, Role};
+use crate::targets::{ActiveCheck, Role, Row};
 use crate::timing::{NodeTime, PEER_TIMEOUT, SILENT_MAX, TICK};
 use crate::verdicts::Verdicts;
 
@@ -131,6 +131,15 @@ fn was_unattended(cx: &Context<'_>, slot: Slot, had_recent_role: bool) -> bool {
     let remembers_all_roles = cx.now.since(cx.members().began()) < SILENT_MAX;
     let is_first_role_since_boot = remembers_all_roles && !had_recent_role;
     is_first_role_since_boot && !cx.cluster.had_running_peer(slot)
+}
+
+/// Whether a target's pause has ended, and its status shows no result since.
+fn is_just_resumed(row: &Row) -> bool {
+    match row.state() {
+        State::Paused => !row.is_paused(),
+        State::Unknown => (row.status().recent.last()).is_some_and(|it| it.from == State::Paused),
+        State::Up | State::Down => false,
+    }
 }
 
 /// Whether this node checks a target, or may have to begin to.
@@ -344,10 +353,10 @@ impl Scheduler {
         let was_unattended = was_unattended(cx, slot, had_recent_role);
         let (counters, onset) = self.inherit_streak(cx, row, was_unattended);
 
-        // The first check runs early if the target has no status, or if no node has checked the
-        // target while this node was down.
+        // The first check runs early if the target has no status or no result since a pause, or if no
+        // node has checked the target while this node was down.
         let has_status = row.transition() != 0;
-        let needs_early_check = !has_status || was_unattended;
+        let needs_early_check = !has_status || is_just_resumed(row) || was_unattended;
 
         let active = ActiveCheck {
             counters,

@@ -155,6 +155,23 @@ fn a_resumed_target_is_checked_without_waiting_for_its_interval() {
 }
 
 #[test]
+fn a_target_whose_file_ends_its_pause_is_checked_at_once() {
+    let names = ["a", "b", "c", "d"];
+    let file = |is_paused| {
+        let target = |name| changed(every(86_400, name), |it| it.paused = is_paused);
+        Vec::from(names.map(target))
+    };
+    for hosts in [1, 3] {
+        let mut cluster = TestCluster::with_file(hosts, file(false)).after(10);
+        for (is_paused, state) in [(true, State::Paused), (false, State::Up)] {
+            cluster.load_file(0, file(is_paused));
+            cluster.run(10);
+            assert_eq!(names.map(|it| cluster.state(0, it).0), [state; 4]);
+        }
+    }
+}
+
+#[test]
 fn a_pause_stops_the_checks_from_every_zone() {
     let zones = ["eu", "us"];
     let from = Locations::Each(Some(Locations::zones(zones)), DownIf::Any);
