@@ -6,7 +6,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use config::Config;
 use config_reader::Position;
@@ -200,18 +200,12 @@ impl Driver {
         let read_and_report = move || drop(queue.send(file_read.run()));
         let thread = std::thread::Builder::new().name("reload".into());
         if let Err(error) = thread.spawn(read_and_report) {
-            tracing::error!(event = "config_reload_failed", %error, "cannot start a thread to reload the config");
-            self.abandon_read(file_error(path, "cannot start a thread"));
+            let why = format!(
+                "cannot start a thread to read the config: {error}; raise the limit on processes, and reload again"
+            );
+            let outcome = ReadOutcome::Finished(Err(vec![file_error(path, &why)]));
+            self.handle_file_read(outcome, SecretFiles::default());
         }
-    }
-
-    /// Ends a read that could not start. Whatever its cause, it counts as a failed reload.
-    fn abandon_read(&mut self, error: ConfigError) {
-        self.is_reading_file = false;
-        self.has_reload_failed = true;
-        self.handle.meters().reload_ok.set(0);
-        self.tell_supervisor_reload_finished();
-        self.report_load(&[error]);
     }
 
     /// Tells the service manager that a reload has begun.
@@ -491,12 +485,21 @@ impl Driver {
         };
 
         if is_large {
-            // If the thread cannot start, the clients get an error, although the load is in effect.
-            let thread = std::thread::Builder::new().name("reload".into());
-            let _ = thread.spawn(finish);
+            run_in_background(finish);
         } else {
             finish();
         }
+    }
+}
+
+/// Runs `work` on a new thread, or on this one if none can be started.
+fn run_in_background<Work: FnOnce() + Send + 'static>(work: Work) {
+    // A thread that fails to start drops its closure, so it receives the work afterwards.
+    let (sender, receiver) = mpsc::channel::<Work>();
+    let thread = std::thread::Builder::new().name("reload".into());
+    drop(thread.spawn(move || receiver.into_iter().for_each(|work| work())));
+    if let Err(mpsc::SendError(work)) = sender.send(work) {
+        work();
     }
 }
 

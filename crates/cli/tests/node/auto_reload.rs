@@ -1,8 +1,12 @@
-//! `--auto-reload` on a real node. The unit tests of `config_reader::watch` cover the kinds of change.
+//! Reloads on a real node, mostly with `--auto-reload`. The unit tests of `config_reader::watch` cover the kinds of change.
 
 use std::fs;
+use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::process::Command;
 
-use crate::support::node::Node;
+use crate::support::assert_has;
+use crate::support::node::{AS_USER, Node};
+use crate::support::process::run;
 
 const SUCCESSFUL: &str = "roundsman_config_last_reload_successful";
 
@@ -38,4 +42,39 @@ fn a_truncated_file_removes_no_target_until_an_explicit_reload() {
     assert_eq!((node.metric(SUCCESSFUL), node.count("paused")), (0.0, 2));
     assert_eq!(node.post("/-/reload"), Some(202));
     node.wait("the target is removed", || node.count("paused") == 1);
+}
+
+#[test]
+fn a_reload_gets_an_error_while_the_node_cannot_start_a_thread() {
+    if !rustix::process::geteuid().is_root() {
+        return testkit::skip("needs root");
+    }
+    // The limit does not apply to root.
+    let ids = ["--reuid=61240", "--regid=61240", "--clear-groups"];
+    let wrapper = [
+        "env",
+        &format!("IDS={}", ids.join(" ")),
+        "sh",
+        "-c",
+        AS_USER,
+    ];
+    let mut node = Node::prepare(&wrapper, &[], "targets: []\n");
+    chown(&node.directory, Some(61_240), None).unwrap();
+    fs::set_permissions(node.config(), fs::Permissions::from_mode(0o644)).unwrap();
+    node.boot();
+    let limit_threads = |count: u32| {
+        let mut command = Command::new("setpriv");
+        command
+            .args(ids)
+            .args(["prlimit", &format!("--pid={}", node.pid())]);
+        run(command.arg(format!("--nproc={count}:"))).success();
+    };
+
+    limit_threads(1);
+    let refused = node.send("POST", "/-/reload", "");
+    assert!(refused.status >= 400, "{}", refused.text);
+    assert_has(&refused.text, &["cannot start a thread"]);
+
+    limit_threads(1_000);
+    assert_eq!(node.post("/-/reload"), Some(202));
 }

@@ -9,15 +9,12 @@ use testkit::http::{Server, response};
 
 use crate::cluster::prepare_pair;
 use crate::support::client::TOKEN;
-use crate::support::node::{IN_OWN_DIRECTORY, Node};
+use crate::support::node::{AS_USER, IN_OWN_DIRECTORY, Node};
 use crate::support::process::{Exit, roundsman, roundsman_with, run};
 
 const TARGETS: &str = "targets: [{ name: db, tcp: '127.0.0.1:1' }]";
 const REMEDY: &str =
     "use --token-file or set ROUNDSMAN_TOKEN, with a token from the Access page of the web UI";
-
-/// Runs the program, its `$0`, as the user and groups in `$IDS`, who may be unable to reach its directory.
-const AS_USER: &str = r#"exec setpriv $IDS /proc/self/fd/3 "$@" 3<"$0""#;
 
 /// A node with the default for reads, which does not run yet.
 fn prepare(wrapper: &[&str], api: &str) -> Node {

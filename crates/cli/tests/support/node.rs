@@ -23,6 +23,9 @@ pub(crate) const IN_OWN_DIRECTORY: &[&str] = &[
     "trap '' XFSZ; cd \"${2%/*}\" && exec \"$0\" \"$@\"",
 ];
 
+/// Runs the program, its `$0`, as the user and groups in `$IDS`, who may be unable to reach its directory.
+pub(crate) const AS_USER: &str = r#"exec setpriv $IDS /proc/self/fd/3 "$@" 3<"$0""#;
+
 /// A process with its directory; killed when dropped. It dereferences to the client of its API.
 pub(crate) struct Node {
     process: Option<Process>,
