@@ -38,7 +38,7 @@ pub struct Sink {
 #[schemars(rename = "Quiet")]
 pub struct Suppression {
     pub id: String,
-    #[schemars(extend("enum" = ["silence", "acknowledgement", "window", "dependency"]))]
+    #[schemars(extend("enum" = ["silence", "acknowledgement", "window", "dependency", "next_run"]))]
     pub kind: String,
     pub from: Time,
     /// null if the end is unknown.

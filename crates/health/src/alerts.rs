@@ -78,7 +78,7 @@ pub(crate) use record::DeliveryRecord;
 use rest::Rest;
 pub use sender::Failure;
 use silences::Silences;
-pub use status::{AlertStatus, Standing};
+pub use status::{AlertStatus, AwaitedRun, Standing};
 use subjects::SharedTexts;
 pub(crate) use usable_sinks::UsableSinks;
 

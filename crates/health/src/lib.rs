@@ -40,8 +40,8 @@ pub mod alerting {
     pub use model::alerting::*;
 
     pub use crate::alerts::{
-        AlertId, AlertKind, AlertQuery, AlertStatus, Failure, FaultDelivery, OpenAlert, OpenAlerts,
-        Scope, Standing, bulletins,
+        AlertId, AlertKind, AlertQuery, AlertStatus, AwaitedRun, Failure, FaultDelivery, OpenAlert,
+        OpenAlerts, Scope, Standing, bulletins,
     };
 }
 pub use cluster::commits::{Answer, Batch, Request};

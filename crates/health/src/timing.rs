@@ -135,6 +135,8 @@ pub(crate) const CLOCK_TOLERANCE: Duration = Duration::from_secs(3);
 pub(crate) const STEP_MIN: Duration = Duration::from_millis(100);
 /// A job may send its heartbeat up to this long before the due time.
 pub(crate) const JITTER: Duration = Duration::from_secs(1);
+/// After a suppression, a job's reported failure waits for the next run only if that is due within this time.
+pub(crate) const NEXT_RUN_SOON: Duration = Duration::from_mins(15);
 /// The longest extension of a deadline, granted when a heartbeat was due while no node could receive it.
 pub(crate) const EXTENSION_MAX: Duration = Duration::from_hours(1);
 /// A job's repeated heartbeats are stored at most this often.

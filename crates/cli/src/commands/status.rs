@@ -294,6 +294,7 @@ impl Row {
             Some("window") => "in maintenance",
             Some("acknowledgement") => "acknowledged",
             Some("dependency") => "suppressed by a dependency",
+            Some("next_run") => "the alert waits for the next run",
             Some(_) => "silenced",
         };
         let parts = [quiet, &error];

@@ -176,3 +176,28 @@ fn pauses_are_listed_and_can_be_resumed() {
     node.wait("both are resumed", || node.count("paused") == 0);
     assert!(node.shows("/maintenance", "No target has been paused"));
 }
+
+#[test]
+fn a_job_whose_alert_waits_for_its_next_run_says_until_when() {
+    let node =
+        Node::start("targets: [{ name: job, push: { every: 10m, grace: 1m }, interval: 200ms }]");
+    let window = json!({ "start": in_seconds(-5), "for": "1h" });
+    assert_eq!(put(&node, "/v1/maintenance/work", &window), 201);
+    assert_eq!(node.post("/v1/push/job/fail"), Some(200));
+    node.wait_state("job", "down");
+
+    assert_eq!(send(&node, "DELETE", "/v1/maintenance/work", ""), 204);
+    node.wait_shows("/targets/job", "The alert waits for the next run");
+    let quiet = node.get("/v1/targets/job")["quiet"].take();
+    assert_eq!(quiet["kind"], "next_run");
+    let until = quiet["until"].as_str().unwrap().to_owned();
+    assert!(
+        (in_seconds(560)..in_seconds(670)).contains(&until),
+        "{until}"
+    );
+
+    assert_eq!(node.post("/v1/push/job"), Some(200));
+    node.wait("the wait ends", || {
+        node.get("/v1/targets/job")["quiet"].is_null()
+    });
+}

@@ -431,6 +431,7 @@ impl Incidents {
         self.holds.advance(cx, self.probes, &sources, self.slice);
         if is_review {
             self.holds.review(cx, &sources);
+            self.alerts.show_awaited_runs(self.holds.awaited_runs(cx));
         }
     }
 

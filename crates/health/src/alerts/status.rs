@@ -7,8 +7,10 @@
 //! cannot reach it, and while there may be a *backlog*: alerts that have piled up during a failure
 //! or a restart, and have not been sent yet. They also stop while any sink is failing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+use base::Wall;
 
 use super::delivery::Delivery;
 use super::{Alerts, Failure, Output, Quiet, sender};
@@ -23,6 +25,17 @@ pub struct AlertStatus {
     pub lapsed: Arc<BTreeSet<Arc<str>>>,
     /// Every sink.
     pub sinks: Vec<Standing>,
+    /// The jobs whose alerts wait for their next run, by name.
+    pub awaited_runs: Arc<BTreeMap<Arc<str>, AwaitedRun>>,
+}
+
+/// The time in which a job's alert waits for its next run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AwaitedRun {
+    /// When the suppression or the dependency's outage ended.
+    pub from: Wall,
+    /// When the alert is sent, unless a run has succeeded.
+    pub until: Wall,
 }
 
 impl AlertStatus {
@@ -72,9 +85,19 @@ impl Alerts {
             quiet: Arc::clone(&self.quiet),
             lapsed: Arc::clone(&self.lapsed),
             sinks,
+            awaited_runs: Arc::clone(&self.status.awaited_runs),
         });
         self.outputs
             .push_back(Output::AlertStatus(Arc::clone(&self.status)));
+    }
+
+    /// Publishes the waits of jobs, if they have changed.
+    pub(super) fn show_awaited_runs(&mut self, runs: BTreeMap<Arc<str>, AwaitedRun>) {
+        if *self.status.awaited_runs != runs {
+            Arc::make_mut(&mut self.status).awaited_runs = Arc::new(runs);
+            self.outputs
+                .push_back(Output::AlertStatus(Arc::clone(&self.status)));
+        }
     }
 
     /// The state of one sink, as readers see it.

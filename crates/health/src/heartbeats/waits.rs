@@ -5,11 +5,11 @@
 
 use base::{Slot, Wall};
 use model::alerting::after;
-use model::{CheckResult, State, Status, between};
+use model::{CheckResult, Push, State, Status, between};
 
 use super::Heartbeats;
 use crate::context::Context;
-use crate::timing::EXTENSION_MAX;
+use crate::timing::{EXTENSION_MAX, NEXT_RUN_SOON};
 
 /// A job's last run and its next.
 #[derive(Clone, Copy, Debug)]
@@ -44,14 +44,43 @@ impl Heartbeats {
         })
     }
 
+    /// When a job's first run after `at` is due, if its schedule began then.
+    fn run_after(&self, push: &Push, at: Wall) -> Option<Wall> {
+        // `Calendar::due_after` would skip a run that is due soon, as if `at` were its early heartbeat.
+        match &push.schedule {
+            Some(schedule) => Some(self.calendar.0(schedule, Wall(at.0.saturating_sub(1)))?.1),
+            None => Some(after(at, push.every)),
+        }
+    }
+
+    /// Whether the job has reported a failure, and its next run is due within [`NEXT_RUN_SOON`] of `end`.
+    pub(crate) fn retries_soon(&self, cx: &Context<'_>, slot: Slot, end: Wall) -> bool {
+        let next_run = || {
+            let push = self.push_of(cx, slot)?;
+            let runs = self.runs(cx, slot).filter(|it| it.has_failed)?;
+            let is_missed = after(runs.due, push.grace) < end;
+            if is_missed {
+                self.run_after(&push, end)
+            } else {
+                Some(runs.due)
+            }
+        };
+        next_run().is_some_and(|due| due <= after(end, NEXT_RUN_SOON))
+    }
+
     /// The end of the grace period of a job's first run after `end`. If this node has started since then, it
     /// may have missed that run, and extends the deadline to the next one.
     pub(crate) fn deadline_after(&self, cx: &Context<'_>, slot: Slot, end: Wall) -> Option<Wall> {
         let push = self.push_of(cx, slot)?;
-        // `Calendar::due_after` would skip a run that is due soon, as if `at` were its early heartbeat.
-        let due = |at: Wall| match &push.schedule {
-            Some(schedule) => Some(self.calendar.0(schedule, Wall(at.0.saturating_sub(1)))?.1),
-            None => Some(after(at, push.every)),
+        // A failure must not wait for a whole period if the run that was due soon stays away.
+        let retries_soon = self.retries_soon(cx, slot, end);
+        let due = |at: Wall| {
+            let due = self.run_after(&push, at)?;
+            Some(if retries_soon {
+                due.min(after(at, NEXT_RUN_SOON))
+            } else {
+                due
+            })
         };
         let running = i64::try_from(cx.now.since(cx.members().began()).as_millis()).ok()?;
         let started = Wall(cx.wall().0.saturating_sub(running));

@@ -164,8 +164,9 @@ pub fn is_flapping(handle: &NodeHandle, row: &health::Row) -> bool {
 pub fn quiet(handle: &NodeHandle, row: &OpenRow, audience: Audience) -> Option<Suppression> {
     let now = handle.clock().wall();
     let alert_status = handle.alert_status();
+    let next_run = || alert_status.awaited_runs.get(row.name()).map(awaited_run);
     if !row.status.is_outage() && !alert_status.quiet.is_any_active(now) {
-        return None;
+        return next_run();
     }
     let subject = row.subject(now, probes::PROBE_KINDS);
     let acknowledgement = || {
@@ -180,7 +181,7 @@ pub fn quiet(handle: &NodeHandle, row: &OpenRow, audience: Audience) -> Option<S
         .or_else(acknowledgement)
     {
         Some(silence) => Some(suppression(handle, silence, audience)),
-        None => dependency(handle, row, &subject),
+        None => dependency(handle, row, &subject).or_else(next_run),
     }
 }
 
@@ -190,7 +191,19 @@ pub fn suppression_label(quiet: &Suppression) -> &'static str {
         "window" => "in maintenance",
         "acknowledgement" => "acknowledged",
         "dependency" => "dependent",
+        "next_run" => "awaits next run",
         _ => "silenced",
+    }
+}
+
+/// Describes the wait of a job's alert.
+fn awaited_run(run: &health::alerting::AwaitedRun) -> Suppression {
+    Suppression {
+        kind: "next_run".into(),
+        from: time(run.from),
+        until: Some(time(run.until)),
+        text: format!("waits for the next run until {}", moment(run.until, None)),
+        ..Suppression::default()
     }
 }
 

@@ -239,6 +239,28 @@ fn a_job_is_notified_at_once_only_for_a_failure_that_it_reports_after_the_window
 }
 
 #[test]
+fn a_reported_failure_is_sent_after_a_suppression_unless_the_next_run_is_due_soon() {
+    let job =
+        |name, every| format!("target {name} every={every}s interval=1s fall=1 rise=1 manual=true");
+    let (daily, frequent) = (job("daily", 86_400), job("frequent", 900));
+    for nodes in CLUSTERS {
+        for suppression in &suppressions(100)[..3] {
+            let steps = "end 130s\n5s succeed daily,frequent\n60s fail daily,frequent";
+            let run = run(&[nodes, &daily, &frequent, suppression, steps]);
+            assert_paged(&run, "daily", 1, 100..120);
+            assert_paged(&run, "frequent", 0, 0..0);
+        }
+    }
+}
+
+#[test]
+fn a_reported_failure_waits_no_further_period_for_a_run_that_was_due_soon() {
+    let job = "target job every=1500s interval=10s fall=1 rise=1 manual=true";
+    let steps = "end 1700s\n5s succeed job\n60s fail job\n8s..700s silence job";
+    assert_paged(&run(&[CLUSTERS[0], job, steps]), "job", 1, 1560..1640);
+}
+
+#[test]
 fn a_job_waits_for_its_next_run_after_its_dependency_recovers() {
     for nodes in CLUSTERS {
         let gateway = "target gateway interval=2s\n20s..100s refuse gateway";

@@ -41,7 +41,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Wall};
 use model::{ProbeKinds, Push, split_zone};
 
-use crate::alerts::{Alerts, Condition, Kind, PENDING, Subject, after};
+use crate::alerts::{Alerts, AwaitedRun, Condition, Kind, PENDING, Subject, after};
 use crate::context::Context;
 use crate::heartbeats::Heartbeats;
 use crate::targets::{OpenRow, Row};
@@ -265,6 +265,15 @@ impl Holds {
         self.holds
             .get(&slot)
             .is_some_and(|hold| hold.blocks_alert && hold.is_excluded_from_downtime)
+    }
+
+    /// The jobs whose alerts wait for their next run, by name.
+    pub(super) fn awaited_runs(&self, cx: &Context<'_>) -> BTreeMap<Arc<str>, AwaitedRun> {
+        let awaited = |(slot, hold): (&Slot, &Hold)| {
+            let run = hold.awaited_run()?;
+            Some((cx.row(*slot).shared_name(), run))
+        };
+        self.holds.iter().filter_map(awaited).collect()
     }
 
     /// Queues the targets that an ended suppression or a newly scheduled recheck may affect, and

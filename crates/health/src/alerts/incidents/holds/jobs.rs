@@ -57,7 +57,7 @@ impl Holds {
         // A job gets only one wait until it next succeeds, so begin the wait only after the last
         // suppression has ended.
         if !self.is_still_suppressed(subject, candidate) {
-            self.hold_until_next_run(cx, sources, row, candidate, last_to_end);
+            self.hold_until_next_run(cx, sources, row, candidate, last_to_end, &runs);
         }
     }
 
@@ -106,6 +106,9 @@ impl Holds {
     /// A job gets only one such chance until it succeeds, or a nightly maintenance window could
     /// hide a dead backup for ever. The job gets another chance if a dependency was down for the
     /// awaited run.
+    ///
+    /// A failure that the job has reported needs no confirmation, so after a suppression it waits only
+    /// for a run that is due soon.
     fn hold_until_next_run(
         &mut self,
         cx: &Context<'_>,
@@ -113,6 +116,7 @@ impl Holds {
         row: &OpenRow,
         candidate: &mut Candidate,
         end: &HoldTrigger,
+        runs: &Runs,
     ) {
         // A job's hold stays in `holds` until the job succeeds, even after its alert was released.
         let earlier_hold = self
@@ -125,9 +129,12 @@ impl Holds {
             // The job has had its chance.
             (Some(_), _) => return,
         };
+        let waits =
+            !runs.has_failed || end.is_recovery || sources.jobs.retries_soon(cx, row.slot, end.at);
         let Some(deadline) = sources.jobs.deadline_after(cx, row.slot, end.at) else {
             return;
         };
+        let deadline = if waits { deadline } else { end.at };
 
         // The exclusion from downtime applies to this hold only.
         let is_excluded_from_downtime = std::mem::take(&mut candidate.is_excluded_from_downtime);

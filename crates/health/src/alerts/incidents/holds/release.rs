@@ -24,7 +24,7 @@ use model::{State, Status};
 
 use super::suppressions::HoldTrigger;
 use super::{Effect, Holds, Sources};
-use crate::alerts::after;
+use crate::alerts::{AwaitedRun, after};
 use crate::context::Context;
 use crate::heartbeats::Runs;
 use crate::targets::{OpenRow, Role};
@@ -190,6 +190,17 @@ impl Hold {
 
     pub(super) const fn is_released(&self) -> bool {
         !self.blocks_alert
+    }
+
+    /// The wait for a job's next run, while it keeps the alert back.
+    pub(super) const fn awaited_run(&self) -> Option<AwaitedRun> {
+        match self.wait {
+            Wait::Run(until) if self.blocks_alert => Some(AwaitedRun {
+                from: self.cause_ended,
+                until,
+            }),
+            Wait::Run(_) | Wait::Check { .. } => None,
+        }
     }
 
     pub(super) const fn waits_for_job_run(&self) -> bool {

@@ -47,6 +47,11 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Html {
                     a href="/maintenance" { (window.id) } ". Alerts are suppressed."
                 } }
             }
+            @if let Some(run) = alert_status.awaited_runs.get(row.name()) {
+                li #awaited-run { span {
+                    "The alert waits for the next run, and is sent unless one succeeds by " (parts::moment(run.until)) "."
+                } }
+            }
             @if let Some(dependency) = dependency {
                 li { "Alerts are suppressed: " (dependency.text) }
             }
