@@ -11,7 +11,7 @@ use std::sync::Arc;
 use agent::handle::{NodeHandle, NodeRequest};
 use config::items::{settings_of, without_secrets};
 use config::replicated::{ALERTS, STATUS_PAGE, STATUS_PAGES};
-use config::status_page::{Access, LABEL, StatusPage};
+use config::status_page::{Access, GROUP_LABEL, LABEL, StatusPage};
 use config_reader::message;
 use health::redact::HIDDEN;
 use health::section::MAINTENANCE;
@@ -114,10 +114,11 @@ impl Section {
             if hides_text {
                 settings.remove("text");
             }
-            // The name of the label for groups begins with `LABEL` too.
-            let names_service = |it: &&mut Value| hides_services && it.to_string().contains(LABEL);
-            if let Some(selection) = settings.get_mut("match").filter(names_service) {
-                *selection = HIDDEN.into();
+            let selection = settings.get_mut("match").and_then(Value::as_object_mut);
+            for (label, values) in selection.into_iter().flatten() {
+                if hides_services && [LABEL, GROUP_LABEL].contains(&label.as_str()) {
+                    *values = HIDDEN.into();
+                }
             }
         }
         items

@@ -100,7 +100,7 @@ pub fn with_reading(
         address: probes::safe_address(&definition.probe),
         shadowed: row.shadowed(),
         quiet: alerts::quiet(handle, row, audience),
-        pause: pauses::of_target(&handle.view(), row),
+        pause: pauses::of_target(&handle.view(), row, Labels::of(handle, audience)),
         from: definition
             .from
             .as_ref()

@@ -8,7 +8,8 @@ use crate::support::client::TOKEN;
 use crate::support::node::Node;
 
 /// Everything that belongs to a protected page begins with `zq-`. Each text is shown to a token.
-const MARKERS: [&str; 13] = [
+const MARKERS: [&str; 14] = [
+    "zq-paused",
     "zq-announcement",
     "zq-covered",
     "zq-silenced",
@@ -26,6 +27,7 @@ const MARKERS: [&str; 13] = [
 const CONFIG: &str = "metrics: { labels: [status_page] }
 targets:
   - { name: shop, tcp: '127.0.0.1:9', interval: 500ms, fall: 1, labels: { status_page: zq-label, status_page_group: zq-group } }
+  - { name: idle, tcp: '127.0.0.1:9', labels: { status_page_group: zq-paused } }
   - { name: api, push: { every: 1h, token: a-token }, labels: { status_page: zq-label } }
 maintenance:
   - { name: nightly, cron: '* * * * *', for: 1h, text: zq-announcement, match: { status_page: [zq-label, zq-covered] } }
@@ -72,6 +74,9 @@ fn no_route_tells_a_visitor_of_a_page_with_a_password() {
     let silence = node.send("POST", "/api/v2/silences", &silence.to_string());
     let silence = silence.json()["silenceID"].take();
 
+    let pause = json!({ "labels": { "status_page_group": "zq-paused" } });
+    assert!(node.post_json("/v1/pauses", &pause).unwrap().status < 300);
+
     let mut paths = paths();
     paths.retain(|path| !path.starts_with("/status") || path == "/status");
     paths.insert(format!("/api/v2/silence/{}", silence.as_str().unwrap()));
@@ -79,6 +84,8 @@ fn no_route_tells_a_visitor_of_a_page_with_a_password() {
     let others = [
         "/page?name=open",
         "/v1/maintenance/nightly",
+        "/targets/idle",
+        "/v1/targets/idle/explain",
         "/v1/report?page=none",
         "/v1/report?page=default&from=2020-01-01",
         "/v1/report?by=label:status_page&from=2020-01-01",

@@ -71,8 +71,23 @@ async fn withdraw(handle: &Arc<NodeHandle>, issued: &Token) -> Result<bool, Erro
         began: handle.clock().wall(),
         link: None,
     };
-    sessions::end(handle, sessions, Wall(invitation.expiry + SESSION_MS)).await?;
+    // The administrator takes it for unused, so even an earlier use must not count.
+    let expiry = Wall(invitation.expiry + SESSION_MS);
+    sessions::end_since(handle, sessions, Wall(0), expiry).await?;
     Ok(true)
+}
+
+/// Withdraws the pending invitations that the token `name` has issued, before it is revoked or gets another role.
+pub(crate) async fn withdraw_issued_by(handle: &Arc<NodeHandle>, name: &str) -> Result<(), Error> {
+    let is_from_it = |issued: &Token| {
+        let issuer = acceptable(handle, issued).and_then(|it| it.issuer);
+        issuer.is_some_and(|it| it.name == name)
+    };
+    let invited = Vec::from_iter(Tokens::of(handle).issued().filter(is_from_it));
+    for issued in &invited {
+        withdraw(handle, issued).await?;
+    }
+    Ok(())
 }
 
 /// Makes the link with this nonce and expiry the only invitation of the holder of `issued`.

@@ -107,6 +107,8 @@ pub async fn revoke(handle: &Arc<NodeHandle>, name: &str, by: &str) -> Result<()
     let person = TOKENS
         .get(&handle.items(), name)
         .and_then(|stored| stored.person);
+    // The revocation must not depend on this.
+    drop(invitations::withdraw_issued_by(handle, name).await);
     if TOKENS.delete(handle, name).await? {
         tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_revoked", name, by, "token revoked");
         let revoked = [Some(serde_json::Value::Null), None];

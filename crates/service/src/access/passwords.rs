@@ -179,10 +179,9 @@ impl NewPassword {
         let issued = holder(handle, token)?;
         let current = history::current_entry(&handle.items(), &issued).map(|it| it.id);
         let Permit { proof, sources } = permit;
-        let access = |link| Authority::Access { sources, link };
         let authority = match proof {
-            Proof::Link(issued_at) => access(Some(issued_at)),
-            Proof::OldPassword(None) if current.is_none() => access(None),
+            Proof::Link(issued_at) => Authority::Link(issued_at),
+            Proof::OldPassword(None) if current.is_none() => Authority::FirstPassword,
             Proof::OldPassword(old) if old == current => Authority::OldPassword,
             Proof::OldPassword(_) => {
                 let detail = message!("a password was set in the meantime")
@@ -193,7 +192,7 @@ impl NewPassword {
 
         let person = people::name_of(handle, token);
         let hash = self.0.expose().to_owned();
-        history::add(handle, &issued, hash, authority, &person).await?;
+        history::add(handle, &issued, hash, authority, sources, &person).await?;
         log(handle, &token.name, &person).await;
 
         Ok(in_effect(&handle.items(), issued))

@@ -51,10 +51,9 @@ pub fn amendments(items: RestoredItems) -> Amendments {
         changes.copy(REVOKED.key, name, item);
     }
 
-    for name in history::needed_endings(&items.replaced) {
-        if let Some(item) = ENDED_SESSIONS.item(&items.replaced, &name) {
-            changes.copy(ENDED_SESSIONS.key, &name, item);
-        }
+    // These may void a password of either side.
+    for (name, item) in ENDED_SESSIONS.items(&items.replaced) {
+        changes.copy(ENDED_SESSIONS.key, name, item);
     }
 
     let tokens = TOKENS.items(&items.backup);
@@ -80,8 +79,17 @@ fn is_revoked(items: &Sides, issued: &Token) -> bool {
 }
 
 fn keep_later_password(changes: &mut Changes, items: &Sides, issued: &Token) {
-    let set_at = |items| history::current_entry(items, issued).map(|it| it.basis.at);
-    if set_at(&items.replaced) <= set_at(&items.backup) {
+    let Some(current) = history::current_entry(&items.replaced, issued) else {
+        return;
+    };
+    // The backup may be from a node that was cut off, and have a password that has lost since.
+    let known = history::entries(&items.replaced, issued);
+    let is_outdated = |restored: history::Entry| {
+        restored.basis.at < current.basis.at
+            || restored.is_void(&items.replaced)
+            || known.iter().any(|it| it.id == restored.id)
+    };
+    if !history::current_entry(&items.backup, issued).is_none_or(is_outdated) {
         return;
     }
 

@@ -72,8 +72,19 @@ pub async fn end(
     // The passwords that this node knows of were set earlier, whatever the clocks say.
     let now = handle.clock().wall();
     let last_use = history::last_use(&handle.items(), session.id);
+    let at = last_use.map_or(now, |it| now.max(Wall(it.0 + 1)));
+    end_since(handle, session, at, expiry).await
+}
+
+/// Like [`end`], and voids the passwords that the session has set since `at`.
+pub(super) async fn end_since(
+    handle: &Arc<NodeHandle>,
+    session: SessionId<'_>,
+    at: Wall,
+    expiry: Wall,
+) -> Result<(), Error> {
     let record = EndedSession {
-        at: last_use.map_or(now.0, |it| now.0.max(it.0 + 1)),
+        at: at.0,
         holder: Some(session.holder.to_owned()),
         began: session.began.0,
         expiry: expiry.0,

@@ -17,6 +17,7 @@ use super::Editor;
 use crate::change_log;
 use crate::error::{Error, ErrorKind};
 use crate::items::submission;
+use crate::published::readable::Labels;
 use crate::targets::pauses::{cause, describe, describe_one};
 use crate::targets::version;
 
@@ -300,9 +301,11 @@ fn still_paused<'a>(
         let title = row.title();
         match obstacle(row, role) {
             Some(why) => message!("'{title}' is {}", why),
-            None if row.definition().paused => message!("'{title}' is paused {}", cause(view, row))
-                .with_advice("remove 'paused: true', or choose Resume on its page"),
-            None => message!("'{title}' is paused {}", cause(view, row)),
+            None if row.definition().paused => {
+                message!("'{title}' is paused {}", cause(view, row, Labels::ALL))
+                    .with_advice("remove 'paused: true', or choose Resume on its page")
+            }
+            None => message!("'{title}' is paused {}", cause(view, row, Labels::ALL)),
         }
     })
 }

@@ -88,6 +88,7 @@ impl Editor {
             compat::require(handle, Feature::Roles, "changing a role")?;
         }
 
+        crate::access::invitations::withdraw_issued_by(&self.handle, name).await?;
         people::assign_role(handle, &issued, role, self.by()).await?;
         tracing::info!(
             event = "person_changed",

@@ -89,16 +89,26 @@ pub(crate) struct PasswordBasis {
     pub(crate) seen: Vec<String>,
     /// When the link was issued that has allowed it without the old password.
     pub(crate) link: Option<i64>,
-    /// `None` if the origin is a password without a basis.
-    pub(crate) origin: Option<PasswordOrigin>,
+    /// The last time that a password was set without the old one, unless that has no basis.
+    pub(crate) origin: Option<PasswordStep>,
+    /// The latest changes since then that have led to this password.
+    #[serde(default)]
+    pub(crate) changes: Vec<PasswordStep>,
 }
 
-/// The last time that a password was set without the old one. Changes that enter the old one inherit it.
+impl PasswordBasis {
+    /// The steps that must all be valid for the password to be.
+    pub(crate) fn steps(&self) -> impl Iterator<Item = &PasswordStep> {
+        self.origin.iter().chain(&self.changes)
+    }
+}
+
+/// One setting of a password.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct PasswordOrigin {
+pub(crate) struct PasswordStep {
     /// In milliseconds since 1970.
     pub(crate) at: i64,
-    /// The IDs of the session and of the link that have allowed it.
+    /// The IDs of the session and of the link that were used.
     pub(crate) sources: Vec<String>,
 }
 

@@ -10,7 +10,7 @@ use config::status_page::{GROUP_LABEL, LABEL, StatusPage};
 use health::alerting::Matcher;
 use health::notice::Notice;
 use health::redact::HIDDEN;
-use health::{Audience, Definition};
+use health::{Audience, Definition, Selector};
 
 use super::is_on;
 pub use crate::items::{is_item_readable, is_readable, reads_announcements};
@@ -49,6 +49,9 @@ impl Labels {
         Self { shows_all }
     }
 
+    /// What a reader with credentials sees.
+    pub const ALL: Self = Self { shows_all: true };
+
     /// Whether the reader sees the label with this key.
     pub fn shows(self, key: &str) -> bool {
         self.shows_all || ![LABEL, GROUP_LABEL].contains(&key)
@@ -59,6 +62,17 @@ impl Labels {
         let mut shown = matchers.to_vec();
         for matcher in shown.iter_mut().filter(|it| !self.shows(&it.name)) {
             matcher.value = HIDDEN.into();
+        }
+        shown
+    }
+
+    /// The same for the selector of a pause.
+    pub fn selector(self, selector: &Selector) -> Selector {
+        let mut shown = selector.clone();
+        if let Selector::Labels(labels) = &mut shown {
+            for (_, value) in labels.iter_mut().filter(|(key, _)| !self.shows(key)) {
+                *value = HIDDEN.into();
+            }
         }
         shown
     }

@@ -20,6 +20,7 @@ use health::{
 use super::failure::{code, last_detail, shown_failure};
 use super::{order, pauses};
 use crate::format::{strings, time};
+use crate::published::readable::Labels;
 use crate::state::Service;
 use crate::targets;
 pub use explanation::DescribeFailure;
@@ -234,7 +235,7 @@ impl TargetDetails {
             heartbeat_age: owner_stats.and_then(|owner_stats| owner_stats.heartbeat_age),
             job: owner_stats.and_then(|owner_stats| owner_stats.job.clone()),
             path: owner_stats.and_then(|owner_stats| owner_stats.path.clone()),
-            paused_by: pauses::cause(&view, row),
+            paused_by: pauses::cause(&view, row, Labels::of(handle, audience)),
             accusations: accusations(handle, row),
             by: match &result {
                 Ok(owner_stats) if owner_stats.by.is_empty() => {

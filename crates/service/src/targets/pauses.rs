@@ -6,6 +6,7 @@ use health::{Pause, Row, Selector, View};
 use net::text::rfc3339;
 
 use crate::format::{labels, strings, time};
+use crate::published::readable::Labels;
 use crate::targets;
 
 pub(crate) fn describe_one(selector: &Selector) -> String {
@@ -30,14 +31,14 @@ fn longest<'a>(view: &'a View, row: &'a Row) -> Option<(&'a Selector, &'a Arc<Pa
 }
 
 /// Completes a sentence that ends with "paused".
-pub(crate) fn cause(view: &View, row: &Row) -> String {
+pub(crate) fn cause(view: &View, row: &Row, shown: Labels) -> String {
     let Some((selector, pause)) = longest(view, row).filter(|_| !row.definition().paused) else {
         return "in the target's configuration".to_owned();
     };
     let by = Some(&*pause.by).filter(|by| !by.is_empty());
     let mut text = format!("by {}", by.unwrap_or("an operator"));
     if let Selector::Labels(_) = selector {
-        text += &format!(" through {}", describe(std::slice::from_ref(selector)));
+        text += &format!(" through {}", describe_one(&shown.selector(selector)));
     }
     if let Some(until) = pause.until {
         text += &format!(" until {}", rfc3339(until));
@@ -49,8 +50,9 @@ pub(crate) fn cause(view: &View, row: &Row) -> String {
 }
 
 /// The `pause` field of a target.
-pub(super) fn of_target(view: &View, row: &Row) -> Option<api::Pause> {
-    longest(view, row).map(|(selector, pause)| describe_pause(view, selector, pause))
+pub(super) fn of_target(view: &View, row: &Row, shown: Labels) -> Option<api::Pause> {
+    longest(view, row)
+        .map(|(selector, pause)| describe_pause(view, &shown.selector(selector), pause))
 }
 
 /// A pause as the API returns it.

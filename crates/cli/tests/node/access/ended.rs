@@ -147,6 +147,7 @@ fn assert_thief_loses(defend: impl FnOnce(&Node)) {
     let changed = change_password(&b, &thief, "second-secret", "stolen-secret");
     let thief = [thief, changed.cookie()].join("; ");
     assert!(accepts(&b, "stolen-secret"));
+    let backup = save_backup(&b, "cut-off.bak");
 
     a.boot();
     b.wait("the thief is signed out", || {
@@ -159,6 +160,10 @@ fn assert_thief_loses(defend: impl FnOnce(&Node)) {
     for node in [&a, &b] {
         assert!(accepts(node, "new-secret") && !accepts(node, "stolen-secret"));
     }
+
+    b.kill();
+    restore(&mut a, &backup, &[]);
+    assert!(!accepts(&a, "stolen-secret") && !accepts(&a, "second-secret"));
 }
 
 #[test]

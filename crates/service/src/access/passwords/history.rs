@@ -16,7 +16,7 @@ use crate::access::people::names::invited_as;
 use crate::access::tokens::{fingerprint, sha256};
 use crate::error::Error;
 use crate::items::records::{
-    ENDED_SESSIONS, PASSWORD_HISTORY, PASSWORDS, PasswordBasis, PasswordOrigin, StoredPassword,
+    ENDED_SESSIONS, PASSWORD_HISTORY, PASSWORDS, PasswordBasis, PasswordStep, StoredPassword,
 };
 use crate::random::fresh_secret;
 
@@ -24,17 +24,14 @@ use crate::random::fresh_secret;
 const KEPT_MS: i64 = 30 * 24 * 3_600_000;
 
 /// What has allowed a new password.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Authority {
     /// The password in effect was entered.
     OldPassword,
-    /// There was none, or a link has allowed it.
-    Access {
-        /// The IDs of the session and of the link.
-        sources: Vec<String>,
-        /// When the link was issued, if it allows a password without the old one.
-        link: Option<Wall>,
-    },
+    /// There was none.
+    FirstPassword,
+    /// A link that was issued at this time.
+    Link(Wall),
 }
 
 /// One password of a token.
@@ -54,6 +51,7 @@ impl Entry {
             seen: Vec::new(),
             link: Some(written.0),
             origin: None,
+            changes: Vec::new(),
         });
         Self {
             id: sha256(&password.hash)[..16].to_owned(),
@@ -67,6 +65,11 @@ impl Entry {
         format!("{}/{}", self.password.token, self.id)
     }
 
+    /// Whether `items` shows that ended access has set this password, or one that has led to it.
+    pub(in crate::access) fn is_void(&self, items: &ApiItems) -> bool {
+        (self.basis.steps()).any(|step| !endings(items, step).is_empty())
+    }
+
     /// Whether this later password takes the place of `current`.
     fn replaces(&self, current: &Self) -> bool {
         let has_seen_it = self.basis.seen.contains(&current.id);
@@ -77,32 +80,33 @@ impl Entry {
     }
 }
 
-/// The records which show that a source of `origin` had ended by then.
-fn endings(items: &ApiItems, origin: &PasswordOrigin) -> Vec<Arc<str>> {
+/// The records which show that a source of `step` had ended by then.
+fn endings(items: &ApiItems, step: &PasswordStep) -> Vec<Arc<str>> {
     let of_source = |source: &String| {
         let prefix = format!("{source}/");
         let endings = ENDED_SESSIONS.with_prefix(items, &prefix);
-        let earlier = endings.filter(|(_, it)| it.at <= origin.at);
+        let earlier = endings.filter(|(_, it)| it.at <= step.at);
         Vec::from_iter(earlier.map(|(name, _)| Arc::clone(name)))
     };
-    origin.sources.iter().flat_map(of_source).collect()
+    step.sources.iter().flat_map(of_source).collect()
 }
 
-/// The origins of all people's passwords.
-fn origins(items: &ApiItems) -> impl Iterator<Item = PasswordOrigin> {
+/// The steps of all people's passwords.
+fn steps(items: &ApiItems) -> impl Iterator<Item = PasswordStep> {
     let passwords = PASSWORD_HISTORY.with_prefix(items, "");
     let passwords = passwords.chain(PASSWORDS.with_prefix(items, ""));
-    passwords.filter_map(|(_, it)| it.basis?.origin)
+    let bases = passwords.filter_map(|(_, it)| it.basis);
+    bases.flat_map(|it| it.origin.into_iter().chain(it.changes))
 }
 
 /// The records of ended sessions without which a void password would take effect.
 pub(in crate::access) fn needed_endings(items: &ApiItems) -> BTreeSet<Arc<str>> {
-    origins(items).flat_map(|it| endings(items, &it)).collect()
+    steps(items).flat_map(|it| endings(items, &it)).collect()
 }
 
-/// When the session or link `source` has last set a password without the old one.
-pub(in crate::access) fn last_use(items: &ApiItems, source: &str) -> Option<Wall> {
-    let uses = origins(items).filter(|origin| origin.sources.iter().any(|it| it == source));
+/// When the session `id` has last set a password.
+pub(in crate::access) fn last_use(items: &ApiItems, id: &str) -> Option<Wall> {
+    let uses = steps(items).filter(|step| step.sources.iter().any(|it| it == id));
     uses.map(|it| Wall(it.at)).max()
 }
 
@@ -129,11 +133,8 @@ pub(in crate::access) fn current_entry(items: &ApiItems, issued: &Token) -> Opti
             current
         }
     };
-    let is_valid = |entry: &Entry| {
-        let origin = entry.basis.origin.as_ref();
-        origin.is_none_or(|it| endings(items, it).is_empty())
-    };
-    let valid = entries(items, issued).into_iter().filter(is_valid);
+    let all = entries(items, issued).into_iter();
+    let valid = all.filter(|it| !it.is_void(items));
     valid.reduce(next)
 }
 
@@ -142,24 +143,28 @@ pub(in crate::access) fn current(items: &ApiItems, issued: &Token) -> Option<Sto
     current_entry(items, issued).map(|it| it.password)
 }
 
-/// Stores a password in place of all that this node knows.
+/// Stores a password in place of all that this node knows. `sources` are those of its [`PasswordStep`].
 pub(super) async fn add(
     handle: &Arc<NodeHandle>,
     issued: &Token,
     hash: String,
     authority: Authority,
+    sources: Vec<String>,
     by: &str,
 ) -> Result<(), Error> {
     let items = handle.items_owned();
     let earlier = entries(&items, issued);
     let now = handle.clock().wall();
     let at = (earlier.last()).map_or(now.0, |it| now.0.max(it.basis.at + 1));
-    let (link, origin) = match authority {
-        Authority::OldPassword => {
-            let current = current_entry(&items, issued);
-            (None, current.and_then(|it| it.basis.origin))
+    let step = PasswordStep { at, sources };
+    let (link, origin, changes) = match (authority, current_entry(&items, issued)) {
+        (Authority::OldPassword, Some(Entry { mut basis, .. })) => {
+            basis.changes.push(step);
+            let excess = basis.changes.len().saturating_sub(PASSWORD_HISTORY.limit);
+            (None, basis.origin, basis.changes.split_off(excess))
         }
-        Authority::Access { sources, link } => (link, Some(PasswordOrigin { at, sources })),
+        (Authority::Link(issued), _) => (Some(issued), Some(step), Vec::new()),
+        _ => (None, Some(step), Vec::new()),
     };
     let surplus = surplus(&earlier, origin.as_ref(), now);
 
@@ -175,6 +180,7 @@ pub(super) async fn add(
             seen: earlier.iter().map(|it| it.id.clone()).collect(),
             link: link.map(|issued| issued.0),
             origin,
+            changes,
         }),
     };
 
@@ -203,7 +209,7 @@ pub(super) async fn add(
 }
 
 /// The names of the `earlier` passwords that one with this origin makes unnecessary.
-fn surplus(earlier: &[Entry], origin: Option<&PasswordOrigin>, now: Wall) -> Vec<Arc<str>> {
+fn surplus(earlier: &[Entry], origin: Option<&PasswordStep>, now: Wall) -> Vec<Arc<str>> {
     let is_old = |at: i64| at < now.0 - KEPT_MS;
     // The password to which the person returns if the origin turns out to have ended.
     let fallback = origin.filter(|it| !is_old(it.at)).and_then(|origin| {

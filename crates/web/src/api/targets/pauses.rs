@@ -1,11 +1,14 @@
 //! The routes that list pauses, and pause and resume targets.
 
 use api::{PauseRequest, PauseResult};
+use axum::Extension;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use health::Audience;
 use health::{Selector, View};
 use service::edits::pauses::pause;
+use service::published::readable::Labels;
 use service::targets::pauses::describe_pause;
 
 use crate::api::JsonResult;
@@ -33,12 +36,17 @@ fn selectors(view: &View, request: &PauseRequest) -> Result<Vec<Selector>, Probl
 }
 
 /// `GET /v1/pauses`.
-pub(crate) async fn list(State(app): App, _: NoQuery) -> JsonResult<api::Pauses> {
+pub(crate) async fn list(
+    State(app): App,
+    Extension(audience): Extension<Audience>,
+    _: NoQuery,
+) -> JsonResult<api::Pauses> {
+    let shown = Labels::of(&app.handle, audience);
     let view = app.handle.view();
     let items = view
         .pauses()
         .iter()
-        .map(|(of, pause)| describe_pause(&view, of, pause));
+        .map(|(of, pause)| describe_pause(&view, &shown.selector(of), pause));
     Ok(Json(api::Pauses {
         items: items.collect(),
     }))

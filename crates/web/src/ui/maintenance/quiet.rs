@@ -110,10 +110,11 @@ pub(super) fn pauses(viewer: &Viewer) -> Html {
         }
     };
 
+    let shown = Labels::of(handle, viewer.audience());
     let rows = view
         .pauses()
         .iter()
-        .map(|(selector, pause)| row(selector, pause));
+        .map(|(selector, pause)| row(&shown.selector(selector), pause));
     card(
         "pauses",
         "Pauses",

@@ -111,9 +111,9 @@ async fn a_replaced_invitation_loses_even_if_it_is_accepted_first() {
     let (handle, router) = node(private);
     let leaked = code_in(&invite(&router, ANNA).await.text);
     let (other, other_router) = cut_off(&handle);
+    let mut thief = accept(&other_router, &leaked, STOLEN).await;
     let code = invite_again(&router, ANNAS_TOKEN).await;
 
-    let mut thief = accept(&other_router, &leaked, STOLEN).await;
     set_password(&mut thief, STOLEN).await;
     change_password(&mut thief, STOLEN, STOLEN).await;
     accept(&router, &code, FIRST).await;
@@ -206,5 +206,42 @@ async fn a_cancelled_invitation_grants_neither_a_password_nor_a_session() {
     assert!(!accepts(&router, ANNA, STOLEN).await);
     for thief in [with_password, without] {
         assert!(is_signed_in(&thief).await && !is_signed_in(&at(&router, &thief)).await);
+    }
+}
+
+#[tokio::test]
+async fn a_signed_out_session_cannot_void_a_later_password_even_with_the_old_one() {
+    let (handle, router) = node(private);
+    let mut anna = join(&router, ANNA).await;
+    let stolen = sign_in(&router, ANNA, FIRST).await;
+    let (other, other_router) = cut_off(&handle);
+    let mut thief = at(&other_router, &stolen);
+
+    stolen.post("/sign-out", &[]).await;
+    change_password(&mut thief, FIRST, STOLEN).await;
+    change_password(&mut thief, STOLEN, STOLEN).await;
+    change_password(&mut anna, FIRST, SECOND).await;
+    heal(&handle, &other);
+
+    assert!(accepts(&router, ANNA, SECOND).await && !accepts(&router, ANNA, STOLEN).await);
+}
+
+#[tokio::test]
+async fn the_invitation_of_a_former_administrator_grants_no_password() {
+    for (action, role) in [("/access/revoke", ""), ("/access/role", "operate")] {
+        let (handle, router) = node(private);
+        let admin = User::sign_in(&router, "ada-token").await;
+        join(&router, ANNA).await;
+        let leaver = join(&router, "Ben").await;
+        let kept = leaver
+            .post("/access/invite", &[("name", ANNAS_TOKEN)])
+            .await;
+        let (other, other_router) = cut_off(&handle);
+
+        admin.post(action, &[("name", "Ben"), ("role", role)]).await;
+        accept(&other_router, &code_in(&kept.text), STOLEN).await;
+        heal(&handle, &other);
+
+        assert!(accepts(&router, ANNA, FIRST).await && !accepts(&router, ANNA, STOLEN).await);
     }
 }

@@ -163,8 +163,7 @@ impl Lock<'_> {
         let content = html! {
             main {
                 form.locked method="post" action=(address) {
-                    h1 { (strings.get(Text::ShowStatus)) }
-                    label for="password" { (strings.get(Text::Password)) }
+                    h1 { label for="password" { (strings.get(Text::Password)) } }
                     input #password name="password" type="password" autocomplete="current-password"
                         aria-describedby="password-notes" aria-invalid=[error.map(|_| "true")] autofocus;
                     p #password-notes { (error.unwrap_or_default()) }
