@@ -2,8 +2,8 @@
 //!
 //! Every connection tries rustls first. If the server rejects it, the connection is opened again
 //! with OpenSSL. Nothing about this is remembered between checks, so the fallback ends as soon as
-//! the server is upgraded. Both libraries use the same certificate verifier. Only rustls resumes
-//! sessions, which `tickets.rs` keeps.
+//! the server is upgraded. Both libraries use the same certificate verifier. Neither resumes a
+//! session, because the server would then not present its current certificate.
 
 mod certificate;
 mod chain;
@@ -15,21 +15,17 @@ pub mod options;
 mod setup;
 mod signature;
 mod stream;
-mod tickets;
 pub mod trust;
 mod verified;
 
 use std::borrow::Cow;
 use std::future::poll_fn;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use config_reader::duration_text;
 use model::{Phase, Reason};
-use rustls::HandshakeKind;
-use rustls::client::Resumption;
 use rustls::pki_types::{ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -86,8 +82,6 @@ impl TlsTarget {
 
 /// Why a handshake did not produce a usable connection.
 enum Failure {
-    /// A resumed session has an expiring certificate, which may have been renewed since.
-    StaleSession,
     /// The server may accept a different offer.
     Rejected(ProbeError),
     Fatal(ProbeError),
@@ -114,7 +108,7 @@ pub(crate) async fn connect(
             None => rustls_handshake(connector, target, stream).await,
             Some(offer) => Box::pin(fallback::handshake(connector, target, stream, offer)).await,
         };
-        match result {
+        let error = match result {
             Ok(mut stream) => {
                 if may_reject_later(target, &stream) {
                     Box::pin(await_acceptance(connector, &mut stream, started.elapsed())).await?;
@@ -122,27 +116,23 @@ pub(crate) async fn connect(
                 return Ok(Socket::Tls(stream));
             }
             Err(Failure::Fatal(error)) => return Err(error),
-            // The session has been forgotten, so the next handshake is a full one.
-            Err(Failure::StaleSession) => {}
-            Err(Failure::Rejected(error)) => {
-                offer = match offer {
-                    None => Some(Offer::Full),
-                    Some(Offer::Full) => Some(Offer::Minimal),
-                    Some(Offer::Minimal) => {
-                        return Err(error::rejected(target, first_rejection, error));
-                    }
-                };
-                first_rejection.get_or_insert(error);
-            }
-        }
+            Err(Failure::Rejected(error)) => error,
+        };
 
-        stream = match (Box::pin(reconnect()).await, &first_rejection) {
-            (Ok(stream), _) => stream,
+        offer = match offer {
+            None => Some(Offer::Full),
+            Some(Offer::Full) => Some(Offer::Minimal),
+            Some(Offer::Minimal) => return Err(error::rejected(target, first_rejection, error)),
+        };
+        let first = first_rejection.get_or_insert(error);
+
+        stream = match Box::pin(reconnect()).await {
+            Ok(stream) => stream,
             // The rejection explains more than a server that accepts no second connection.
-            (Err(error), Some(first)) if error.reason().is_some() => {
+            Err(error) if error.reason().is_some() => {
                 return Err(error::rejected(target, None, first.clone()));
             }
-            (Err(error), _) => return Err(error),
+            Err(error) => return Err(error),
         };
     }
 }
@@ -180,51 +170,17 @@ async fn rustls_handshake(
     stream: TcpStream,
 ) -> Result<Box<TlsStream>, Failure> {
     connector.enter(Phase::Tls);
-    let unknown = SocketAddr::from(([0; 4], 0));
-    let address = connector.trace.address().unwrap_or(unknown);
-    let has_headroom = connector.trace.has_headroom.get();
-    let tickets = target.setup.tickets.at(address, has_headroom);
-    let is_deferred = target.setup.verifier.is_deferred;
-
-    // The clone shares everything except the session store.
-    let mut config = target.setup.config.clone();
-    config.resumption = if is_deferred {
-        // The session of a rejected certificate would outlast its replacement.
-        Resumption::disabled()
-    } else {
-        Resumption::store(Arc::clone(&tickets) as _)
-    };
-
-    let stream = TlsConnector::from(Arc::new(config))
+    let stream = TlsConnector::from(Arc::clone(&target.setup.config))
         .connect(target.name.clone(), stream)
         .await
-        .map_err(|error| error::classify(connector, target, &error))
-        .inspect_err(|failure| {
-            // An earlier session would hide the rejected certificate from the next check.
-            if matches!(failure, Failure::Fatal(_)) {
-                tickets.forget(&target.name);
-            }
-        })?;
-    if is_deferred {
+        .map_err(|error| error::classify(connector, target, &error))?;
+    if target.setup.verifier.is_deferred {
         return verify_deferred(connector, target, Box::new(TlsStream::Rustls(stream)));
     }
 
     let (_, session) = stream.get_ref();
-    let validity = if session.handshake_kind() == Some(HandshakeKind::Resumed) {
-        connector.trace.record_resumption(tickets.verified_at());
-        let validity = tickets.record_resumption(&target.name);
-        if check_expiry(target, validity).is_err() {
-            tickets.forget(&target.name);
-            return Err(Failure::StaleSession);
-        }
-        validity
-    } else {
-        let leaf = session.peer_certificates().and_then(<[_]>::first);
-        let validity = leaf.and_then(|leaf| target.setup.verifier.ends.of(leaf));
-        tickets.record_full_handshake(&target.name, validity);
-        validity
-    };
-
+    let leaf = session.peer_certificates().and_then(<[_]>::first);
+    let validity = leaf.and_then(|leaf| target.setup.verifier.ends.of(leaf));
     accept(
         connector,
         target,
@@ -310,8 +266,8 @@ fn check_requirements(
     )))
 }
 
-/// Checks that a chain remains valid for long enough. Resumed sessions and reused connections need
-/// this because no handshake verifies their chain again.
+/// Checks that a chain remains valid for long enough. A reused connection needs this because no
+/// handshake verifies its chain again.
 pub fn check_expiry(target: &TlsTarget, validity: Option<Validity>) -> Result<(), ProbeError> {
     let Some(validity) = validity else {
         return Ok(());

@@ -164,7 +164,6 @@ pub struct Sample {
 
 /// One check's progress. It uses cells because the check and its timeout share it.
 pub struct Trace {
-    started: Instant,
     phase: Cell<Option<Phase>>,
     since: Cell<Instant>,
     phases: Cell<Phases>,
@@ -175,10 +174,6 @@ pub struct Trace {
     /// How long before its expiry a certificate needs [`Outcome::cert_name`]. Zero means never, and `None`
     /// the default period of the warning.
     pub cert_naming_period: Cell<Option<Duration>>,
-    /// Whether the check has time for a full TLS handshake, and therefore resumes only a recent session.
-    pub has_headroom: Cell<bool>,
-    is_near_limit: Cell<bool>,
-    has_reused_session: Cell<bool>,
     /// When the registration of the target's domain expires.
     pub domain_expiry: Cell<Option<Wall>>,
     fallback: Cell<Option<Arc<TlsFallback>>>,
@@ -208,20 +203,15 @@ pub struct Trace {
 impl Trace {
     /// Starts timing a check.
     pub fn start() -> Self {
-        let started = Instant::now();
         Self {
-            started,
             phase: Cell::new(None),
-            since: Cell::new(started),
+            since: Cell::new(Instant::now()),
             phases: Cell::new(Phases::default()),
             address: Cell::new(None),
             status: Cell::new(None),
             validity: Cell::new(None),
             cert_name: RefCell::default(),
             cert_naming_period: Cell::new(None),
-            has_headroom: Cell::new(false),
-            is_near_limit: Cell::new(false),
-            has_reused_session: Cell::new(false),
             domain_expiry: Cell::new(None),
             fallback: Cell::new(None),
             needs_openssl: Cell::new(false),
@@ -403,23 +393,10 @@ impl Trace {
 
     /// Restores the details of a reused connection.
     pub fn reuse_peer(&self, peer: PeerDetails) {
-        self.has_reused_session.set(true);
         self.address.set(peer.address);
         self.own.set(peer.own);
         self.certified(peer.validity, || peer.cert_name);
         self.set_fallback(peer.fallback);
-    }
-
-    /// Records the resumption of a TLS session whose full handshake was at `verified_at`.
-    pub(crate) fn record_resumption(&self, verified_at: Instant) {
-        if verified_at < self.started {
-            self.has_reused_session.set(true);
-        }
-    }
-
-    /// Whether the check has used the connection or the TLS session of an earlier one.
-    pub fn has_reused_session(&self) -> bool {
-        self.has_reused_session.get()
     }
 
     /// Records the parameters of a connection that uses OpenSSL.
@@ -488,22 +465,27 @@ impl Trace {
                 return ProbeError::local(InconclusiveReason::NameServer, detail);
             }
             (Phase::Connect, Some(at)) => format!("no response from {at} within {timeout:?}"),
-            _ if self.unexpected.borrow().is_empty() => format!("after {timeout:?}"),
-            _ => format!("after {timeout:?}: {}", self.unexpected.borrow()),
+            _ if self.unexpected.borrow().is_empty() => self.time_spent(phase, timeout),
+            _ => {
+                let spent = self.time_spent(phase, timeout);
+                format!("{spent}: {}", self.unexpected.borrow())
+            }
         };
         ProbeError::new(Reason::Timeout(phase), detail)
     }
 
-    /// Records how long the check or one of its steps `took`, and the `limit` for that time.
-    pub fn compare_with_limit(&self, took: Duration, limit: Duration) {
-        if took > limit / 2 {
-            self.is_near_limit.set(true);
+    /// Says how long a check that timed out in `phase` has run. Slow handshakes, as on each hop of a
+    /// redirect, are named even if the time ran out in a later phase.
+    fn time_spent(&self, phase: Phase, timeout: Duration) -> String {
+        let handshakes = self.phases.get().get(Phase::Tls);
+        if phase == Phase::Tls {
+            format!("the TLS handshake did not finish within 'timeout' ({timeout:?})")
+        } else if handshakes > timeout / 2 {
+            let took = handshakes.as_millis();
+            format!("the TLS handshake used {took}ms of 'timeout' ({timeout:?})")
+        } else {
+            format!("after {timeout:?}")
         }
-    }
-
-    /// Whether the check or one of its steps took more than half of a limit.
-    pub fn is_near_limit(&self) -> bool {
-        self.is_near_limit.get()
     }
 
     /// Fails if the check took more than `most` milliseconds, and names the slowest phase. 0 means
@@ -526,8 +508,6 @@ impl Trace {
         }
 
         let took = phases.total();
-        self.compare_with_limit(took, most);
-
         let slowest = Phase::ALL
             .into_iter()
             .max_by_key(|phase| phases.get(*phase));
@@ -644,6 +624,19 @@ mod tests {
         let next = Trace::start();
         next.reuse_peer(kept);
         assert!(next.is_local());
+    }
+
+    #[test]
+    fn a_timeout_after_a_slow_handshake_names_the_handshake() {
+        let trace = Trace::start();
+        trace.enter(Phase::Tls);
+        std::thread::sleep(Duration::from_millis(20));
+        trace.enter(Phase::Processing);
+        let detail = |timeout| trace.timed_out(timeout).detail.unwrap();
+
+        let slow = detail(Duration::from_millis(30));
+        assert!(slow.contains("TLS handshake") && slow.contains("'timeout' (30ms)"));
+        assert_eq!(&*detail(Duration::from_hours(1)), "after 3600s");
     }
 
     #[test]

@@ -11,7 +11,6 @@ pub mod dialogue;
 pub mod discovered;
 #[doc(hidden)]
 pub mod fuzz;
-mod headroom;
 mod kind;
 mod lookup;
 pub mod missing_secrets;

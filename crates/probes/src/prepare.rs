@@ -21,7 +21,6 @@ use net::{
 use rustls::pki_types::ServerName;
 use thiserror::Error;
 
-use crate::headroom::Headroom;
 use crate::{Pattern, PreparedKind, Probe, Shared};
 
 /// A target's probe, ready to run.
@@ -31,7 +30,6 @@ pub struct Prepared {
     pub(super) kind: PreparedKind,
     /// See [`net::Trace::cert_naming_period`]. Hours keep this struct small.
     pub(crate) cert_naming_hours: Option<u32>,
-    pub(crate) headroom: Headroom,
 }
 
 impl fmt::Debug for Prepared {
@@ -104,7 +102,6 @@ pub fn prepare(
         secrets,
         kind,
         cert_naming_hours: cert_naming_period.map(hours),
-        headroom: Headroom::new(definition),
     })
 }
 

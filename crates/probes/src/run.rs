@@ -152,7 +152,6 @@ impl Prepared {
             .map(u64::from)
             .map(Duration::from_hours);
         run.trace.cert_naming_period.set(period);
-        run.trace.has_headroom.set(self.headroom.is_shown());
 
         loop {
             let result = match &self.kind {
@@ -172,7 +171,6 @@ impl Prepared {
     /// Every outcome passes through here, so this is where echoed secrets are removed.
     pub(crate) fn outcome(&self, trace: &Trace, found: Result<(), ProbeError>) -> Outcome {
         let mut outcome = trace.outcome(found);
-        self.headroom.learn(trace, &outcome);
 
         if outcome.result == CheckResult::Failed(Reason::Denied) {
             // The address was never contacted, so nothing is known about it.

@@ -100,8 +100,6 @@ const BASIC: &[(&str, Tests)] = &[
             "a_stream_is_not_awaited",
             "an_early_response",
             "share_a_failure_and_a_timeout",
-            // These wait until a TLS session is old.
-            "after_30_s",
         ]),
     ),
     ("roundsman-service", Tests::All),

@@ -20,7 +20,7 @@ pub fn config() -> Result<Arc<ClientConfig>, String> {
         ..TlsOptions::new(Alpn::None)
     };
     let setup = TlsConfig::with_roots(&options, Some(roots))?;
-    Ok(Arc::new(setup.config))
+    Ok(setup.config)
 }
 
 /// The cause and the remedy, if `error` is the rejection of a certificate.

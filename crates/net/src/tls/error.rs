@@ -46,7 +46,6 @@ pub(super) fn classify(
 pub(crate) fn tls_error(error: &io::Error) -> Option<ProbeError> {
     match tls_failure(error)? {
         Failure::Rejected(error) | Failure::Fatal(error) => Some(error),
-        Failure::StaleSession => None,
     }
 }
 

@@ -8,6 +8,7 @@ use config_reader::expand_env;
 use openssl::error::ErrorStack;
 use openssl::ssl::SslContext;
 use rustls::ClientConfig;
+use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::{self, kx_group};
 use rustls::pki_types::pem::PemObject;
@@ -18,15 +19,13 @@ use x509_parser::prelude::FromDer;
 
 use super::chain::{ExpiryCache, Roots, Verifier};
 use super::options::{Tls, TlsVersion};
-use super::tickets::Tickets;
 use super::{NameRule, fallback, signature, trust};
 use crate::lock;
 
-/// The client configuration and session cache for one set of [`TlsOptions`].
+/// The client configuration for one set of [`TlsOptions`].
 pub struct TlsConfig {
-    pub(super) config: ClientConfig,
+    pub(super) config: Arc<ClientConfig>,
     pub(super) verifier: Arc<Verifier>,
-    pub(super) tickets: Arc<Tickets>,
     pub(super) max_version: Option<TlsVersion>,
     pub(super) identity: Option<Identity>,
     /// Created on first use, so that most processes never initialize OpenSSL.
@@ -157,6 +156,7 @@ impl TlsConfig {
             }
         };
 
+        config.resumption = Resumption::disabled();
         config.alpn_protocols = match options.alpn {
             Alpn::Http => vec![b"http/1.1".to_vec()],
             Alpn::Http1And2 => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
@@ -165,9 +165,8 @@ impl TlsConfig {
         };
 
         Ok(Self {
-            config,
+            config: Arc::new(config),
             verifier,
-            tickets: Arc::default(),
             max_version: options.max_version,
             identity,
             openssl: OnceLock::new(),
@@ -186,7 +185,7 @@ pub(crate) fn client_config(tls: &Tls, alpn: Alpn) -> Result<Arc<ClientConfig>, 
         ..TlsOptions::new(alpn)
     };
     let setup = TlsConfig::new(&options)?;
-    Ok(Arc::new(setup.config))
+    Ok(setup.config)
 }
 
 /// The cryptography of every rustls client and server.

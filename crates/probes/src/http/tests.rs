@@ -3,7 +3,6 @@
 mod dynamic;
 mod excerpt;
 mod fallback;
-mod headroom;
 mod keep;
 mod naming;
 mod oauth2;

@@ -121,7 +121,11 @@ fn silent_and_slow_servers_time_out() {
         for (address, phase) in cases {
             scope.spawn(move || {
                 let outcome = target(address, "").check_within(Duration::from_secs(2));
-                assert_failed(&outcome, Reason::Timeout(phase), "after 2s");
+                let detail = match phase {
+                    Phase::Tls => "within 'timeout' (2s)",
+                    _ => "after 2s",
+                };
+                assert_failed(&outcome, Reason::Timeout(phase), detail);
             });
         }
     });

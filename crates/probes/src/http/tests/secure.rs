@@ -240,10 +240,7 @@ fn the_lifetime_is_that_of_the_certificate_that_expires_first() {
 
         let http = https(serve_https(identity.config()), trusting(&root));
         let target = Target::of(Probe::Http(Box::new(http)), Shared::new());
-        for handshake in ["full", "resumed"] {
-            let lifetime = target.check().cert_lifetime;
-            assert_eq!(lifetime, Some(lifetime_days * DAY), "{handshake}");
-        }
+        assert_eq!(target.check().cert_lifetime, Some(lifetime_days * DAY));
     }
 }
 

@@ -45,7 +45,8 @@ fn a_full_backlog_times_out_in_connect() {
 fn a_stalled_handshake_times_out_in_tls() {
     let address = serve(hold);
     let outcome = check_briefly(&format!("https://{address}/"));
-    assert_failed(&outcome, Reason::Timeout(Phase::Tls), "after 300ms");
+    let detail = "the TLS handshake did not finish within 'timeout' (300ms)";
+    assert_failed(&outcome, Reason::Timeout(Phase::Tls), detail);
 }
 
 #[test]
