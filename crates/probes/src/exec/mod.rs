@@ -1,11 +1,11 @@
-//! The `exec` probe: a program whose exit status follows the Nagios plugin convention.
+//! The `exec` probe: a program that passes if it exits with status 0.
 
 pub(crate) mod run;
 #[cfg(test)]
 mod tests;
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::{Check, Decoder, Kind, Node, Object, message, put, put_if, term};
+use config_reader::{Check, Decoder, Kind, Node, Object, message, put, term};
 use model::codec::put_flag;
 use model::redact::{self, HIDDEN, hide};
 use net::{ConnectOptions, ProbeError};
@@ -18,15 +18,16 @@ use crate::{Preparer, ProbeKind, Run};
 /// The maximum length of a command, counting the program and each argument.
 const PARTS_MAX: usize = 100;
 
-/// A program whose exit status follows the Nagios convention: 0 is OK, 1 is a warning, 3 is
-/// unknown, and any other status is a failure.
+/// A program whose exit status is the result: 0 passes, 3 is unknown as for a Nagios plugin, and any
+/// other status is a failure.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Exec {
     /// The program and its arguments, which may contain `${…}`. A single string is run by the
     /// shell.
     pub command: Box<[Box<str>]>,
-    /// Whether a warning fails the check.
-    pub fail_on_warning: bool,
+    /// Whether exit status 1, a Nagios plugin's warning, fails the check, which it does by default.
+    /// An explicit `true` is kept, because it also applies on a member that runs 0.5.0.
+    pub fail_on_warning: Option<bool>,
 }
 
 impl std::fmt::Debug for Exec {
@@ -56,7 +57,7 @@ impl ProbeKind for Exec {
             let command = command(decoder, node)?;
             return Some(Self {
                 command,
-                fail_on_warning: false,
+                fail_on_warning: None,
             });
         }
         let mut fields = decoder.fields(term::key("exec"), node)?;
@@ -68,7 +69,7 @@ impl ProbeKind for Exec {
         fields.finish(decoder, &[]);
         Some(Self {
             command: command?,
-            fail_on_warning: fail_on_warning.unwrap_or(false),
+            fail_on_warning,
         })
     }
 
@@ -91,7 +92,9 @@ impl ProbeKind for Exec {
             [only] => put(&mut out, "command", only.as_str()),
             _ => put(&mut out, "command", json!(parts)),
         }
-        put_if(&mut out, "fail_on_warning", self.fail_on_warning, false);
+        if let Some(fails) = self.fail_on_warning {
+            put(&mut out, "fail_on_warning", fails);
+        }
         out
     }
 
@@ -106,16 +109,18 @@ impl ProbeKind for Exec {
         for part in &self.command {
             w.field_bytes(1, part.as_bytes());
         }
-        put_flag(w, 2, self.fail_on_warning);
+        put_flag(w, 2, self.fail_on_warning == Some(true));
+        put_flag(w, 3, self.fail_on_warning == Some(false));
     }
 
     fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
         let mut command = Vec::new();
-        let mut fail_on_warning = false;
+        let mut fail_on_warning = None;
         while let Some((tag, field)) = r.field()? {
             match tag {
                 1 => command.push(field.rest_text()?.into()),
-                2 => fail_on_warning = true,
+                2 => fail_on_warning = Some(true),
+                3 => fail_on_warning = Some(false),
                 _ => {}
             }
         }
@@ -149,7 +154,7 @@ impl ProbeKind for Exec {
         let prepared = run::PreparedExec {
             target: preparer.target.into(),
             command,
-            fail_on_warning: self.fail_on_warning,
+            fail_on_warning: self.fail_on_warning.unwrap_or(true),
         };
         Some((NO_CONNECTION, Box::new(prepared)))
     }

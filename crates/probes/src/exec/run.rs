@@ -1,4 +1,4 @@
-//! Runs a plugin and interprets its exit status as Nagios does.
+//! Runs a plugin and interprets its exit status.
 //!
 //! Each plugin runs in its own process group, which is killed when the check ends.
 
@@ -133,7 +133,10 @@ pub(crate) async fn run(run: &Run<'_>, exec: &PreparedExec) -> Result<(), ProbeE
         ));
     }
 
-    let message = first_line(&stdout).or_else(|| first_line(&stderr));
+    let crash = python_exception(&stderr).filter(|_| !status.success());
+    let message = crash
+        .or_else(|| first_line(&stdout))
+        .or_else(|| first_line(&stderr));
     exec.evaluate(run, status.code(), message)
 }
 
@@ -207,15 +210,17 @@ fn could_not_fork(stderr: &[u8]) -> bool {
             .any(|error| last.contains(error))
 }
 
-/// Reads to the end and stores the first bytes.
+/// Reads to the end, and stores the first and the last bytes.
 async fn capture(pipe: Option<impl AsyncRead + Unpin>, kept: &mut Vec<u8>) {
     let Some(mut pipe) = pipe else {
         return;
     };
     let mut buffer = [0; 4_096];
     while let Ok(count @ 1..) = pipe.read(&mut buffer).await {
-        let more = OUTPUT_MAX.saturating_sub(kept.len()).min(count);
-        kept.extend_from_slice(&buffer[..more]);
+        kept.extend_from_slice(&buffer[..count]);
+        if kept.len() > OUTPUT_MAX {
+            kept.drain(OUTPUT_MAX / 2..kept.len() - OUTPUT_MAX / 2);
+        }
     }
 }
 
@@ -223,9 +228,21 @@ async fn capture(pipe: Option<impl AsyncRead + Unpin>, kept: &mut Vec<u8>) {
 fn first_line(output: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(output);
     let line = text.lines().map(str::trim).find(|line| !line.is_empty())?;
-    let message = line.split('|').next().unwrap_or(line).trim();
-    let plain = message.chars().filter(|c| !c.is_control());
-    Some(plain.take(DETAIL_MAX).collect())
+    Some(detail_of(line.split('|').next().unwrap_or(line)))
+}
+
+/// The exception that follows the last frame of a Python traceback, whose first line names no cause.
+fn python_exception(stderr: &[u8]) -> Option<String> {
+    let text = String::from_utf8_lossy(stderr);
+    let (_, last_frame) = text.rsplit_once("  File \"")?;
+    let mut lines = last_frame.lines().skip(1);
+    let exception = lines.find(|line| line.starts_with(|c: char| !c.is_whitespace()))?;
+    Some(detail_of(exception))
+}
+
+fn detail_of(line: &str) -> String {
+    let plain = line.trim().chars().filter(|c| !c.is_control());
+    plain.take(DETAIL_MAX).collect()
 }
 
 /// Kills the plugin's process group when dropped.

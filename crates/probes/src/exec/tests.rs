@@ -12,7 +12,7 @@ use crate::{Probe, Shared, prepare};
 fn exec(command: &[&str]) -> Probe {
     Probe::Exec(Box::new(Exec {
         command: command.iter().map(|&part| part.into()).collect(),
-        fail_on_warning: false,
+        fail_on_warning: None,
     }))
 }
 
@@ -28,13 +28,11 @@ fn shell(line: &str) -> Outcome {
 }
 
 #[test]
-fn exit_statuses_follow_the_nagios_convention() {
+fn status_0_passes_and_other_statuses_fail_or_are_inconclusive() {
     let well = shell("echo 'DISK OK - 3 GB free | /=3GB'");
     assert_eq!(well.result, CheckResult::Passed);
     assert_eq!(well.detail.as_deref(), Some("DISK OK - 3 GB free"));
-    let warning = shell("echo 'DISK WARNING'; exit 1");
-    assert_eq!(warning.result, CheckResult::Passed);
-    assert_eq!(warning.detail.as_deref(), Some("warning; DISK WARNING"));
+    assert_failed(&shell("test -f /no/such"), Reason::Exit(1), "no output");
     assert_failed(&shell("echo full >&2; exit 2"), Reason::Exit(2), "full");
     assert_failed(&shell("kill -9 $$$$"), Reason::Exit(255), "signal");
     for unknown in ["echo 'no such disk'; exit 3", "no-such-plugin -w 1"] {
@@ -45,12 +43,40 @@ fn exit_statuses_follow_the_nagios_convention() {
             "{outcome:?}"
         );
     }
-    let Probe::Exec(mut strict) = exec(&["exit 1"]) else {
-        unreachable!()
-    };
-    strict.fail_on_warning = true;
-    let outcome = run(Probe::Exec(strict), Duration::from_secs(10));
-    assert_failed(&outcome, Reason::Exit(1), "no output");
+}
+
+#[test]
+fn a_warning_passes_only_if_the_stored_definition_says_so() {
+    for setting in [None, Some(true), Some(false)] {
+        let probe = Probe::Exec(Box::new(Exec {
+            command: ["echo 'DISK WARNING'; exit 1".into()].into(),
+            fail_on_warning: setting,
+        }));
+        let outcome = run(probe, Duration::from_secs(10));
+
+        if setting == Some(false) {
+            assert_eq!(outcome.result, CheckResult::Passed);
+            assert_eq!(outcome.detail.as_deref(), Some("warning; DISK WARNING"));
+        } else {
+            assert_failed(&outcome, Reason::Exit(1), "DISK WARNING");
+        }
+    }
+}
+
+#[test]
+fn the_detail_of_a_python_crash_is_its_exception() {
+    for frames in [1, 500] {
+        let script = format!(
+            r#"echo connecting; exec >&2
+            echo 'Traceback (most recent call last):'
+            for frame in $(seq {frames}); do printf '  File "a.py", line 1, in f\n    f()\n'; done
+            printf 'OSError: disk full\nSee the log.\n'; exit 1"#
+        );
+        let outcome = shell(&script);
+
+        assert_eq!(outcome.result, CheckResult::Failed(Reason::Exit(1)));
+        assert_eq!(outcome.detail.as_deref(), Some("OSError: disk full"));
+    }
 }
 
 #[test]
