@@ -568,11 +568,13 @@ pub enum InconclusiveReason {
     Denied,
     /// A container is being started or replaced, and still has time. The target keeps its state.
     Starting,
+    /// A container that may be absent has not returned in time. The target becomes `unknown`, but has no gap.
+    Gone,
 }
 
 impl InconclusiveReason {
     /// All reasons.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Late,
         Self::Descriptors,
         Self::Ports,
@@ -585,6 +587,7 @@ impl InconclusiveReason {
         Self::NoExpiryDate,
         Self::Denied,
         Self::Starting,
+        Self::Gone,
     ];
 
     /// The reasons that last until the config changes. See [`crate::Status::permanent_gap_cause`].
@@ -615,6 +618,7 @@ impl InconclusiveReason {
             Self::NoExpiryDate => "no expiry date",
             Self::Denied => Reason::Denied.plain(),
             Self::Starting => "waiting for container",
+            Self::Gone => "container gone",
         }
     }
 }

@@ -132,6 +132,15 @@ impl Status {
         all.find(|it| it.description() == detail)
     }
 
+    /// Whether the target is `unknown` because its container is gone. Like a permanent gap cause, that
+    /// is stored as the detail, because `unknown` with a reason is an outage.
+    #[must_use]
+    pub fn is_container_gone(&self) -> bool {
+        let is_gone =
+            |detail: &Private| detail.for_node() == InconclusiveReason::Gone.description();
+        self.state == State::Unknown && self.detail.as_ref().is_some_and(is_gone)
+    }
+
     /// When the target last became up or paused; the earliest possible time if that is not known.
     #[must_use]
     pub fn last_recovery(&self) -> Wall {

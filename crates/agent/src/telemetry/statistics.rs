@@ -251,7 +251,8 @@ impl Entry {
         if result == CheckResult::Passed || keeps_state {
             self.passed_at.store(at.0, Relaxed);
         }
-        if !matches!(result, CheckResult::Inconclusive(_)) || keeps_state {
+        let is_gone = result == CheckResult::Inconclusive(InconclusiveReason::Gone);
+        if !matches!(result, CheckResult::Inconclusive(_)) || keeps_state || is_gone {
             self.checked_at.store(at.0, Relaxed);
         }
 

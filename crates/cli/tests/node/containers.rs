@@ -248,22 +248,30 @@ fn a_crash_is_one_warning_and_an_entry_in_the_history_even_while_the_node_is_sto
 }
 
 #[test]
-fn a_removed_service_is_one_warning_whose_end_only_programs_receive() {
+fn a_removed_service_is_unknown_and_one_warning_whose_end_only_programs_receive() {
     let daemon = Daemon::start("docker");
     let (webhook, hook) = Webhook::start();
     let (chat, slack) = Webhook::start();
     daemon.set("web", recorded("running"));
     let sinks = format!("alerts: [{{ name: chat, slack: 'http://{slack}/' }}, ");
     let config = config(hook, "1s").replace("alerts: [", &sinks);
-    let node = start("a", &daemon, &[], &config);
+    let mut node = start("a", &daemon, &[], &config);
     wait_targets(&node, &["docker/web up"]);
 
     daemon.remove_after("web", "stopped");
     node.wait("it warns", || {
         !chat.messages().is_empty() && !webhook.messages().is_empty()
     });
+    wait_targets(&node, &["docker/web unknown"]);
+    let uptime = millis(&node, "docker%2Fweb", "up_ms");
+    node.stop();
+    node.boot();
     wait_checks(&node, &daemon, "web", 20);
+    assert_eq!(node.state("docker%2Fweb"), "unknown");
+    assert!(millis(&node, "docker%2Fweb", "up_ms") < uptime + 1_000);
+
     daemon.set("web", recorded("running").with_id("ab").aged(0));
+    wait_targets(&node, &["docker/web up"]);
     node.wait("it ends", || webhook.messages().len() == 2);
     wait_checks(&node, &daemon, "web", 20);
 
@@ -294,6 +302,7 @@ fn a_service_that_exits_with_status_0_at_a_reboot_and_does_not_return_is_a_warni
 
     node.wait("it warns", || !webhook.messages().is_empty());
     wait_checks(&node, &daemon, "cache", 20);
+    assert_eq!(node.state("docker%2Fcache"), "unknown");
 
     let warning = "docker/cache was removed, or has not run since a reboot";
     assert_eq!(titles(&webhook, "problem"), [warning]);

@@ -48,6 +48,13 @@ pub struct StoredTarget {
 }
 
 impl StoredTarget {
+    /// Whether its last check has neither passed nor found that the container is gone.
+    fn is_in_doubt(&self) -> bool {
+        let gone = CheckResult::Inconclusive(InconclusiveReason::Gone);
+        self.last_result
+            .is_some_and(|result| result != CheckResult::Passed && result != gone)
+    }
+
     /// Whether its last check has failed, or has had no response from the daemon.
     const fn is_failing(&self) -> bool {
         matches!(
@@ -63,7 +70,7 @@ struct Stored<'a> {
     own: Option<&'a Definition>,
     /// Whether its own target is failing or has a warning.
     has_trouble: bool,
-    /// Whether the last check of its own target did not pass.
+    /// See [`StoredTarget::is_in_doubt`].
     is_in_doubt: bool,
     checks: Vec<&'a Definition>,
 }
@@ -174,9 +181,7 @@ impl<'a> Builder<'a> {
                     let known = all.entry(name).or_default();
                     known.own = Some(definition);
                     known.has_trouble = target.is_failing() || target.has_warning;
-                    known.is_in_doubt = target
-                        .last_result
-                        .is_some_and(|result| result != CheckResult::Passed);
+                    known.is_in_doubt = target.is_in_doubt();
                 }
             }
         }

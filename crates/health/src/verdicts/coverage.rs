@@ -348,9 +348,11 @@ impl Verdicts {
     /// Whether a recent check, on any node, has confirmed the status that a target shows. If `since` is set
     /// and a peer owns the target, that check must also have run at or after `since`.
     pub(crate) fn has_result(&self, cx: &Context<'_>, slot: Slot, since: Option<Time>) -> bool {
-        // `unknown` is the lack of a verdict, unless it stands for an unconfirmed outage.
+        // `unknown` is the lack of a verdict, unless it stands for an unconfirmed outage or a
+        // container that is gone.
         let row = cx.row(slot);
-        let has_verdict = row.state() != State::Unknown || row.is_outage();
+        let has_verdict =
+            row.state() != State::Unknown || row.is_outage() || row.status().is_container_gone();
         if !has_verdict {
             return false;
         }

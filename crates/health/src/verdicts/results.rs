@@ -94,6 +94,9 @@ impl Verdicts {
             CheckResult::Inconclusive(InconclusiveReason::Starting) => {
                 self.handle_starting_container(cx, slot, detail)
             }
+            CheckResult::Inconclusive(InconclusiveReason::Gone) => {
+                self.handle_gone_container(cx, slot)
+            }
             // A push target has no heartbeat yet, but may have sent it while no node was listening.
             // That is neither a failure nor a new gap.
             CheckResult::Inconclusive(InconclusiveReason::Waiting) => {
@@ -125,6 +128,22 @@ impl Verdicts {
         } else {
             self.wait_for_container(cx, slot);
         }
+    }
+
+    /// Makes the target of a container that is gone `unknown`. That is no gap, because its daemon has
+    /// responded. An outage continues, because the container has not recovered.
+    fn handle_gone_container(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let status = self.newest_status(cx, slot);
+        if !status.is_outage() && status.state != State::Paused {
+            if !status.is_container_gone() {
+                self.drop_vote_round(slot);
+                let detail = Some(InconclusiveReason::Gone.description().into());
+                self.declare(cx, slot, State::Unknown, Reason::None, detail);
+            }
+            cx.active[slot.index()].confirms_status = true;
+        }
+
+        self.wait_for_container(cx, slot);
     }
 
     /// Counts a passing check towards the `rise` rule, and acts if that makes the target up. Also
@@ -222,7 +241,7 @@ impl Verdicts {
         }
     }
 
-    /// Keeps the state of a target that is not up while its container starts.
+    /// Keeps the state of a target that is not up while its container starts or is gone.
     fn wait_for_container(&mut self, cx: &mut Context<'_>, slot: Slot) {
         // An open streak would hold back the watermark of all targets until the container has started.
         let counters = &mut cx.active[slot.index()].counters;

@@ -254,12 +254,11 @@ fn the_warning_after_a_reboot_ends_when_a_check_finds_the_container_running() {
 }
 
 #[test]
-fn the_outage_of_a_container_that_may_be_a_job_ends_if_it_exits_with_status_0_at_a_reboot() {
+fn a_container_that_is_down_does_not_recover_by_exiting_with_status_0_at_a_reboot() {
     let paused = plain(&reboot(0, &[(50, Pause)]));
     let told = [
         (Told::Outage(Finding::Paused), 70..80),
         (Told::Gone, 160..170),
-        (Told::Recovery, 170..180),
     ];
     assert_told(&paused, &told);
 }

@@ -35,6 +35,8 @@ pub enum Finding {
     Passed,
     /// It still has time, and the target keeps its state.
     Waiting(Wait),
+    /// It need not exist, so this is no failure, but it has not returned in time.
+    Gone,
     /// No container has the name.
     NotFound,
     /// It has never run.
@@ -180,9 +182,10 @@ impl Watch {
         match finding {
             Finding::Passed => {
                 self.awaits_return = false;
-                finding
+                // A service that has not run again looks like a finished job.
+                if self.is_gone { Finding::Gone } else { finding }
             }
-            Finding::Waiting(_) => finding,
+            Finding::Waiting(_) | Finding::Gone => finding,
             _ if self.is_booting(rules) => Finding::Waiting(Wait::Boot),
             _ => finding,
         }
@@ -345,7 +348,7 @@ impl Watch {
                 self.is_gone |= !self.is_down && run.is_some_and(Run::is_missed);
             }
         }
-        Finding::Waiting(Wait::Return)
+        Finding::Gone
     }
 }
 

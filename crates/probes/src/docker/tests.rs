@@ -73,13 +73,14 @@ impl Target {
         self.prepared.outcome(&trace, found)
     }
 
-    /// `passed`, `waiting`, the code of a failure, or why the check was inconclusive.
+    /// `passed`, `waiting`, `gone`, the code of a failure, or why the check was inconclusive.
     fn check(&self) -> String {
         let outcome = self.outcome();
         match outcome.result {
             CheckResult::Passed => "passed".to_owned(),
             CheckResult::Failed(reason) => reason.code(),
             CheckResult::Inconclusive(InconclusiveReason::Starting) => "waiting".to_owned(),
+            CheckResult::Inconclusive(InconclusiveReason::Gone) => "gone".to_owned(),
             CheckResult::Inconclusive(_) => outcome.detail.unwrap().to_string(),
         }
     }
@@ -329,7 +330,7 @@ fn an_optional_container_may_end_normally_or_vanish_but_not_crash() {
             "{ container: web, optional: true, grace: off }",
         );
         let recorded = |name| Container::recorded(engine, name).with_id("1").later(DAY);
-        assert_eq!(target.check(), "waiting");
+        assert_eq!(target.check(), "gone");
         assert_eq!(target.sees(&daemon, recorded("finished")), "passed");
         assert_eq!(
             target.sees(&daemon, recorded("crashed")),

@@ -19,6 +19,13 @@ pub(super) fn result(finding: Finding, container: Option<&Container>) -> Result<
             let detail = waiting(wait);
             return Err(ProbeError::local(InconclusiveReason::Starting, detail));
         }
+        Finding::Gone => {
+            let detail = match container {
+                Some(_) => "the container is not running",
+                None => "no container has this name",
+            };
+            return Err(ProbeError::local(InconclusiveReason::Gone, detail));
+        }
         Finding::NotFound => (Reason::ContainerNotFound, None),
         Finding::NotStarted => (Reason::ContainerNotStarted, error),
         Finding::Paused => (Reason::ContainerPaused, None),

@@ -256,6 +256,19 @@ fn a_container_that_has_exited_with_status_0_stays_until_its_check_passes() {
 }
 
 #[test]
+fn a_container_that_is_gone_since_a_reboot_leaves() {
+    let mut host = Host::new("docker", "docker_sd: {}");
+    host.daemon.set("cache", host.recorded("running"));
+    host.after(5);
+    host.daemon.set("cache", host.recorded("finished"));
+    let gone = CheckResult::Inconclusive(InconclusiveReason::Gone);
+    host.results.insert("docker/cache", gone);
+
+    assert_eq!(host.after(5), ["cache"]);
+    assert_eq!(host.after(DAY), [""; 0]);
+}
+
+#[test]
 fn a_container_without_a_sign_of_a_service_becomes_a_target_after_ten_minutes() {
     for engine in ENGINES {
         let mut host = Host::new(engine, "docker_sd: {}");

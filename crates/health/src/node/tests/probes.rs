@@ -126,3 +126,24 @@ fn a_denial_during_an_outage_sends_no_recovery() {
     let outage = Vec::from_iter(messages.iter().filter(|it| it.starts_with("Ends")));
     assert_eq!(outage, ["Ends "], "{messages:?}");
 }
+
+const GONE: CheckResult = CheckResult::Inconclusive(model::InconclusiveReason::Gone);
+
+#[test]
+fn a_container_that_is_gone_is_unknown_without_an_alert() {
+    let (gone, up) = ((GONE, State::Unknown), (CheckResult::Passed, State::Up));
+    assert_eq!(notified(&[gone, up, gone, gone, up]), [""; 0]);
+}
+
+#[test]
+fn a_container_that_is_gone_ends_the_gap_of_its_daemon_but_not_an_outage() {
+    let unable = CheckResult::Inconclusive(model::InconclusiveReason::Unable);
+    let (gone, up) = ((GONE, State::Unknown), (CheckResult::Passed, State::Up));
+    for before in [up, gone] {
+        let messages = notified(&[up, before, (unable, before.1), gone]);
+        assert_eq!(messages, ["Begins unable to probe", "Ends "]);
+    }
+
+    let messages = notified(&[up, (REFUSED, State::Down), (GONE, State::Down)]);
+    assert_eq!(messages, ["Begins refused"]);
+}

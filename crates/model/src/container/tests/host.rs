@@ -278,6 +278,7 @@ impl Node {
 
         let was_gone = watch.is_gone();
         let finding = watch.judge(rules, &found, &events);
+        assert!(finding != Finding::Passed || !watch.is_gone());
         let crash = watch.take_crash(finding).map(Told::Crash);
         let gone = match (was_gone, watch.is_gone()) {
             (false, true) => Some(Told::Gone),
@@ -294,7 +295,7 @@ impl Node {
     fn count(&mut self, finding: Finding) -> Option<Told> {
         let contradicts = match finding {
             Finding::Passed => self.is_down,
-            Finding::Waiting(_) => false,
+            Finding::Waiting(_) | Finding::Gone => false,
             _ => !self.is_down,
         };
         self.streak = if contradicts { self.streak + 1 } else { 0 };

@@ -233,7 +233,7 @@ fn a_container_that_is_removed_long_after_its_crash_has_been_dealt_with() {
     let result = target.sees(&daemon, recorded("crashed"));
     assert_eq!(result, "container_exited_3");
     daemon.remove_after("web", "crashed");
-    assert_eq!(target.check(), "waiting");
+    assert_eq!(target.check(), "gone");
 }
 
 #[test]

@@ -95,6 +95,9 @@ impl TargetDetails {
                 let cause = cause.description();
                 return format!("unknown since {since} because it cannot be checked: {cause}");
             }
+            _ if status.is_container_gone() => {
+                return format!("unknown since {since} because its container is gone");
+            }
             _ if self.row.awaits_first_heartbeat() => {
                 return format!("{} since {since}", health::FIRST_HEARTBEAT);
             }

@@ -185,7 +185,8 @@ fn gap_line(viewer: &Viewer, row: &Row) -> Html {
         li {
             (parts::shape("unknown"))
             a href=(parts::target_path(row.name())) { (row.title()) } " "
-            span.what { "cannot be checked" @if let Some(error) = error { ": " (failure(&error)) } }
+            @if row.status().is_container_gone() { span.what { "is gone" } }
+            @else { span.what { "cannot be checked" @if let Some(error) = error { ": " (failure(&error)) } } }
         }
     }
 }
