@@ -319,7 +319,7 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        if let Some(sent) = best_record(records, subject, incident) {
+        if let Some(sent) = best_record(self.sink, records, subject, incident) {
             return self.record_to_resend(delivery, id, sent, incident);
         }
 
@@ -597,12 +597,18 @@ impl Evaluation<'_> {
 /// After a network partition, there may be a record from each side. A delivered record is
 /// preferred, then the most severe, then the latest.
 fn best_record<'a>(
+    sink: &Sink,
     records: &'a [DeliveryRecord],
     subject: &Subject,
     incident: &Incident,
 ) -> Option<&'a DeliveryRecord> {
+    // A pager does not ring for a key that it knows, so each step of an expiry warning gets its own.
+    // The earlier keys stay open, because their recovery would report a renewal.
+    let needs_key_per_level = sink.is_keyed && incident.kind.asset().is_some();
+
     records
         .iter()
+        .filter(|record| !needs_key_per_level || record.level >= incident.level)
         .filter(|record| record.suffices_for(subject, incident) && !record.is_replaced(records))
         .max_by_key(|record| (record.is_delivered, record.level, record.sent_at))
 }

@@ -307,3 +307,50 @@ fn each_search_among_many_alerts_returns_the_next_thousand() {
         assert_eq!(harness.acknowledge(&named("router")).len(), count);
     }
 }
+
+#[test]
+fn each_step_of_an_expiry_warning_has_a_new_key_and_the_renewal_closes_each_key_once() {
+    for kind in [Kind::Certificate, Kind::Domain] {
+        let mut harness = Harness::with(Sink {
+            is_keyed: true,
+            takes_acknowledgements: true,
+            ..Sink::new("pager")
+        });
+        let expiry = after(harness.wall(), Duration::from_hours(25));
+
+        for level in 3..=5 {
+            harness.set_state_with("web", State::Up, |subject| {
+                let warning = incident(kind, expiry);
+                subject.incidents = [Incident { level, ..warning }].into();
+            });
+            harness.run_minutes(10);
+            harness.boot();
+            if level == 4 {
+                harness.acknowledge(&named("web"));
+            }
+            harness.run_minutes(25);
+        }
+        harness.stays("web", State::Up, 10);
+
+        let items = |act| {
+            let messages = harness.received.iter().filter(move |it| it.act == act);
+            messages.map(|message| &message.items[0])
+        };
+        let keys = |act| Vec::from_iter(items(act).map(|item| item.group));
+        let sorted = |mut keys: Vec<u64>| {
+            keys.sort_unstable();
+            keys
+        };
+        let rung = keys(Act::Begins);
+
+        assert_eq!(rung.len(), 3);
+        assert_eq!(BTreeSet::from_iter(&rung).len(), 3);
+        assert_eq!(
+            BTreeSet::from_iter(items(Act::Begins).map(Item::key)).len(),
+            3
+        );
+        assert_eq!(sorted(keys(Act::Acknowledges)), sorted(rung[..2].to_vec()));
+        assert_eq!(sorted(keys(Act::Ends)), sorted(rung));
+        assert!(items(Act::Ends).all(|item| item.closes_group));
+    }
+}
