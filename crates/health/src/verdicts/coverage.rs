@@ -323,8 +323,11 @@ impl Verdicts {
             causes.push(self.gap_cause(cx, check)?);
         }
 
-        // Prefer any other cause to "no live node" (`false` sorts before `true`).
-        causes.into_iter().min_by_key(Cause::is_no_live_node)
+        // Prefer any other cause to "no live node" (`false` sorts before `true`). The reason breaks
+        // ties, because the order of the zones depends on their names.
+        causes
+            .into_iter()
+            .min_by_key(|cause| (cause.is_no_live_node(), cause.reason.clone()))
     }
 
     /// Why the results of a target that a peer owns do not reach this node, or `None` if they do.
@@ -397,8 +400,9 @@ impl Verdicts {
         let checks = self.overalls.zone_checks(slot).iter();
         let mut zones = checks.map(|&check| cx.real_row(check));
 
-        // If several zones fail, only the first is considered.
-        let failing_zone = zones.clone().find(|zone| zone.is_outage())?;
+        // The oldest failure shows whether the original one continues.
+        let failing_zones = zones.clone().filter(|zone| zone.is_outage());
+        let failing_zone = failing_zones.min_by_key(|zone| (zone.since(), zone.status().reason))?;
         let original_failure_continues = failing_zone.since() <= outage_began;
 
         let has_come_up = |zone: &Row| zone.state() == State::Up && zone.since() >= outage_began;

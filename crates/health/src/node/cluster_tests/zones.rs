@@ -404,3 +404,45 @@ fn a_starting_container_keeps_its_state_and_causes_no_gap() {
     let states = names.map(|name| cluster.state(0, name).0);
     assert_eq!(states, [State::Down, State::Up, State::Up]);
 }
+
+#[test]
+fn a_healthy_zone_that_joins_ends_no_outage_whatever_the_failing_zones_are_called() {
+    for second in ["amsterdam", "zurich"] {
+        let zones = ["berlin", second, "york"];
+        let file = vec![located("shop", Locations::Each(None, DownIf::All))];
+        let mut cluster = TestCluster::with_agents(3, file, |at, agent| {
+            (agent.zone, agent.is_seed) = (zones[at], at == 0);
+        });
+        (1..3).for_each(|at| cluster.kill(at));
+        (0..2).for_each(|at| shop_from(&mut cluster, at, REFUSED));
+
+        for at in 0..3 {
+            cluster.boot(at);
+            cluster.add_sink(at);
+            cluster.run(40);
+        }
+
+        let sent = sent(&mut cluster);
+        assert_eq!(cluster.state(0, "shop").0, State::Up);
+        assert!(sent[0].starts_with("outage shop"), "{second}: {sent:?}");
+        assert!(
+            !sent.iter().any(|it| it == "end of outage shop"),
+            "{second}: {sent:?}"
+        );
+    }
+}
+
+#[test]
+fn the_reason_of_an_outage_does_not_depend_on_which_zone_has_which_failure() {
+    let expired = CheckResult::Failed(Reason::CertExpired);
+    let reasons = [[REFUSED, expired], [expired, REFUSED]].map(|results| {
+        let mut cluster = sites(&SITES, shop(DownIf::Majority));
+        (0..2).for_each(|at| shop_from(&mut cluster, at, results[at]));
+        cluster.run(20);
+
+        let mut messages = cluster.hosts.iter().flat_map(|host| &host.alerts);
+        Arc::clone(&messages.next().unwrap().items[0].subject)
+    });
+
+    assert_eq!(reasons[0].typed_reason, reasons[1].typed_reason);
+}

@@ -111,7 +111,7 @@ impl Verdicts {
         }
     }
 
-    /// If every zone has a permanent gap cause for the target, returns that of the last zone.
+    /// If every zone has a permanent gap cause for the target, returns the one that sorts first.
     fn permanent_cause_in_all_zones(
         &self,
         cx: &Context<'_>,
@@ -119,7 +119,8 @@ impl Verdicts {
     ) -> Option<InconclusiveReason> {
         let checks = self.overalls.zone_checks(slot).iter();
         let causes = checks.map(|check| cx.row(*check).permanent_gap_cause());
-        causes.reduce(Option::and).flatten()
+        // `None` sorts before any cause.
+        causes.min().flatten()
     }
 
     /// The overall state and reason that the `zones` call for, given the current `status`. Returns `None` if
@@ -258,8 +259,9 @@ fn should_wait_for_other_zones(
 fn reason_of_outage(zones: &[ZoneState<'_>]) -> Option<Reason> {
     let failing_zones = zones.iter().filter(|zone| zone.sees_now(State::Down));
     let reasons = failing_zones.map(|zone| zone.reason);
-    // `false` sorts before `true`.
-    reasons.min_by_key(|reason| reason.is_silent())
+    // `false` sorts before `true`. The reason breaks ties, because the order of the zones depends
+    // on their names.
+    reasons.min_by_key(|reason| (reason.is_silent(), *reason))
 }
 
 /// Returns the new state and reason of a target whose zones add up to neither `up` nor `down`, or
