@@ -47,6 +47,10 @@ pub(crate) use signals::EarlySignals;
 
 /// How long shutdown waits for the handover.
 const LEAVE_WITHIN: Duration = Duration::from_secs(7);
+/// How long the rest of a shutdown waits for deliveries and the disk. A standalone node stops within 2 s.
+const STOP_WITHIN: Duration = Duration::from_millis(1_700);
+/// The part of that time in which a message to subscribers may finish. The node must still run to record it.
+const BULLETINS_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// The default data directory, relative to the working directory.
 pub(crate) const DATA_DIR: &str = "roundsman-data";
@@ -352,17 +356,19 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     }
 
     handle.set_stopping();
+    // Responses in progress get a moment to complete, which overlaps the wait for the driver.
+    let responses_due = tokio::time::Instant::now() + Duration::from_millis(300);
     if ended.is_none() {
         let stopping = async {
+            let _ = tokio::time::timeout(BULLETINS_WITHIN, handle.finish_bulletins()).await;
             send(&queue, || Message::Stop).await;
             driver.await
         };
-        let stopped = tokio::time::timeout(Duration::from_millis(1_500), stopping).await;
+        let stopped = tokio::time::timeout(STOP_WITHIN, stopping).await;
         ended = stopped.ok();
     }
 
-    // Give responses in progress a moment to complete.
-    let _ = tokio::time::timeout(Duration::from_millis(300), server).await;
+    let _ = tokio::time::timeout_at(responses_due, server).await;
     tracing::info!(target: "roundsman_agent::run", event = "node_stopped", "stopped");
     ended.unwrap_or(Ok(()))
 }

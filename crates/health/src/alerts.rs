@@ -120,6 +120,9 @@ pub(crate) enum Input {
     Reconnected,
     /// The delivery records were restored from a backup.
     Restored,
+    /// Whether this node is about to pass its sinks to other nodes. It starts no message meanwhile,
+    /// because the next sender would not know of it.
+    HandingOver(bool),
     /// The process is about to exit, so no further message may be started.
     Stopping,
 }
@@ -168,6 +171,8 @@ pub(crate) struct Alerts {
     has_received_incidents: bool,
     /// A config revision is waiting to be applied, and may define targets that this node does not know yet.
     awaits_targets: bool,
+    /// See [`Input::HandingOver`].
+    is_handing_over: bool,
     is_stopping: bool,
     /// Contact with a peer is intermittent, so its changes to delivery records may take minutes to arrive.
     pub(crate) has_lossy_peer: bool,

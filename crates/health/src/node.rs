@@ -229,15 +229,17 @@ impl Node {
                 self.reply(request, Reply::Now(Answer::NoCluster))
             }
             Input::Drain(request) => {
-                cx.cluster.drain_away(now);
+                self.request_drain();
                 self.reply(request, Reply::Now(Answer::Accepted));
             }
             Input::Forget(request, name) => self.forget_member(request, &name),
             Input::Leave(_) if cx.is_alone => self.outputs.push_back(Output::Left),
             Input::Leave(within) => {
-                self.lifecycle.leave(cx, within);
+                self.lifecycle.leave(now, within);
                 self.tell_alerts(alerts::Input::Stopping);
+                self.request_drain();
             }
+            Input::StopAlerts => self.tell_alerts(alerts::Input::Stopping),
             Input::StatsRequest(request, name) => {
                 let effects = self.stats.request(cx, request, name);
                 self.outputs.extend(effects.map(Output::from));
@@ -326,6 +328,25 @@ impl Node {
         };
         self.journal
             .record_delivered(&mut self.shared.context(), limit);
+    }
+
+    /// Drains this node as soon as its peers can take over its sinks without repeating a message.
+    fn request_drain(&mut self) {
+        self.lifecycle.request_drain(self.shared.now);
+        self.tell_alerts(alerts::Input::HandingOver(true));
+        self.drain_if_due();
+    }
+
+    fn drain_if_due(&mut self) {
+        let now = self.shared.now;
+        let are_alerts_settled = self.incidents.is_settled(&self.shared.context());
+        if self.lifecycle.take_due_drain(now, are_alerts_settled) {
+            self.shared.cluster.drain_away(now);
+            self.apply_cluster_effects();
+
+            // A drained node still sends to the sinks that no other node can use.
+            self.tell_alerts(alerts::Input::HandingOver(false));
+        }
     }
 
     /// Starts no more checks and flushes the pending writes, because the process is about to end.

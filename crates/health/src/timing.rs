@@ -209,6 +209,9 @@ pub(crate) const BACKLOG: Duration = sum(OVERDUE, RETRY_AFTER);
 pub(crate) const SAFE_AFTER: Duration = Duration::from_secs(1);
 /// After a message has been in flight this long, the next one may be sent.
 pub(crate) const SLOW_SINK: Duration = Duration::from_secs(2);
+/// The longest time that a draining node keeps its sinks, so that its deliveries can finish and
+/// their records can spread. It leaves a second of a stop for the targets and their history.
+pub(crate) const SINK_HANDOVER_MAX: Duration = Duration::from_secs(5);
 /// How long after a sink's timeout to wait for the agent to report the result.
 pub(crate) const RESULT_GRACE: Duration = Duration::from_secs(5);
 /// After a restore from backup, each open incident is sent again once its last notification is this old.

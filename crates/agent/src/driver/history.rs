@@ -30,13 +30,20 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 const NOTES_MAX: usize = 16_384;
 
 impl Driver {
-    /// Gives all targets away. The node leaves once peers have their history, or after [`DRAIN`].
+    /// Gives all targets away. The node leaves once peers have their history and its deliveries are
+    /// recorded, or after [`DRAIN`].
     pub(super) fn drain_and_leave(&mut self) {
         self.is_leaving = true;
         self.handle.set_ready(false);
         self.history
             .leaving_since
             .get_or_insert(self.handle.clock().now());
+
+        // The drain waits for the deliveries in flight, so leave those that are still connecting to
+        // the next sender.
+        self.feed(Input::StopAlerts);
+        self.dispatcher.cancel_unsent();
+
         self.last_request.0 += 1;
         self.feed(Input::Drain(self.last_request));
     }
@@ -71,7 +78,8 @@ impl Driver {
         }
     }
 
-    /// During a shutdown, leaves the cluster once peers have the history or [`DRAIN`] has passed.
+    /// During a shutdown, leaves the cluster once peers have the history and the records of the
+    /// bulletins, or [`DRAIN`] has passed.
     fn leave_once_handed_over(&mut self) {
         let Some(since) = self.history.leaving_since else {
             return;
@@ -86,7 +94,7 @@ impl Driver {
         let remaining = DRAIN.saturating_sub(self.handle.clock().now().since(since));
         let is_handed_over = self.handle.history().is_handed_over();
         let has_timed_out = remaining.is_zero();
-        let may_leave = is_handed_over || has_timed_out;
+        let may_leave = (is_handed_over && !self.handle.has_pending_bulletins()) || has_timed_out;
         if !may_leave {
             return;
         }
@@ -100,7 +108,6 @@ impl Driver {
 
         self.history.leaving_since = None;
         self.feed(Input::Leave(remaining));
-        self.dispatcher.cancel_unsent();
     }
 
     /// Records the result of a check for the uptime history, together with whether a maintenance

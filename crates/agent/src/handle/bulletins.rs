@@ -12,7 +12,7 @@ use health::{ApiItem, ItemId};
 use net::http_client::HttpClient;
 use notify::Bulletin;
 use serde_json::Value;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::{NodeHandle, NodeRequest};
 
@@ -48,7 +48,29 @@ impl Subscriber {
     }
 }
 
+/// Delays a stop of the node, within the time for a stop, until it is dropped.
+#[derive(Clone, Debug)]
+pub struct PendingBulletin {
+    _receiver: watch::Receiver<()>,
+}
+
 impl NodeHandle {
+    /// Call this before deciding on a bulletin, and keep the result until its delivery is recorded.
+    pub fn begin_bulletin(&self) -> PendingBulletin {
+        PendingBulletin {
+            _receiver: self.readiness.bulletins.subscribe(),
+        }
+    }
+
+    pub(crate) fn has_pending_bulletins(&self) -> bool {
+        !self.readiness.bulletins.is_closed()
+    }
+
+    /// Waits until no [`PendingBulletin`] is left.
+    pub async fn finish_bulletins(&self) {
+        self.readiness.bulletins.closed().await;
+    }
+
     /// Notes the exact start of new subscriptions, which separates the backlog from the news.
     pub(crate) fn note_subscriptions(&self) {
         let before = self.applied.subscriptions();
@@ -80,7 +102,12 @@ impl NodeHandle {
     }
 
     /// Writes or deletes a record without waiting. The caller repeats a write that the store does not show.
-    pub fn queue_bulletin_record(&self, subscriber: &Subscriber, record: Option<&Record>) {
+    /// The returned channel completes once the write is durable or has failed.
+    pub fn queue_bulletin_record(
+        &self,
+        subscriber: &Subscriber,
+        record: Option<&Record>,
+    ) -> oneshot::Receiver<health::Answer> {
         let item = record.map(|record| {
             let text = Value::from(STANDARD.encode(record.encode())).to_string();
             Arc::new(ApiItem {
@@ -91,8 +118,10 @@ impl NodeHandle {
         });
         let section = SECTION.into();
         let name = subscriber.item().into();
-        let request = NodeRequest::Item(ItemId { section, name }, item, oneshot::channel().0);
+        let (reply, written) = oneshot::channel();
+        let request = NodeRequest::Item(ItemId { section, name }, item, reply);
         self.requests.try_send(request);
+        written
     }
 
     /// Sends a bulletin to the recipients of a sink that it has not `reached`, within the sink's timeout.

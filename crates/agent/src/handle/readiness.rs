@@ -30,6 +30,8 @@ pub(super) struct Readiness {
     settled: Mutex<Option<Range<Time>>>,
     /// Set at shutdown, to end open streams.
     stopping: watch::Sender<bool>,
+    /// Has a receiver for each [`PendingBulletin`](super::bulletins::PendingBulletin).
+    pub(super) bulletins: watch::Sender<()>,
 }
 
 impl Readiness {

@@ -243,3 +243,32 @@ status_page:
     assert!(reply.status < 300, "{}", reply.text);
     node.wait_shows("/status/feed.atom", "Ende: 2025-01-31 01:15 CET");
 }
+
+#[test]
+fn a_notice_in_flight_is_sent_once_although_the_node_is_restarted() {
+    let (arrived, arrivals) = std::sync::mpsc::channel();
+    let server = Server::start(move |request| {
+        arrived.send(request.body.clone()).expect("the test runs");
+        // The sink is slow, so that the signal arrives before its response.
+        std::thread::sleep(std::time::Duration::from_millis(500));
+        testkit::http::empty(200)
+    });
+    let mut node = Node::start(&format!(
+        "targets: [{{ name: shop, push: 1h }}]
+alerts: [{{ name: customers, alerts: false, webhook: '{}' }}]
+status_page: {{ targets: [shop], notify: [customers] }}",
+        server.url
+    ));
+    let next_message = || {
+        let timeout = std::time::Duration::from_mins(1);
+        arrivals.recv_timeout(timeout).expect("a message")
+    };
+
+    notice(&node, &["post", "Earlier", "--text", "Looking"]);
+    assert_has(&next_message(), &["Earlier"]);
+    node.stop();
+
+    node.boot();
+    notice(&node, &["post", "Later", "--text", "Looking"]);
+    assert_has(&next_message(), &["Later"]);
+}

@@ -107,7 +107,7 @@ impl Alerts {
 
         // After a stall or a reconnection, wait to learn which alerts the peers have sent.
         let is_catching_up = now < self.catch_up_until;
-        let must_not_send = is_catching_up || self.is_stopping;
+        let must_not_send = is_catching_up || self.is_handing_over || self.is_stopping;
         if delivery.queue.is_empty() || must_not_send || !self.is_sender(delivery) {
             return None;
         }

@@ -127,6 +127,8 @@ pub(crate) struct Incidents {
     /// The writes that are not on a second disk yet, as store version to the write's number in
     /// `alerts`.
     awaiting_second_disk: BTreeMap<Version, u64>,
+    /// When the last confirmed one of those writes will have reached all connected nodes.
+    records_spread_at: Time,
     /// The nodes and zones that are missing now.
     absences: Absences,
     /// The zones that are or recently were without a live node, as (time of the loss, expiry of this entry).
@@ -222,10 +224,17 @@ impl Incidents {
         self.alerts.is_sending()
     }
 
-    /// Whether no notification is in flight and every write of an alert record is confirmed. A peer can then
-    /// take over as sender without sending a duplicate or a false notification.
-    pub(crate) fn is_settled(&self) -> bool {
-        !self.is_sending() && !self.has_outputs() && self.awaiting_second_disk.is_empty()
+    /// Whether no notification is in flight, and the live peers have had the time to receive every
+    /// record. A peer can then take over as sender without sending a duplicate or a false
+    /// notification.
+    pub(crate) fn is_settled(&self, cx: &Context<'_>) -> bool {
+        let are_records_stored = !self.has_outputs()
+            && self.alerts.next_writes().is_none()
+            && self.awaiting_second_disk.is_empty();
+        let have_records_spread = are_records_stored && cx.now >= self.records_spread_at;
+        let has_live_peers = cx.members().membership.living() > 1;
+
+        !self.is_sending() && (have_records_spread || !has_live_peers)
     }
 
     pub(crate) const fn alerts(&self) -> &Alerts {

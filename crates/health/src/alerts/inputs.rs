@@ -46,6 +46,7 @@ impl Alerts {
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::Avoid(servers) => self.avoid(servers),
             Input::Restored => self.mark_restored(),
+            Input::HandingOver(is_handing_over) => self.is_handing_over = is_handing_over,
             Input::Stopping => self.begin_shutdown(now, wall),
             Input::StoodStill => self.catch_up_after_stall(now, wall),
             Input::Reconnected => self.catch_up_after_reconnection(now),

@@ -58,7 +58,11 @@ pub enum Input {
     /// This node's advertised address has changed.
     Moved(SocketAddr),
     /// Hand all targets over to other nodes, and keep checking them until those nodes have taken over.
+    /// This first waits up to 5 s until the peers know the results of this node's deliveries.
     Drain(Request),
+    /// Start no further notification, because the process is stopping. [`Input::Leave`] and [`Input::Stop`]
+    /// imply this.
+    StopAlerts,
     /// Drain, then leave the cluster; [`Output::Left`] follows within this time.
     Leave(Duration),
     /// An operator removes a dead member permanently.

@@ -1,14 +1,16 @@
 //! The component that tracks the node's start, its once-a-second housekeeping and its exit from a
 //! cluster.
 //!
-//! A node that leaves first *hands over* its targets: other nodes become their owners, while it
-//! keeps checking them for a while, so that no check is missed.
+//! A node that leaves first *drains*, which *hands over* its targets: other nodes become their
+//! owners, while it keeps checking them for a while, so that no check is missed. Its peers take over
+//! its sinks as soon as they learn of the drain. The node therefore announces the drain only once
+//! its alerts are *settled*: the peers know the result of each of its deliveries.
 
 use base::{Duration, Time};
 
 use crate::context::Context;
 use crate::targets::Role;
-use crate::timing::TICK;
+use crate::timing::{SINK_HANDOVER_MAX, TICK};
 
 /// How often a leaving node checks whether the handover is complete.
 const LEAVING_EVERY: Duration = Duration::from_millis(100);
@@ -21,6 +23,8 @@ pub(crate) struct Lifecycle {
     is_restored: bool,
     unreadable: u64,
     housekeeping_at: Time,
+    /// When a requested drain is announced even if the alerts are not settled.
+    drain_by: Option<Time>,
     leaving: Option<Leaving>,
 }
 
@@ -65,19 +69,32 @@ impl Lifecycle {
         is_due
     }
 
-    /// Starts to leave the cluster, by handing all of this node's targets over to other nodes.
-    pub(crate) fn leave(&mut self, cx: &mut Context<'_>, within: Duration) {
-        self.leaving.get_or_insert(Leaving {
-            since: cx.now,
-            until: cx.now + within,
-        });
-        cx.cluster.drain_away(cx.now);
-        self.housekeeping_at = cx.now + LEAVING_EVERY;
+    /// Notes that the node is to drain. [`Self::take_due_drain`] says when.
+    pub(crate) fn request_drain(&mut self, now: Time) {
+        self.drain_by.get_or_insert(now + SINK_HANDOVER_MAX);
     }
 
-    /// Lets a leaving node exit the cluster once it has handed over its targets and its alerts have
-    /// nothing left to do. The node exits sooner if it is the only live member, or if its time is
-    /// up.
+    /// Returns whether to announce a requested drain now. If it must wait, schedules the
+    /// housekeeping to ask again soon.
+    pub(crate) fn take_due_drain(&mut self, now: Time, are_alerts_settled: bool) -> bool {
+        let due = self.drain_by.take_if(|by| are_alerts_settled || now >= *by);
+        if self.drain_by.is_some() {
+            self.housekeeping_at = now + LEAVING_EVERY;
+        }
+        due.is_some()
+    }
+
+    /// Starts to leave the cluster. The caller must also request a drain.
+    pub(crate) fn leave(&mut self, now: Time, within: Duration) {
+        self.leaving.get_or_insert(Leaving {
+            since: now,
+            until: now + within,
+        });
+        self.housekeeping_at = now + LEAVING_EVERY;
+    }
+
+    /// Lets a leaving node exit the cluster once its alerts are settled, and it has handed over its
+    /// targets or is the only live member. The node exits sooner if its time is up.
     pub(crate) fn finish_leave(&mut self, cx: &mut Context<'_>, are_alerts_settled: bool) {
         let Some(Leaving { since, until }) = self.leaving else {
             return;
@@ -86,10 +103,10 @@ impl Lifecycle {
         // Have the housekeeping call this function again soon.
         self.housekeeping_at = cx.now + LEAVING_EVERY;
 
-        let is_done = is_handover_over(cx, since) && are_alerts_settled;
         let is_only_live_member = cx.members().membership.living() <= 1;
+        let is_done = are_alerts_settled && (is_only_live_member || is_handover_over(cx, since));
         let has_timed_out = cx.now >= until;
-        if is_done || is_only_live_member || has_timed_out {
+        if is_done || has_timed_out {
             self.leaving = None;
             cx.cluster.leave(cx.now);
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use agent::handle::bulletins::{SECTION, Subscriber, Subscriptions};
+use agent::handle::bulletins::{PendingBulletin, SECTION, Subscriber, Subscriptions};
 use base::{Duration, Time};
 use config::replicated::ALERTS;
 use config::status_page::Access;
@@ -31,11 +31,18 @@ const SWEEP_EVERY: Duration = Duration::from_mins(1);
 /// A bulletin, with the recipients that have it already.
 type Delivery = (Subscriber, Bulletin, Vec<u64>);
 
-/// Notifies the subscribers of all status pages until the node stops.
+/// Notifies the subscribers of all status pages until the node stops, and then finishes the deliveries
+/// in flight.
 pub async fn notify_subscribers(handle: Arc<NodeHandle>) {
     let mut driver = Driver::new(Arc::clone(&handle));
     let mut deliveries = JoinSet::new();
-    while !handle.is_stopping() {
+    loop {
+        // This precedes the tests for a stop, which could otherwise overlook a delivery.
+        let pending = handle.begin_bulletin();
+        if handle.is_stopping() {
+            break;
+        }
+
         let began = handle.clock().now();
         let look = spawn_blocking(move || {
             let due = driver.look();
@@ -48,11 +55,13 @@ pub async fn notify_subscribers(handle: Arc<NodeHandle>) {
 
         for (subscriber, bulletin, reached) in due {
             let handle = Arc::clone(&handle);
+            let pending = pending.clone();
             deliveries.spawn(async move {
                 let answer = handle.send_bulletin(&subscriber, &bulletin, reached).await;
-                (subscriber, answer)
+                (subscriber, answer, pending)
             });
         }
+        drop(pending);
 
         let now = handle.clock().now();
         let deadlines = driver.running.values().filter_map(Subscription::deadline);
@@ -61,11 +70,17 @@ pub async fn notify_subscribers(handle: Arc<NodeHandle>) {
         let next = Instant::now() + wait.max(pause);
         // A result is stored at once, because a crash before that repeats the bulletin.
         while let Ok(Some(ended)) = timeout_at(next, deliveries.join_next()).await {
-            if let Ok((subscriber, answer)) = ended {
-                driver.answered(&subscriber, answer);
+            if let Ok((subscriber, answer, pending)) = ended {
+                driver.answered(&subscriber, answer, pending);
             }
         }
         sleep_until(next).await;
+    }
+
+    while let Some(ended) = deliveries.join_next().await {
+        if let Ok((subscriber, answer, pending)) = ended {
+            driver.answered(&subscriber, answer, pending);
+        }
     }
 }
 
@@ -107,7 +122,7 @@ impl Driver {
                 let subscription = self.running.entry(subscriber.clone()).or_insert_with(new);
                 let seen = snapshot(&handle, subscriber, &news);
                 subscription.handle(handle.clock().now(), Input::Seen(seen.into()));
-                for (bulletin, reached) in drain(&handle, subscriber, subscription, Some(&news)) {
+                for (bulletin, reached) in drain(&handle, subscriber, subscription, &news) {
                     self.busy.insert(subscriber.clone());
                     due.push((subscriber.clone(), bulletin, reached));
                 }
@@ -116,12 +131,23 @@ impl Driver {
         due
     }
 
-    fn answered(&mut self, subscriber: &Subscriber, answer: Answer) {
+    /// Stores the result of a delivery, and keeps it `pending` until that is durable.
+    fn answered(&mut self, subscriber: &Subscriber, answer: Answer, pending: PendingBulletin) {
         self.busy.remove(subscriber);
-        if let Some(subscription) = self.running.get_mut(subscriber) {
-            let clock = self.handle.clock();
-            subscription.handle(clock.now(), Input::Answered(clock.wall(), answer));
-            drain(&self.handle, subscriber, subscription, None);
+        let Some(subscription) = self.running.get_mut(subscriber) else {
+            return;
+        };
+
+        let clock = self.handle.clock();
+        subscription.handle(clock.now(), Input::Answered(clock.wall(), answer));
+        if let Some(Output::Store(record)) = subscription.poll() {
+            let written = self
+                .handle
+                .queue_bulletin_record(subscriber, Some(&*record));
+            tokio::spawn(async move {
+                let _ = written.await;
+                drop(pending);
+            });
         }
     }
 
@@ -155,19 +181,20 @@ impl Driver {
     }
 }
 
-/// Stores the subscription's record, and returns the bulletin that it sends. That happens only after a snapshot.
+/// Stores the subscription's record, and returns the bulletin that it sends after a snapshot of `shown`.
 fn drain(
     handle: &NodeHandle,
     subscriber: &Subscriber,
     subscription: &mut Subscription,
-    shown: Option<&PageNews>,
+    shown: &PageNews,
 ) -> Vec<(Bulletin, Vec<u64>)> {
     let mut due = Vec::new();
     while let Some(output) = subscription.poll() {
         match output {
-            Output::Store(record) => handle.queue_bulletin_record(subscriber, Some(&*record)),
+            Output::Store(record) => {
+                handle.queue_bulletin_record(subscriber, Some(&*record));
+            }
             Output::Send { id, news, reached } => {
-                let shown = shown.expect("only a snapshot starts a delivery");
                 due.push((shown.bulletin((id, &subscriber.item()), news), reached));
             }
         }

@@ -219,6 +219,7 @@ impl Cluster {
         self.schedule_wake(node);
     }
 
+    /// Handles SIGTERM. A member keeps running until its deliveries are recorded and its targets are handed over.
     pub(super) fn terminate(&mut self, node: usize) {
         match self.process(node).node.view().cluster_view() {
             Some(_) => self.submit(node, Input::Leave(DRAIN)),

@@ -19,6 +19,7 @@ use crate::alerts;
 use crate::alerts::writes::RecordsWrite;
 use crate::alerts::{DeliveryRecord, Key, UsableSinks, Warning};
 use crate::context::Context;
+use crate::timing::SPREAD;
 
 /// Adds `node` to `nodes` if its store entry has `values`, and removes it if the entry was deleted.
 fn update_node_set(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, values: &[Vec<u8>]) {
@@ -166,6 +167,7 @@ impl Incidents {
     /// Handles the confirmation that a write is on two disks, or on a standalone node's disk.
     pub(crate) fn write_confirmed(&mut self, cx: &mut Context<'_>, version: Version) {
         if let Some(write) = self.awaiting_second_disk.remove(&version) {
+            self.records_spread_at = cx.now + SPREAD;
             self.handle(cx, alerts::Input::Safe(write));
         }
     }

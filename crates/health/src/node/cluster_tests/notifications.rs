@@ -176,3 +176,70 @@ fn an_alert_that_was_refused_inside_the_hours_is_retried_whichever_node_dies() {
         assert_eq!(sent(&mut cluster), [summary(Act::Begins, "t1")]);
     }
 }
+
+/// Runs until a node has begun to send a message, and returns that node.
+fn next_sender(cluster: &mut TestCluster) -> usize {
+    for _ in 0..3_000 {
+        cluster.run_ms(10);
+        if let Some(at) = cluster.hosts.iter().position(|it| !it.alerts.is_empty()) {
+            return at;
+        }
+    }
+    panic!("no node sends");
+}
+
+#[test]
+fn a_message_in_flight_is_sent_once_although_its_sender_drains_or_leaves() {
+    let inputs = [
+        Input::Drain(Request(1)),
+        Input::Leave(Duration::from_secs(6)),
+    ];
+    for input in inputs {
+        for sink_ms in [20, 300, 4_000] {
+            let mut cluster = new_cluster(4, 4, &[0, 1, 2, 3]);
+            cluster.sink_ms = sink_ms;
+
+            for (result, act) in [(REFUSED, Act::Begins), (CheckResult::Passed, Act::Ends)] {
+                cluster.all_see("t1", result);
+                let sender = next_sender(&mut cluster);
+                cluster.handle(sender, input.clone());
+                cluster.run_ms(6_500);
+
+                let has_left = cluster.hosts[sender].has_left;
+                assert_eq!(has_left, matches!(input, Input::Leave(_)));
+                if has_left {
+                    cluster.kill(sender);
+                }
+                cluster.run(5);
+                let expected = [summary(act, "t1")];
+                assert_eq!(sent(&mut cluster), expected, "{input:?}, {sink_ms} ms");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_sink_that_hangs_does_not_prolong_a_stop_and_the_next_node_sends_its_alert() {
+    let mut cluster = new_cluster(3, 3, &[0, 1, 2]);
+    cluster.sink_ms = 600_000;
+    cluster.all_see("t1", REFUSED);
+    let sender = next_sender(&mut cluster);
+    sent(&mut cluster);
+
+    cluster.sink_ms = 20;
+    cluster.handle(sender, Input::Leave(Duration::from_secs(6)));
+    cluster.run_ms(6_500);
+
+    assert!(cluster.hosts[sender].has_left);
+    assert_eq!(sent(&mut cluster), [summary(Act::Begins, "t1")]);
+}
+
+#[test]
+fn a_drained_node_still_sends_to_a_sink_that_only_it_has() {
+    let mut cluster = new_cluster(3, 3, &[0]);
+    cluster.handle(0, Input::Drain(Request(1)));
+    cluster.all_see("t1", REFUSED);
+    cluster.run(15);
+
+    assert_eq!(sent(&mut cluster), [summary(Act::Begins, "t1")]);
+}

@@ -113,6 +113,8 @@ pub(super) struct TestCluster {
     pub(super) probes: Vec<(Time, usize, Arc<str>)>,
     /// How long a probe takes.
     pub(super) probe_ms: u64,
+    /// How long a sink takes to respond.
+    pub(super) sink_ms: u64,
     /// If false, all targets are in one subnet, which relates their outages.
     pub(super) has_subnet_per_target: bool,
     pub(super) file: Vec<Arc<Definition>>,
@@ -161,6 +163,7 @@ impl TestCluster {
             has_subnet_per_target: false,
             probes: Vec::new(),
             probe_ms: 2,
+            sink_ms: 20,
             packets: Vec::new(),
             file,
         };
@@ -349,7 +352,7 @@ impl TestCluster {
             Output::Alert(message) => {
                 let id = message.id;
                 agent.alerts.push(*message);
-                self.reply(20 * MS, at, Reply::Alerted(id));
+                self.reply(self.sink_ms * MS, at, Reply::Alerted(id));
             }
             Output::Heartbeat(..) if agent.ignores_heartbeat_checks => {}
             Output::Heartbeat(check, found) => {

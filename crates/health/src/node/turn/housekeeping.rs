@@ -32,8 +32,9 @@ impl Node {
         self.review_own_warnings();
         self.confirm_overdue_writes();
 
-        // If this node is leaving the cluster, see whether it can go now.
-        let are_alerts_settled = self.incidents.is_settled();
+        // If this node is to drain or to leave the cluster, see whether it can do so now.
+        self.drain_if_due();
+        let are_alerts_settled = self.incidents.is_settled(&self.shared.context());
         self.lifecycle
             .finish_leave(&mut self.shared.context(), are_alerts_settled);
     }
