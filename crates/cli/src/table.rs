@@ -87,7 +87,8 @@ pub(crate) fn millis(ms: f64) -> String {
         ms if ms < 9.995 => format!("{ms:.2} ms"),
         ms if ms < 99.95 => format!("{ms:.1} ms"),
         ms if ms < 999.5 => format!("{ms:.0} ms"),
-        ms => format!("{:.2} s", ms / 1_000.0),
+        ms if ms < 120_000.0 => format!("{:.2} s", ms / 1_000.0),
+        ms => health::text::latency(Duration::from_millis(ms as u64)),
     }
 }
 

@@ -23,6 +23,7 @@ mod packet;
 mod peers;
 mod pending;
 mod quorum;
+mod refused_writes;
 mod responder;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -79,6 +80,7 @@ use outgoing::Outgoing;
 use packet::{PacketError, unpack};
 use peers::Peers;
 pub(crate) use pending::PendingWrites;
+use refused_writes::RefusedWrites;
 use unlisted::UnlistedMembers;
 pub(crate) use view::{
     AcceptedWatermark, Basis, Carried, ClusterView, Dated, Freshness, MemberView, NOBODY, Owned,
@@ -110,6 +112,7 @@ pub(crate) struct Cluster {
     /// Members that have joined or changed. They are collected, and passed to `ownership` in one call.
     joining: Vec<ownership::Member>,
     pub(crate) dropped: Dropped,
+    pub(crate) refused_writes: RefusedWrites,
 }
 
 impl Cluster {
@@ -193,6 +196,7 @@ impl Cluster {
             suspicions: VecDeque::new(),
             joining: Vec::new(),
             dropped: Dropped::default(),
+            refused_writes: RefusedWrites::default(),
         })
     }
 
@@ -382,8 +386,16 @@ impl Cluster {
         self.drain();
     }
 
-    /// Puts a value, or deletes the key for `None`, and returns the write's version.
+    /// Puts a value, or deletes the key for `None`, and returns the write's version. If the store refuses
+    /// the write, the node gets a fault, and the version is that of the previous write.
     pub(crate) fn write(&mut self, now: Time, key: Vec<u8>, value: Option<Vec<u8>>) -> Version {
+        if !store::fits(&key, value.as_deref()) {
+            let logged = self.refused_writes.add(now, key, value.as_deref());
+            self.effects.extend(logged.map(Effect::Log));
+            return self.store.version().unwrap_or_default();
+        }
+        self.refused_writes.remove(&key);
+
         let input = match value {
             Some(value) => store::Input::Put(key, value),
             None => store::Input::Delete(key),

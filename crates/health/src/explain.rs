@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, Wall};
-use model::{CheckResult, InconclusiveReason, Phases, Reason, State, TlsFallback};
+use model::{CheckResult, InconclusiveReason, Phase, Phases, Reason, State, TlsFallback};
 
 use crate::targets::{get_state, state_number};
 use crate::uplink::Finding;
@@ -196,7 +196,7 @@ impl OwnerStats {
         } = &self.results;
         let skip = recent.len().saturating_sub(RECORDS_MAX);
         w.field(8, |w| put_records(w, &recent[skip..]));
-        w.field(9, |w| phases.0.iter().for_each(|&p| w.number(p.into())));
+        w.field(9, |w| put_phases(w, phases));
 
         if let Some(detail) = detail {
             w.field_bytes(10, truncate(detail).as_bytes());
@@ -248,11 +248,7 @@ impl OwnerStats {
                 1 => by = Some(field.rest_text()?.into()),
                 2..=7 => take_explanation(&mut explanation, tag, field, now)?,
                 8 => results.recent = get_records(field)?,
-                9 => {
-                    for phase in &mut results.phases.0 {
-                        *phase = field.small("phase")?;
-                    }
-                }
+                9 => results.phases = get_phases(field)?,
                 10 => results.detail = Some(truncate(field.rest_text()?).into()),
                 11 => {
                     let octets: [u8; 16] = field.raw(16)?.try_into().expect("sixteen bytes");
@@ -367,6 +363,28 @@ fn inconclusive_reason_of(number: u64) -> InconclusiveReason {
     let at = usize::try_from(number).ok();
     let inconclusive = at.and_then(|at| InconclusiveReason::ALL.get(at));
     inconclusive.copied().unwrap_or(InconclusiveReason::Unable)
+}
+
+/// Writes each phase up to the 32 bits that release 0.5.0 accepts, and then any rest, which it ignores.
+fn put_phases(w: &mut Writer, phases: &Phases) {
+    let most = u64::from(u32::MAX);
+    let first = phases.0.map(|micros| micros.min(most));
+    let rest = phases.0.map(|micros| micros.saturating_sub(most));
+    first.iter().for_each(|micros| w.number(*micros));
+    if rest != [0; 5] {
+        rest.iter().for_each(|micros| w.number(*micros));
+    }
+}
+
+fn get_phases(mut r: Reader<'_>) -> Result<Phases, DecodeError> {
+    let mut phases = Phases::default();
+    for phase in Phase::ALL.into_iter().cycle() {
+        if r.is_empty() {
+            break;
+        }
+        phases.add(phase, Duration::from_micros(r.number()?));
+    }
+    Ok(phases)
 }
 
 /// Truncates a text to [`DETAIL_MAX`] bytes.
@@ -495,6 +513,16 @@ pub(crate) mod tests {
         w.field(8, |w| put_records(w, &vec![one; RECORDS_MAX + 1]));
         let too_many = OwnerStats::decode(&w.finish(), Time(0));
         assert_eq!(too_many, Err(DecodeError::TooLong));
+    }
+
+    #[test]
+    fn a_phase_of_a_day_reaches_a_peer() {
+        let mut sent = owner_stats();
+        sent.results
+            .phases
+            .add(Phase::Processing, Duration::from_hours(24));
+        let received = OwnerStats::decode(&sent.encode(Time(0)), Time(0)).unwrap();
+        assert_eq!(received.results.phases, sent.results.phases);
     }
 
     #[test]

@@ -157,8 +157,9 @@ impl Node {
     }
 
     /// Handles an input; never fails and never blocks. If `now` goes backwards, the latest time seen is used.
-    pub fn handle(&mut self, now: Time, input: Input) {
+    pub fn handle(&mut self, now: Time, mut input: Input) {
         self.shared.now = self.shared.now.max(now);
+        input.bound_text();
 
         // Limit how many targets this input may process (its *slice*), so that bulk work such as a
         // reload does not delay the checks.
@@ -366,8 +367,7 @@ impl Node {
         let slot = probed.slot;
         let cx = &mut self.shared.context();
 
-        // For a job that sends heartbeats, use the run time as the latency. The probe's own timings
-        // cannot hold more than 71 minutes.
+        // For a job that sends heartbeats, use the run time as the latency.
         probed.latency = self.heartbeats.run_time(cx, slot).or(probed.latency);
 
         self.scheduler.probe_ended();

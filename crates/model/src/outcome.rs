@@ -137,28 +137,30 @@ impl Phase {
 
 /// How long each phase took, in microseconds; 0 for a phase that did not happen.
 ///
-/// The phases of redirects are added up. A value saturates at 71 minutes.
+/// The phases of redirects are added up. A value saturates at a year, so that no sum of them overflows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Phases(pub [u32; 5]);
+pub struct Phases(pub [u64; 5]);
 
 impl Phases {
+    const MICROS_MAX: u64 = 365 * 86_400_000_000;
+
     /// Adds `span` to `phase`.
     pub fn add(&mut self, phase: Phase, span: Duration) {
-        let micros = u32::try_from(span.as_micros()).unwrap_or(u32::MAX);
+        let micros = u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
         let at = &mut self.0[phase as usize];
-        *at = at.saturating_add(micros);
+        *at = at.saturating_add(micros).min(Self::MICROS_MAX);
     }
 
     /// Time spent in `phase`.
     #[must_use]
     pub const fn get(&self, phase: Phase) -> Duration {
-        Duration::from_micros(self.0[phase as usize] as u64)
+        Duration::from_micros(self.0[phase as usize])
     }
 
     /// The sum of all phases.
     #[must_use]
     pub fn total(&self) -> Duration {
-        Duration::from_micros(self.0.iter().map(|&p| u64::from(p)).sum())
+        Duration::from_micros(self.0.iter().sum())
     }
 }
 
@@ -711,8 +713,8 @@ mod tests {
         let mut phases = Phases::default();
         phases.add(Phase::Connect, Duration::from_millis(2));
         phases.add(Phase::Connect, Duration::from_millis(3));
-        phases.add(Phase::Tls, Duration::from_secs(1_000_000));
+        phases.add(Phase::Tls, Duration::MAX);
         assert_eq!(phases.get(Phase::Connect), Duration::from_millis(5));
-        assert!(phases.total() > Duration::from_secs(4_000));
+        assert!(phases.total() > Duration::from_hours(24));
     }
 }

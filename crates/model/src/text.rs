@@ -1,10 +1,66 @@
-//! Formats durations, counts and the results of checks for the API, the web UI and the CLI.
+//! Formats durations, times, counts and the results of checks, and shortens text.
 
-use base::Duration;
+use std::sync::Arc;
+
+use base::{Duration, Wall};
 
 use crate::CheckResult;
 
-/// Formats a latency with three digits: "1.23 ms", "412 ms", "1.40 s".
+/// The longest detail or error that a node keeps, in bytes. A status, a journal entry and the list of a
+/// node's faults each hold several, and must fit in one value of the store.
+pub const DETAIL_MAX: usize = 4 << 10;
+
+/// Shortens a detail or an error to [`DETAIL_MAX`]. Both ends stay, which is where a [`Detail`](crate::Detail)
+/// has its meaning.
+pub fn bound(text: &mut Arc<str>) {
+    if text.len() > DETAIL_MAX {
+        *text = shortened(text, DETAIL_MAX).into();
+    }
+}
+
+/// `text` in at most `limit` bytes. The middle is dropped, because the end of a title holds the
+/// state and the end of a detail holds the exit status.
+#[must_use]
+pub fn shortened(text: &str, limit: usize) -> String {
+    if text.len() <= limit {
+        return text.to_owned();
+    }
+    let end = tail(text, limit / 3);
+    let start = text.floor_char_boundary(limit.saturating_sub(end.len() + '…'.len_utf8()));
+    format!("{}…{end}", &text[..start])
+}
+
+/// The end of `text` that fits in `limit` bytes.
+#[must_use]
+pub fn tail(text: &str, limit: usize) -> &str {
+    &text[text.ceil_char_boundary(text.len().saturating_sub(limit))..]
+}
+
+/// Formats a time for a stored detail, in which an age would become wrong: "2026-01-31 08:00:00 UTC".
+#[must_use]
+pub fn utc(at: Wall) -> String {
+    let seconds = at.0.max(0) / 1_000;
+    let time = seconds % 86_400;
+
+    // Pure crates use no date library. This is Howard Hinnant's `civil_from_days`, whose years begin in March.
+    let days = seconds / 86_400 + 719_468;
+    let of_era = days % 146_097;
+    let year_of_era = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
+    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    let from_march = (5 * of_year + 2) / 153;
+    let day = of_year - (153 * from_march + 2) / 5 + 1;
+    let month = (from_march + 2) % 12 + 1;
+    let year = days / 146_097 * 400 + year_of_era + i64::from(month <= 2);
+
+    format!(
+        "{year}-{month:02}-{day:02} {:02}:{:02}:{:02} UTC",
+        time / 3_600,
+        time / 60 % 60,
+        time % 60
+    )
+}
+
+/// Formats a latency with about three digits: "1.23 ms", "412 ms", "1.40 s", "20.5 min", "3.25 h".
 pub fn latency(span: Duration) -> String {
     let micros = span.as_micros();
     let millis = span.as_secs_f64() * 1_000.0;
@@ -12,7 +68,9 @@ pub fn latency(span: Duration) -> String {
         0..10_000 => format!("{millis:.2} ms"),
         10_000..100_000 => format!("{millis:.1} ms"),
         100_000..1_000_000 => format!("{millis:.0} ms"),
-        _ => format!("{:.2} s", span.as_secs_f64()),
+        1_000_000..120_000_000 => format!("{:.2} s", span.as_secs_f64()),
+        120_000_000..7_200_000_000 => format!("{:.1} min", span.as_secs_f64() / 60.0),
+        _ => format!("{:.2} h", span.as_secs_f64() / 3_600.0),
     }
 }
 
@@ -81,9 +139,38 @@ mod tests {
             (12_340, "12.3 ms"),
             (412_000, "412 ms"),
             (1_400_000, "1.40 s"),
+            (1_230_000_000, "20.5 min"),
+            (86_400_000_000, "24.00 h"),
         ];
         for (micros, text) in cases {
             assert_eq!(latency(Duration::from_micros(micros)), text);
+        }
+    }
+
+    #[test]
+    fn a_bounded_detail_keeps_its_form_and_its_trace_id() {
+        use crate::Detail;
+
+        let found = "é".repeat(70_000);
+        let whole = format!("{}; {}", Detail::Expected(&found), Detail::TraceId(7));
+        let mut detail = Arc::from(whole);
+        bound(&mut detail);
+
+        assert!(detail.len() <= DETAIL_MAX);
+        assert!(matches!(Detail::parse(&detail), Detail::Expected(_)));
+        assert_eq!(Detail::trace_id(&detail), Some(7));
+    }
+
+    #[test]
+    fn times_follow_the_gregorian_calendar() {
+        for (seconds, text) in [
+            (0, "1970-01-01 00:00:00 UTC"),
+            (951_868_799, "2000-02-29 23:59:59 UTC"),
+            (1_798_761_599, "2026-12-31 23:59:59 UTC"),
+            (1_798_765_323, "2027-01-01 01:02:03 UTC"),
+            (4_107_542_400, "2100-03-01 00:00:00 UTC"),
+        ] {
+            assert_eq!(utc(Wall(seconds * 1_000 + 999)), text);
         }
     }
 

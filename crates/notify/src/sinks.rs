@@ -15,7 +15,7 @@ mod apprise;
 mod discord;
 mod exec;
 mod gotify;
-mod mail;
+pub(crate) mod mail;
 mod ntfy;
 mod pagerduty;
 mod pushover;

@@ -1,5 +1,6 @@
 //! Tests against local servers: the requests that sinks send and how responses are classified.
 
+mod any_text;
 mod apprise;
 mod authored;
 mod bodies;

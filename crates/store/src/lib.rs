@@ -68,6 +68,12 @@ pub const KEY_MAX: usize = 1_024;
 /// The longest value, in bytes.
 pub const VALUE_MAX: usize = 64 << 10;
 
+/// Whether the store accepts a write of this key and value. It counts and drops any other.
+#[must_use]
+pub fn fits(key: &[u8], value: Option<&[u8]>) -> bool {
+    (1..=KEY_MAX).contains(&key.len()) && value.is_none_or(|value| value.len() <= VALUE_MAX)
+}
+
 /// Event counts since startup, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {

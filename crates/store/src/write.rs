@@ -11,7 +11,7 @@ use base::{Origin, Version, hash64};
 use crate::batch::NewEntry;
 use crate::merge::{Context, Copied, Insertion};
 use crate::table::EntryId;
-use crate::{Defect, Dot, FlushId, KEY_MAX, Output, Slot, Store, VALUE_MAX, record};
+use crate::{Defect, Dot, FlushId, Output, Slot, Store, fits, record};
 
 /// A local write that is waiting for the disk.
 #[derive(Clone, Debug)]
@@ -40,9 +40,7 @@ impl Store {
     /// Writes a value under this process's origin, or a tombstone if `value` is `None`. A key or
     /// value of an invalid length is refused and counted.
     pub(crate) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
-        let is_key_valid = (1..=KEY_MAX).contains(&key.len());
-        let is_value_valid = value.as_ref().map_or(0, Vec::len) <= VALUE_MAX;
-        if !is_key_valid || !is_value_valid {
+        if !fits(&key, value.as_deref()) {
             self.counters.refused += 1;
             return;
         }

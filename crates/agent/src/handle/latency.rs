@@ -7,6 +7,7 @@
 //! Per-zone checks also report the expiry of their certificate or domain, for the metrics of their target.
 
 use std::collections::{BTreeMap, HashMap};
+use std::num::NonZeroU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::wire::{DecodeError, Reader, Writer};
@@ -58,7 +59,8 @@ struct Cache {
 
 #[derive(Debug, Default)]
 struct Entry {
-    micros: Option<u32>,
+    /// The latency in microseconds plus one, as in a response.
+    latency: Option<NonZeroU64>,
     recent: Recent,
     /// When the owner's response expires, and that of the first standby.
     expires: [Time; 2],
@@ -91,13 +93,13 @@ pub fn last_known(handle: &NodeHandle, row: &Row) -> Option<Duration> {
         return None;
     }
     measured_here(handle, row).or_else(|| {
-        let micros = handle
+        let latency = handle
             .latencies
             .lock()
             .entries
             .get(&key(row.name()))?
-            .micros?;
-        Some(Duration::from_micros(micros.into()))
+            .latency?;
+        Some(Duration::from_micros(latency.get() - 1))
     })
 }
 
@@ -200,7 +202,7 @@ fn missing<'a>(
         let entry = cache.entries.get(&key(row.name())).unwrap_or(&empty);
         // A new owner has no latency before its first check. The previous owner is usually next in
         // the order.
-        let nodes = 1 + usize::from(entry.micros.is_none());
+        let nodes = 1 + usize::from(entry.latency.is_none());
         for (rank, node) in view.owners(row.slot).take(nodes).enumerate() {
             if *node != handle.identity().name && entry.expires[rank] <= now {
                 missing.entry((node, rank)).or_default().push(row.name());
@@ -322,23 +324,21 @@ fn store(
 
     while !response.is_empty() {
         let key = response.number()?;
-        let micros = response.number()?.checked_sub(1);
+        let latency = NonZeroU64::new(response.number()?);
         let recent = if results.is_empty() {
             0
         } else {
             results.number()?
         };
 
-        if micros.is_some() {
+        if latency.is_some() {
             cache.expiries.remove(&key);
             cache.entries.entry(key).or_default().recent = Recent(recent);
         }
         let entry = cache.entries.entry(key).or_default();
-        entry.micros = micros
-            .and_then(|micros| micros.try_into().ok())
-            .or(entry.micros);
+        entry.latency = latency.or(entry.latency);
         // A missing latency is requested again by the next reader: the first check may be running.
-        entry.expires[rank] = if entry.micros.is_some() {
+        entry.expires[rank] = if entry.latency.is_some() {
             expires
         } else {
             handle.clock().now()

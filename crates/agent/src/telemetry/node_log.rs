@@ -111,6 +111,13 @@ pub(crate) fn log(log_event: &LogEvent) {
             "this target was defined by a newer release and is left to other nodes; \
                  upgrade this node"
         ),
+        LogEvent::WriteRefused { key, bytes } => tracing::error!(
+            target: TARGET,
+            event = "store_write_refused",
+            key = &**key,
+            bytes,
+            "an entry is too large for the store, and was not saved"
+        ),
         LogEvent::Renamed(why) => tracing::info!(
             target: TARGET,
             event = "origin_changed",

@@ -66,6 +66,7 @@ struct Entry {
     /// The number of results, which wraps from twice [`RECENT`] to [`RECENT`].
     written: AtomicU16,
     http_status: AtomicU16,
+    /// See [`pack_span`].
     phases: [AtomicU32; 5],
     /// The time, shifted left by a bit that is set for a domain.
     expiry: AtomicI64,
@@ -73,7 +74,7 @@ struct Entry {
     address: [AtomicU64; 2],
     detail: ArcSwapOption<Arc<str>>,
     recent: [AtomicU64; RECENT],
-    /// In microseconds.
+    /// See [`pack_span`].
     latencies: [AtomicU32; RECENT],
 }
 
@@ -257,7 +258,7 @@ impl Entry {
         }
 
         for (place, micros) in self.phases.iter().zip(outcome.phases.0) {
-            place.store(micros, Relaxed);
+            place.store(pack_span(micros), Relaxed);
         }
         self.http_status
             .store(outcome.http_status.unwrap_or(0), Relaxed);
@@ -280,13 +281,15 @@ impl Entry {
             self.tls_fallback.store(outcome.tls_fallback.clone());
         }
         if outcome.detail.is_some() || self.detail.load().is_some() {
-            self.detail.store(outcome.detail.clone().map(Arc::new));
+            let mut detail = outcome.detail.clone();
+            detail.iter_mut().for_each(health::text::bound);
+            self.detail.store(detail.map(Arc::new));
         }
 
         let written = usize::from(self.written.load(Relaxed));
-        let micros = u32::try_from(outcome.phases.total().as_micros()).unwrap_or(u32::MAX);
+        let latency = pack_span(outcome.phases.0.iter().sum());
         self.recent[written % RECENT].store(pack(wall, result), Relaxed);
-        self.latencies[written % RECENT].store(micros, Relaxed);
+        self.latencies[written % RECENT].store(latency, Relaxed);
         let next = (written + 1).min(RECENT + (written + 1) % RECENT);
         let next = u16::try_from(next).expect("below twice a small constant");
         self.written.store(next, Relaxed);
@@ -320,7 +323,9 @@ impl Entry {
     }
 
     fn phases(&self) -> Phases {
-        Phases(std::array::from_fn(|i| self.phases[i].load(Relaxed)))
+        Phases(std::array::from_fn(|i| {
+            unpack_span(self.phases[i].load(Relaxed))
+        }))
     }
 
     fn expiry(&self) -> Option<Expiry> {
@@ -339,11 +344,11 @@ impl Entry {
 
     fn result_at(&self, n: usize) -> Option<CheckRecord> {
         let (at, result) = unpack(self.recent[n % RECENT].load(Relaxed))?;
-        let micros = self.latencies[n % RECENT].load(Relaxed);
+        let micros = unpack_span(self.latencies[n % RECENT].load(Relaxed));
         Some(CheckRecord {
             at,
             result,
-            latency: Duration::from_micros(micros.into()),
+            latency: Duration::from_micros(micros),
         })
     }
 }
@@ -352,6 +357,24 @@ fn to_v6(address: IpAddr) -> Ipv6Addr {
     match address {
         IpAddr::V4(v4) => v4.to_ipv6_mapped(),
         IpAddr::V6(v6) => v6,
+    }
+}
+
+/// Marks a packed duration whose unit is the millisecond.
+const IN_MILLIS: u32 = 1 << 31;
+
+/// Packs microseconds in 32 bits: exactly up to 35 minutes, and as milliseconds up to 24 days.
+fn pack_span(micros: u64) -> u32 {
+    match u32::try_from(micros) {
+        Ok(exact @ ..IN_MILLIS) => exact,
+        _ => IN_MILLIS | (micros / 1_000).min(u64::from(IN_MILLIS - 1)) as u32,
+    }
+}
+
+fn unpack_span(word: u32) -> u64 {
+    match word.checked_sub(IN_MILLIS) {
+        Some(millis) => u64::from(millis) * 1_000,
+        None => word.into(),
     }
 }
 
@@ -382,7 +405,7 @@ fn unpack(word: u64) -> Option<(Wall, CheckResult)> {
 mod tests {
     use super::*;
 
-    fn outcome(result: CheckResult, micros: u32) -> Outcome {
+    fn outcome(result: CheckResult, micros: u64) -> Outcome {
         let mut outcome = Outcome::new(result);
         outcome.phases = Phases([0, micros, 0, 0, 0]);
         outcome

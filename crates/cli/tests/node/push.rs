@@ -1,5 +1,6 @@
 //! Tests heartbeat targets and plugins.
 
+mod durations;
 mod healthchecks;
 mod tokens;
 

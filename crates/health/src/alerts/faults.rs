@@ -20,9 +20,6 @@ use model::State;
 use super::{Fault, Incident, Kind, Subject, fault_id};
 use crate::timing::{FAULT_GRACE, GATHER, PROPAGATION_MAX};
 
-/// The longest description, in bytes.
-const TEXT_MAX: usize = 2_000;
-
 /// How long the entry of a node that is not a member is kept. The entry may arrive before the news
 /// that its node has joined, and this is the longest wait for such news.
 const ORPHAN_GRACE: Duration = PROPAGATION_MAX;
@@ -90,7 +87,7 @@ impl Faults {
         if is_present != was_present {
             report.changed = now;
         }
-        report.text = text.map(|text| text[..text.floor_char_boundary(TEXT_MAX)].into());
+        report.text = text.map(Arc::from);
     }
 
     /// Restarts the wait before a failure of target discovery raises a warning. Call this while the

@@ -112,6 +112,13 @@ pub enum LogEvent {
     },
     /// The store has switched to a new origin (its identity as a writer), for this reason.
     Renamed(&'static str),
+    /// An entry was not stored, because it is too large.
+    WriteRefused {
+        /// The entry's key, as text.
+        key: Arc<str>,
+        /// The size of the key and the value.
+        bytes: usize,
+    },
     /// A peer keeps sending packets in a wire version that this node does not support.
     TooNew {
         /// The peer's address.

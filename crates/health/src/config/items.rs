@@ -81,11 +81,10 @@ impl Items {
         let key = item_key(id);
         let value = item.map(ApiItem::encode);
         let names = self.0.entry(Arc::clone(&id.section)).or_default();
-        let fits = |value: &Vec<u8>| key.len() <= store::KEY_MAX && value.len() <= store::VALUE_MAX;
         let answer = match (&value, names.contains(&id.name)) {
             (None, false) => return Reply::Now(Answer::NotFound),
             (None, true) => Answer::Deleted,
-            (Some(value), _) if !fits(value) => return Reply::Now(Answer::Full),
+            (Some(value), _) if !store::fits(&key, Some(value)) => return Reply::Now(Answer::Full),
             (Some(_), true) => Answer::Replaced,
             (Some(_), false) if names.len() < ApiItem::COUNT_MAX => Answer::Created,
             (Some(_), false) => return Reply::Now(Answer::Full),

@@ -5,12 +5,13 @@
 //! [`Job::evaluate`]. The store and target ownership are outside this module.
 
 use base::{Duration, Time, Wall};
+use model::text::utc;
 use model::{Calendar, CheckResult, InconclusiveReason, Push, Reason, State, Status, between};
 
 use super::record::STAMPS_MAX;
 use super::{Heartbeat, Record};
 use crate::targets::FIRST_HEARTBEAT;
-use crate::timing::{CLOCK_TOLERANCE, EXTENSION_MAX, JITTER, STEP_MIN};
+use crate::timing::{CLOCK_TOLERANCE, EXTENSION_MAX, JITTER, STEP_MIN, micros};
 
 /// The current time on both clocks, and the calendar.
 #[derive(Clone, Copy, Debug)]
@@ -180,7 +181,7 @@ impl Job {
 
     /// When the last heartbeat arrived; `None` if that was before this node's monotonic clock started.
     pub(crate) fn arrived(&self, now: Now) -> Option<Time> {
-        let age = crate::timing::micros(self.age(now));
+        let age = micros(self.age(now));
         now.time.0.checked_sub(age).map(Time)
     }
 
@@ -314,19 +315,19 @@ impl Job {
         // A run that started after the deadline is not why the deadline was missed.
         let overdue = self.overdue(push, now).min(push.grace);
         if let Some(running) = self.running(now).filter(|it| *it > overdue) {
-            let running = span(running);
+            let started = utc(now.wall.plus_micros(-micros(running).cast_signed()));
             let grace = span(push.grace);
             let detail =
-                format!("started {running} ago and did not finish in time (grace: {grace})");
+                format!("started at {started} and did not finish in time (grace: {grace})");
             return (CheckResult::Failed(Reason::Unfinished), detail);
         }
-        let age = span(self.age(now));
+        let received = utc(self.arrival(now));
         let expected = match push.schedule {
             Some(_) => "on schedule".to_owned(),
             None => format!("every {}", span(push.every)),
         };
         let detail = match self.record.last {
-            Some(_) => format!("last received {age} ago, expected {expected}"),
+            Some(_) => format!("last received at {received}, expected {expected}"),
             None => "no heartbeat received yet".to_owned(),
         };
         (CheckResult::Failed(Reason::Missed), detail)

@@ -221,7 +221,7 @@ impl Accumulator {
         self.content = (self.content.0 + points, self.content.1 + 1);
 
         if let Some(took) = self.response_time(seen) {
-            let step = Step::of(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
+            let step = Step::of(took);
             match self.times.binary_search_by_key(&step, |(step, _)| *step) {
                 Ok(at) => self.times[at].1 = self.times[at].1.saturating_add(1),
                 Err(at) => self.times.insert(at, (step, 1)),

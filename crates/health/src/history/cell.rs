@@ -2,6 +2,10 @@
 //!
 //! Two nodes' copies of a cell are merged by taking the larger observed time and the larger downtime. Merges
 //! can be repeated in any order. They count nothing twice and never drop an outage.
+//!
+//! Each response time takes one byte, which reaches two minutes. A cell with a longer one subtracts a common
+//! *offset* from all its steps, and keeps that in the spare bits beside its flags. Releases up to 0.5.0 ignore
+//! those bits, and so read the longest time as two minutes.
 
 use super::ring::Ring;
 use super::slowest::Slowest;
@@ -35,6 +39,13 @@ pub struct Cell {
 /// The size of a stored cell.
 pub(crate) const BYTES: usize = 12;
 const MASK_20_BITS: u64 = (1 << 20) - 1;
+/// The flags take the lowest bits of a cell's header, and the offset the others.
+const FLAG_BITS: u32 = 2;
+/// The offset is a multiple of this many steps, so that its six bits reach [`Step::MAX`].
+const OFFSET_UNIT: u16 = 2;
+
+/// The weight of each step.
+type Histogram = [u64; Step::MAX.0 as usize + 1];
 
 impl Cell {
     /// The observed time, up or down.
@@ -84,6 +95,28 @@ impl Cell {
         }
     }
 
+    /// The smallest offset with which every step fits in a byte.
+    fn offset(&self) -> u16 {
+        let highest = self.steps.into_iter().max().unwrap_or_default();
+        let excess = highest.0.saturating_sub(u8::MAX.into());
+        excess.next_multiple_of(OFFSET_UNIT)
+    }
+
+    /// The flags and the offset, which [`Self::encode`] omits.
+    pub(super) fn header(&self) -> u8 {
+        self.flags() | ((self.offset() / OFFSET_UNIT) as u8) << FLAG_BITS
+    }
+
+    /// Completes a cell from [`Self::decode`] with its [`Self::header`].
+    pub(super) fn with_header(self, header: u8) -> Self {
+        let offset = u16::from(header >> FLAG_BITS) * OFFSET_UNIT;
+        let steps = self.steps.map(|step| match step {
+            Step::NONE => step,
+            _ => Step(step.0 + offset).min(Step::MAX),
+        });
+        Self { steps, ..self }.with_flags(header)
+    }
+
     /// The cell with its durations rounded as they are when stored at the resolution `ring`.
     pub(super) fn rounded(&self, ring: Ring) -> Self {
         Self {
@@ -92,7 +125,7 @@ impl Cell {
         }
     }
 
-    /// Encodes the cell for messages and for file format 1. Unlike `pack`, this omits the flags, and uses the
+    /// Encodes the cell for messages and for file format 1. Unlike `pack`, this omits the header, and uses the
     /// first byte for a tag that is derived from the period number.
     pub(super) fn encode(&self, ring: Ring, period: u32) -> [u8; BYTES] {
         let mut bytes = self.pack(ring);
@@ -103,7 +136,7 @@ impl Cell {
     /// The inverse of [`Self::encode`]. Returns an empty cell if the bytes were encoded for another period.
     pub(super) fn decode(ring: Ring, period: u32, bytes: &[u8; BYTES]) -> Self {
         if bytes[0] == tag(ring, period) {
-            Self::unpack(ring, bytes).with_flags(0)
+            Self::unpack_without_header(ring, bytes)
         } else {
             Self::default()
         }
@@ -117,30 +150,37 @@ impl Cell {
         let up = u64::from(self.up_ms / unit).min(MASK_20_BITS);
         let spans = (up | down << 20).to_le_bytes();
         let mut bytes = [0; BYTES];
-        bytes[0] = self.flags();
+        bytes[0] = self.header();
         bytes[1..6].copy_from_slice(&spans[..5]);
         bytes[6] = self.score;
+
+        let offset = self.offset();
         for (byte, step) in bytes[7..].iter_mut().zip(self.steps) {
-            *byte = step.0;
+            // A time below the offset is rounded up, because zero means that nothing was measured.
+            let lowest = u16::from(step != Step::NONE);
+            *byte = step.0.saturating_sub(offset).max(lowest) as u8;
         }
         bytes
     }
 
     pub(super) fn unpack(ring: Ring, bytes: &[u8; BYTES]) -> Self {
+        Self::unpack_without_header(ring, bytes).with_header(bytes[0])
+    }
+
+    fn unpack_without_header(ring: Ring, bytes: &[u8; BYTES]) -> Self {
         let mut spans = [0; 8];
         spans[..5].copy_from_slice(&bytes[1..6]);
         let spans = u64::from_le_bytes(spans);
         let millis = |units: u64| (units & MASK_20_BITS) as u32 * ring.unit_ms();
         let period = ring.period_ms() as u32;
         let down_ms = millis(spans >> 20).min(period);
-        let cell = Self {
+        Self {
             up_ms: millis(spans).min(period - down_ms),
             down_ms,
             score: bytes[6],
-            steps: std::array::from_fn(|at| Step(bytes[7 + at])),
+            steps: std::array::from_fn(|at| Step(bytes[7 + at].into())),
             ..Self::default()
-        };
-        cell.with_flags(bytes[0])
+        }
     }
 }
 
@@ -161,7 +201,7 @@ pub struct Sum {
     /// The sum of the scores weighted by observed time, and the sum of the weights.
     score: (u64, u64),
     /// A histogram of response times, weighted by uptime.
-    histogram: Option<Box<[u64; 256]>>,
+    histogram: Option<Box<Histogram>>,
 }
 
 impl Sum {
@@ -184,7 +224,7 @@ impl Sum {
             self.score.1 += cell.seen_ms();
         }
         if cell.steps[0] != Step::NONE && cell.up_ms > 0 {
-            let histogram = self.histogram.get_or_insert_with(|| Box::new([0; 256]));
+            let histogram = self.histogram.get_or_insert_with(|| Box::new([0; _]));
             add_to_histogram(histogram, cell.steps, cell.up_ms.into());
         }
     }
@@ -208,7 +248,7 @@ impl Sum {
                 below += histogram[at];
                 at += 1;
             }
-            Step((at - 1) as u8)
+            Step((at - 1) as u16)
         })
     }
 
@@ -240,7 +280,7 @@ impl Sum {
 }
 
 /// Adds a cell's uptime to the histogram, spread evenly between its known percentiles.
-fn add_to_histogram(histogram: &mut [u64; 256], steps: [Step; 5], weight: u64) {
+fn add_to_histogram(histogram: &mut Histogram, steps: [Step; 5], weight: u64) {
     let mut at = usize::from(steps[0].0);
     let mut below = 0;
     for (step, rank) in steps.into_iter().zip(RANKS) {
@@ -260,14 +300,18 @@ fn add_to_histogram(histogram: &mut [u64; 256], steps: [Step; 5], weight: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::Rng;
+    use base::{Duration, Rng};
 
-    fn cell(up_s: u32, down_s: u32, micros: [u32; 5]) -> Cell {
+    fn step(micros: u64) -> Step {
+        Step::of(Duration::from_micros(micros))
+    }
+
+    fn cell(up_s: u32, down_s: u32, micros: [u64; 5]) -> Cell {
         Cell {
             up_ms: up_s * 1_000,
             down_ms: down_s * 1_000,
             score: 255,
-            steps: micros.map(Step::of),
+            steps: micros.map(step),
             ..Cell::default()
         }
     }
@@ -280,6 +324,21 @@ mod tests {
             assert_eq!(Cell::decode(ring, 29_333_333, &bytes), whole);
             let before = 29_333_333 - ring.count();
             assert_eq!(Cell::decode(ring, before, &bytes), Cell::default());
+        }
+    }
+
+    #[test]
+    fn long_response_times_are_stored_and_survive_a_merge_with_an_older_releases_copy() {
+        let ring = Ring::Hours;
+        for seconds in (100..=86_400).step_by(97) {
+            let longest = seconds * 1_000_000;
+            let whole = cell(200, 0, [50_000, 3_000_000, longest, longest, longest]);
+            let older = Cell::decode(ring, 9, &whole.encode(ring, 9));
+
+            assert_eq!(whole.rounded(ring), whole);
+            assert_eq!(older.with_header(whole.header()), whole);
+            assert_eq!(older.or(whole), whole);
+            assert!(older.longest().micros() > Some(95_000_000));
         }
     }
 
@@ -338,7 +397,7 @@ mod tests {
             all.extend(&times);
             times.sort_unstable();
             let steps = RANKS.map(|rank| {
-                Step::of(times[times.len() * rank as usize / 100 - usize::from(rank == 100)])
+                step(times[times.len() * rank as usize / 100 - usize::from(rank == 100)].into())
             });
             hours.push(Cell {
                 up_ms: 3_600_000,

@@ -40,7 +40,7 @@ fn read(cell_store: &mut CellStore, name: u64, now: Wall) -> Option<(LastRun, Ma
         until: Wall(ring.start(period).0 + i64::from(cell.up_ms)).min(now),
         was_current: cell.score > 0,
     };
-    Some((run, cell.steps.map(|it| it.0)))
+    Some((run, cell.steps.map(|it| it.0 as u8)))
 }
 
 fn write(cell_store: &mut CellStore, name: u64, run: LastRun, marker: Marker) {
@@ -48,7 +48,7 @@ fn write(cell_store: &mut CellStore, name: u64, run: LastRun, marker: Marker) {
     let cell = Cell {
         up_ms: (run.until.0 - Ring::Minutes.start(period).0).max(1) as u32,
         score: run.was_current.into(),
-        steps: marker.map(Step),
+        steps: marker.map(|byte| Step(byte.into())),
         ..Cell::default()
     };
     if let Some(location) = cell_store.location(name) {

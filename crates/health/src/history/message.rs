@@ -125,7 +125,7 @@ impl Extension {
         w.field(5, |w| {
             records
                 .iter()
-                .for_each(|record| w.raw(&[record.cell.flags()]))
+                .for_each(|record| w.raw(&[record.cell.header()]))
         });
         if records
             .iter()
@@ -155,8 +155,8 @@ impl Extension {
                 3 => this.wanted.push((fixed(r)?, get_ring(r)?)),
                 4 => this.incomplete.push(r.number()?),
                 5 => {
-                    for (record, flags) in records.iter_mut().zip(r.raw(r.left())?) {
-                        record.cell = record.cell.with_flags(*flags);
+                    for (record, header) in records.iter_mut().zip(r.raw(r.left())?) {
+                        record.cell = record.cell.with_header(*header);
                     }
                 }
                 6 => this.gap = Some((Wall(r.signed()?), Wall(r.signed()?))),
@@ -382,6 +382,7 @@ mod tests {
                 up_ms: 1_000,
                 down_ms: 2_000,
                 is_partial: name == 2,
+                steps: [crate::history::Step::of(base::Duration::from_hours(name)); 5],
                 slowest: Slowest([u8::from(period == 6); slowest::BYTES]),
                 ..Cell::default()
             },

@@ -384,7 +384,8 @@ impl History {
         let mut bytes = Vec::new();
         for (period, cell) in cells.unwrap_or_default() {
             bytes.extend(period.to_le_bytes());
-            bytes.extend(&cell.pack(slice.0)[..6]);
+            bytes.push(cell.flags());
+            bytes.extend(&cell.pack(slice.0)[1..6]);
         }
         hash64(&bytes)
     }

@@ -18,8 +18,37 @@ const SUBSTEPS_PER_DOUBLING: f64 = 12.0 * SUBSTEPS as f64;
 const SECONDS: u64 = 3_600;
 /// The index that stands for the longest phase if no phases were measured.
 const NO_PHASE: u64 = Phase::ALL.len() as u64;
-/// The number of different shares that a phase can have.
-const SHARES: u64 = 50;
+
+/// How the checks within a range of steps are numbered.
+#[derive(Clone, Copy)]
+struct Scale {
+    first_step: u16,
+    /// The number of the first check.
+    start: u64,
+    /// The number of different shares that a phase can have.
+    shares: u64,
+}
+
+impl Scale {
+    /// The checks of up to two minutes.
+    const SHORT: Self = Self {
+        first_step: 0,
+        start: 0,
+        shares: 50,
+    };
+    /// Longer checks have coarser shares, to fit in the numbers that remain. Release 0.5.0 reads those as
+    /// no check.
+    const LONG: Self = Self {
+        first_step: 256,
+        start: 256 * Self::SHORT.per_step(),
+        shares: 21,
+    };
+
+    /// How many numbers each step takes.
+    const fn per_step(self) -> u64 {
+        SUBSTEPS * SECONDS * self.shares.pow(4) * (NO_PHASE + 1)
+    }
+}
 
 /// The slowest check of some time. Only the checks that have response times count: those that passed while the
 /// target was up and not in maintenance.
@@ -69,47 +98,56 @@ impl Slowest {
 
     /// Encodes a check. Its hour is not part of the result.
     pub(super) fn new(at: Wall, took: Duration, phases: Phases) -> Self {
-        let micros = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
-        let step = Step::of(micros);
+        let step = Step::of(took);
         let second = (at.0 / 1_000).unsigned_abs() % SECONDS;
+        let scale = if step.0 < Scale::LONG.first_step {
+            Scale::SHORT
+        } else {
+            Scale::LONG
+        };
 
-        let mut number = Digits(step.0.into());
-        number.push(substep_of(micros, step), SUBSTEPS);
+        let mut number = Digits((step.0 - scale.first_step).into());
+        number.push(substep_of(took, step), SUBSTEPS);
         number.push(second, SECONDS);
-        number.push_phases(phases);
+        number.push_phases(phases, scale);
 
-        let [_, _, bytes @ ..] = number.0.to_be_bytes();
+        let [_, _, bytes @ ..] = (scale.start + number.0).to_be_bytes();
         Self(bytes)
     }
 
-    fn digits(self) -> Digits {
+    fn digits(self) -> (Digits, Scale) {
         let mut bytes = [0; 8];
         bytes[2..].copy_from_slice(&self.0);
-        Digits(u64::from_be_bytes(bytes))
+        let number = u64::from_be_bytes(bytes);
+        match number.checked_sub(Scale::LONG.start) {
+            Some(rest) => (Digits(rest), Scale::LONG),
+            None => (Digits(number), Scale::SHORT),
+        }
     }
 
     /// The duration as a cell has it.
     pub(super) fn step(self) -> Step {
-        let later_digits = SUBSTEPS * SECONDS * SHARES.pow(4) * (NO_PHASE + 1);
-        u8::try_from(self.digits().0 / later_digits).map_or(Step::NONE, Step)
+        let (number, scale) = self.digits();
+        let step = Step(scale.first_step + (number.0 / scale.per_step()) as u16);
+        if step <= Step::MAX { step } else { Step::NONE }
     }
 
     /// Decodes the check of the hour with this number.
     pub(super) fn check(self, hour: u32) -> Option<SlowestCheck> {
         let middle = self.step().micros()? as f64;
 
-        let mut number = self.digits();
+        let (mut number, scale) = self.digits();
         let longest = number.pop(NO_PHASE + 1) as usize;
-        let shares = [(); 4].map(|()| number.pop(SHARES));
+        let shares = [(); 4].map(|()| number.pop(scale.shares));
         let second = number.pop(SECONDS);
         let substep = number.pop(SUBSTEPS);
 
         let from_middle = substep as f64 + 0.5 - SUBSTEPS as f64 / 2.0;
-        let micros = (middle * (from_middle / SUBSTEPS_PER_DOUBLING).exp2()).round() as u32;
+        let micros = (middle * (from_middle / SUBSTEPS_PER_DOUBLING).exp2()).round() as u64;
         Some(SlowestCheck {
             at: Wall(Ring::Hours.start(hour).0 + second.cast_signed() * 1_000),
-            took: Duration::from_micros(micros.into()),
-            phases: (longest < Phase::ALL.len()).then(|| phases_of(micros, longest, shares)),
+            took: Duration::from_micros(micros),
+            phases: (longest < Phase::ALL.len()).then(|| phases_of(micros, longest, shares, scale)),
         })
     }
 }
@@ -129,13 +167,13 @@ impl Digits {
     }
 
     /// Pushes the shares of the four shorter phases, last phase first, and then the index of the longest.
-    fn push_phases(&mut self, phases: Phases) {
+    fn push_phases(&mut self, phases: Phases, scale: Scale) {
         let total = phases.total();
         let indexes = 0..Phase::ALL.len();
         let longest = indexes.clone().max_by_key(|index| phases.0[*index]);
 
         for index in indexes.rev().filter(|index| Some(*index) != longest) {
-            self.push(share_of(phases.0[index], total), SHARES);
+            self.push(share_of(phases.0[index], total, scale), scale.shares);
         }
 
         let measured = longest.filter(|_| !total.is_zero());
@@ -144,27 +182,26 @@ impl Digits {
     }
 }
 
-/// The part of `step` that contains `micros`.
-fn substep_of(micros: u32, step: Step) -> u64 {
+/// The part of `step` that contains `took`.
+fn substep_of(took: Duration, step: Step) -> u64 {
     let middle = step.micros().unwrap_or(1) as f64;
-    let from_middle = (f64::from(micros) / middle).log2() * SUBSTEPS_PER_DOUBLING;
+    let from_middle = (took.as_micros() as f64 / middle).log2() * SUBSTEPS_PER_DOUBLING;
     let substep = (from_middle + SUBSTEPS as f64 / 2.0) as u64;
     substep.min(SUBSTEPS - 1)
 }
 
 /// Encodes a phase that is not the longest, and so takes at most half of `total`. The scale is quadratic, which
 /// gives short phases finer steps.
-fn share_of(micros: u32, total: Duration) -> u64 {
-    let of_half = 2.0 * f64::from(micros) / total.as_micros().max(1) as f64;
-    (of_half.sqrt() * (SHARES - 1) as f64).round() as u64
+fn share_of(micros: u64, total: Duration, scale: Scale) -> u64 {
+    let of_half = 2.0 * micros as f64 / total.as_micros().max(1) as f64;
+    (of_half.sqrt() * (scale.shares - 1) as f64).round() as u64
 }
 
-fn phases_of(total_micros: u32, longest: usize, shares: [u64; 4]) -> Phases {
+fn phases_of(total_micros: u64, longest: usize, shares: [u64; 4], scale: Scale) -> Phases {
     let mut phases = Phases::default();
     let shorter = (0..Phase::ALL.len()).filter(|index| *index != longest);
     for (index, share) in shorter.zip(shares) {
-        let micros = u64::from(total_micros) * share.pow(2) / (2 * (SHARES - 1).pow(2));
-        phases.0[index] = micros as u32;
+        phases.0[index] = total_micros * share.pow(2) / (2 * (scale.shares - 1).pow(2));
     }
 
     phases.0[longest] = total_micros.saturating_sub(phases.0.iter().sum());
@@ -190,7 +227,7 @@ mod tests {
             let second = rng.below(3_600).cast_signed();
             let phases = Phases([(); 5].map(|()| {
                 let limit = 10_u64.pow(3 + rng.below(5) as u32);
-                100 + rng.below(limit) as u32
+                100 + rng.below(limit)
             }));
             let total = phases.total().as_secs_f64();
 
@@ -226,10 +263,10 @@ mod tests {
     fn the_slower_check_is_the_greater_value_whatever_its_time_and_phases() {
         let faster = encode(3_599, Phases([500_000, 0, 0, 0, 500_000]));
         let slower = encode(0, Phases([1_010_000, 0, 0, 0, 0]));
-        let longest = encode(3_599, Phases([u32::MAX, 0, 0, 0, u32::MAX]));
+        let longest = encode(3_599, Phases([1 << 40, 0, 0, 0, 1 << 40]));
 
         assert!(Slowest::NONE < faster && faster < slower && slower < longest);
-        assert_eq!(longest.step(), Step::of(u32::MAX));
+        assert_eq!(longest.step(), Step::MAX);
     }
 
     #[test]

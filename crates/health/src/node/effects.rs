@@ -403,9 +403,9 @@ impl Node {
         }
     }
 
-    /// Logs an event about the cluster, unless this is a standalone node.
+    /// Logs an event. A standalone node leaves out those about the cluster.
     pub(super) fn log(&mut self, event: LogEvent) {
-        if !self.shared.is_alone {
+        if !self.shared.is_alone || matches!(event, LogEvent::WriteRefused { .. }) {
             self.outputs.push_back(Output::Log(Box::new(event)));
         }
     }

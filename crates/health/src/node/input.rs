@@ -106,6 +106,22 @@ pub enum Input {
 }
 
 impl Input {
+    /// Shortens the text whose length a target, a sink or the system decides. Whatever a node stores or
+    /// sends is built from its inputs, so no such text can make an entry too large for the store.
+    pub(crate) fn bound_text(&mut self) {
+        let texts = match self {
+            Self::Probed(probed) => [
+                probed.detail.as_mut(),
+                probed.excerpt.as_mut(),
+                probed.asset_name.as_mut(),
+            ],
+            Self::Alerted(_, answer) => [answer.error_mut(), None, None],
+            Self::Fault(_, description) => [description.as_mut(), None, None],
+            _ => return,
+        };
+        texts.into_iter().flatten().for_each(model::text::bound);
+    }
+
     /// Whether this input is a request, which means that an operator or a client waits for a response.
     pub(crate) const fn is_request(&self) -> bool {
         matches!(

@@ -4,6 +4,7 @@
 mod certificates;
 mod cpu_limit;
 mod disks;
+mod long_text;
 mod probes;
 mod recurrence;
 mod retries;
@@ -167,6 +168,9 @@ impl Harness {
             Output::Connect(server) => panic!("no sink here has a server: {server:?}"),
             Output::Paths(_) => {}
             Output::Log(event) if matches!(*event, crate::LogEvent::Uplink { .. }) => {}
+            Output::Log(event) if matches!(*event, crate::LogEvent::WriteRefused { .. }) => {
+                self.events.push("write refused".to_owned())
+            }
             Output::Alert(message) => self.alerts.push(*message),
             Output::Send(..) | Output::Log(_) | Output::Refused { .. } | Output::Left => {
                 panic!("a standalone node has no peers: {output:?}")

@@ -133,6 +133,8 @@ kinds! {
         /// The node's previous run allowed reads without credentials, and the default now refuses them.
         ReadsClosed(16, "reads", "ReadsClosed",
             "stopped accepting reads without credentials", "ended the one-time warning about read access"),
+        /// The replicated store has refused an entry as too large, so a state or a setting is not in effect.
+        Write(17, "write", "WriteRefused", "cannot store an entry", "can store all entries again"),
     }
 }
 

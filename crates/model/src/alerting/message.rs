@@ -159,3 +159,18 @@ pub enum Answer {
     /// The message was not delivered, and the sink requests a retry after this delay.
     Later(base::Duration, Arc<str>),
 }
+
+impl Answer {
+    /// The text that explains a failure.
+    pub const fn error_mut(&mut self) -> Option<&mut Arc<str>> {
+        match self {
+            Self::Delivered => None,
+            Self::Partial(_, why)
+            | Self::Doubtful(_, why)
+            | Self::Later(_, why)
+            | Self::Rejected(why)
+            | Self::Refused(why)
+            | Self::Lost(why) => Some(why),
+        }
+    }
+}

@@ -5,7 +5,7 @@ use net::text::rfc3339;
 use serde_json::{Value, json};
 
 use crate::message::content::{Content, Format, Layout, Urgency};
-use crate::message::text::shortened;
+use crate::message::text::{one_line, shortened};
 
 /// Leaves space for the text within the smallest limit of a service.
 const TITLE_MAX: usize = 250;
@@ -61,7 +61,7 @@ impl Bulletin {
     }
 
     pub(crate) fn content(&self, format: Format) -> Content<'static> {
-        let title = shortened(&self.title.replace(char::is_control, " "), TITLE_MAX);
+        let title = shortened(&one_line(&self.title), TITLE_MAX);
         let mut content = Content {
             items: &[],
             now: Wall(0),

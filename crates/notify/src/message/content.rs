@@ -10,6 +10,7 @@ use crate::message::description::{Description, Scope};
 use crate::message::layout::TEXT_MAX;
 use crate::message::markup::Markup;
 use crate::message::style::Style;
+use crate::message::text::shortened;
 use crate::message::variables::scoped_context;
 use crate::message::wording::link;
 pub(crate) use custom::Failure;
@@ -17,6 +18,10 @@ pub(crate) use custom::Failure;
 /// The longest link to a target's page, in bytes. It is Pushover's limit, and leaves space for
 /// text where the link counts against the message.
 const LINK_MAX: usize = 512;
+/// The longest default title, in bytes. A line of a mail's header may have 998 (RFC 5322, 2.1.1).
+const TITLE_MAX: usize = 900;
+/// The bytes that the title and the text each keep within a service's size limit.
+const TEXT_MIN: usize = 100;
 
 /// How a service presents a message.
 #[derive(Clone, Copy)]
@@ -111,8 +116,7 @@ impl<'m> Content<'m> {
         let variables = || scoped_context(message, format.scope, origin, &style.zone);
 
         let description = Description::new(message, format.scope, content.now);
-        let default_title = description.title().replace(char::is_control, " ");
-        let escaped = markup.escape("", &default_title);
+        let escaped = content.fitted_title(&description.title(), markup, format);
         content.title = match &style.title {
             Some(source) => custom::title(source, variables(), markup)?,
             None => format!("{0}{escaped}{0}", format.emphasis),
@@ -122,7 +126,7 @@ impl<'m> Content<'m> {
         let body = match &style.body {
             Some(source) => custom::body(source, variables(), markup, &|it| fits(it.to_owned()))?,
             None => {
-                let headline = description.headline().replace(char::is_control, " ");
+                let headline = description.headline();
                 let shown = content.title.contains(&escaped).then_some(&*headline);
                 let body = |text: &str| {
                     markup.escape("", &format.layout.arrange(text, shown, &content.url))
@@ -132,6 +136,20 @@ impl<'m> Content<'m> {
             }
         };
         Ok(Self { body, ..content })
+    }
+
+    /// Escapes the default title, and shortens it until the link and some text fit beside it.
+    fn fitted_title(&self, title: &str, markup: Markup, format: Format) -> String {
+        let reserved = markup.escape("", &self.url) + &"x".repeat(TEXT_MIN);
+        let mut trial = self.with_body(reserved);
+        let mut limit = TITLE_MAX;
+        loop {
+            trial.title = markup.escape("", &shortened(title, limit));
+            if limit <= TEXT_MIN || (format.fits)(&trial) {
+                return trial.title;
+            }
+            limit = limit * 3 / 4;
+        }
     }
 
     fn empty(message: &'m Message, origin: &Origin, is_custom: bool) -> Self {

@@ -9,6 +9,7 @@ use model::State;
 use model::alerting::{Act, Item, Kind, Message};
 
 use crate::message::layout::{TEXT_MAX, by_reason, fitted};
+use crate::message::text::one_line;
 use crate::message::wording::{distinct, names, title};
 
 /// The bytes that a title or a note spends on the names of further targets.
@@ -91,7 +92,8 @@ impl<'m> Description<'m> {
         if joined.is_empty() {
             format!("{headline}; {total} in all")
         } else {
-            format!("{headline}; {total} in all, also {}", names(&joined, NAMES))
+            let names = one_line(&names(&joined, NAMES));
+            format!("{headline}; {total} in all, also {names}")
         }
     }
 

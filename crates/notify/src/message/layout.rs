@@ -9,7 +9,7 @@ use base::Wall;
 use jiff::tz::TimeZone;
 use model::alerting::{Item, Kind, Subject};
 
-use crate::message::text::{is_link, shortened, tail};
+use crate::message::text::{is_link, one_line, shortened, tail};
 use crate::message::wording::{
     are_open_outages, distinct, format_time, has_reason, line, names, summary,
 };
@@ -83,7 +83,7 @@ pub(crate) fn fitted(
         }
         lines.extend_from_slice(&notes);
         lines.extend_from_slice(closing);
-        let lines = lines.iter().map(|line| line.replace(char::is_control, " "));
+        let lines = lines.iter().map(|line| one_line(line));
         text = lines.collect::<Vec<_>>().join("\n");
         if fits(&text) {
             return text;

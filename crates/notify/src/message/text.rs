@@ -1,21 +1,13 @@
-//! Recognizes links, and shortens text to a number of bytes.
+//! Recognizes links, and fits text to a line or a number of bytes.
+
+pub(crate) use model::text::{shortened, tail};
 
 pub(crate) fn is_link(text: &str) -> bool {
     (text.starts_with("https://") || text.starts_with("http://"))
-        && !text.contains(char::is_whitespace)
+        && !text.contains(|c: char| c.is_whitespace() || c.is_control())
 }
 
-/// `text` in at most `limit` bytes. The middle is dropped, because the end of a title holds the
-/// state and the end of a detail holds the exit status.
-pub(crate) fn shortened(text: &str, limit: usize) -> String {
-    if text.len() <= limit {
-        return text.to_owned();
-    }
-    let end = tail(text, limit / 3);
-    let start = text.floor_char_boundary(limit.saturating_sub(end.len() + '…'.len_utf8()));
-    format!("{}…{end}", &text[..start])
-}
-
-pub(super) fn tail(text: &str, limit: usize) -> &str {
-    &text[text.ceil_char_boundary(text.len().saturating_sub(limit))..]
+/// `text` without control characters, which headers and environment variables cannot hold.
+pub(crate) fn one_line(text: &str) -> String {
+    text.replace(char::is_control, " ")
 }

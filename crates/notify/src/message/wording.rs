@@ -15,7 +15,7 @@ use crate::length;
 use crate::message::common_cause::{common, shared};
 use crate::message::layout::by_reason;
 use crate::message::samples::is_test;
-use crate::message::text::shortened;
+use crate::message::text::{one_line, shortened};
 
 /// The bytes that a title spends on names, unless the first name alone is longer.
 const TITLE_NAMES: usize = 180;
@@ -197,15 +197,18 @@ pub(crate) fn distinct(items: &[Item]) -> Vec<&Item> {
 
 /// The message in one line, with what the affected targets share and their names.
 pub(crate) fn title(items: &[Item], now: Wall) -> String {
-    let items = distinct(items);
-    if let [only] = &items[..] {
-        return title_of_one(only, now);
+    one_line(&match &distinct(items)[..] {
+        [only] => title_of_one(only, now),
+        several => title_of_several(several, now),
+    })
+}
+
+fn title_of_several(items: &[&Item], now: Wall) -> String {
+    let summary = summary(items, now);
+    if !are_open_outages(items) {
+        return format!("{summary}: {}", names(items, TITLE_NAMES));
     }
-    let summary = summary(&items, now);
-    if !are_open_outages(&items) {
-        return format!("{summary}: {}", names(&items, TITLE_NAMES));
-    }
-    let items = by_reason(&items).concat();
+    let items = by_reason(items).concat();
     let has_nodes = items.iter().any(|item| item.subject.is_node);
     match shared(&items).filter(|_| !has_nodes) {
         Some(shared) => {

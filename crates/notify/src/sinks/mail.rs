@@ -493,7 +493,7 @@ fn error_chain(error: &dyn std::error::Error) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::io::{BufRead as _, BufReader, Read, Write};
     use std::sync::mpsc::{Receiver, channel};
 
@@ -540,7 +540,7 @@ mod tests {
     }
 
     /// Starts a server, and returns its port and the transcript of each session.
-    fn serve(disconnects: bool) -> (u16, Receiver<String>) {
+    pub(crate) fn serve(disconnects: bool) -> (u16, Receiver<String>) {
         let (sender, transcripts) = channel();
         let address = fixtures::serve(move |stream| {
             let _ = sender.send(session(stream, "220 mail\r\n", disconnects));
@@ -548,7 +548,7 @@ mod tests {
         (address.port(), transcripts)
     }
 
-    fn mail(port: u16, keys: &str) -> String {
+    pub(crate) fn mail(port: u16, keys: &str) -> String {
         format!("mail: {{ server: '127.0.0.1:{port}', tls: none, from: ops@shop.example, {keys} }}")
     }
 

@@ -70,6 +70,9 @@ impl Service for PagerDuty {
         let links = [(&*content.url, "roundsman")].into_iter().chain(labels);
         let links = links.map(|(url, name)| json!({ "href": url, "text": name }));
 
+        // PagerDuty rejects a blank source.
+        let source = Some(first.subject.title()).filter(|name| !name.trim().is_empty());
+
         Some(endpoint.json(&json!({
             "routing_key": self.0.expose(),
             "event_action": action,
@@ -77,7 +80,7 @@ impl Service for PagerDuty {
             "links": links.take(LINKS_MAX).collect::<Value>(),
             "payload": {
                 "summary": shortened(&content.title, SUMMARY_MAX),
-                "source": shortened(first.subject.title(), SOURCE_MAX),
+                "source": shortened(source.unwrap_or("roundsman"), SOURCE_MAX),
                 "severity": severity,
                 "timestamp": rfc3339(since(first, content.now)),
                 "custom_details": { "text": content.body },

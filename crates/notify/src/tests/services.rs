@@ -24,7 +24,7 @@ fn service(kind: &str) -> (&str, &str) {
     *SERVICES.iter().find(|(name, _)| *name == kind).unwrap()
 }
 
-fn sink((kind, more): (&str, &str), url: &str) -> String {
+pub(super) fn sink((kind, more): (&str, &str), url: &str) -> String {
     format!("{kind}: {{ url: '{url}'{more} }}")
 }
 
@@ -107,8 +107,8 @@ fn a_teams_card_always_has_two_blocks() {
     }
 }
 
-#[test]
-fn size_limits_hold_after_escaping_in_each_services_unit() {
+/// Asserts that the required fields of a request are neither empty nor too long, in the service's own unit.
+pub(super) fn assert_within_limits(service: &str, body: &Value) {
     type Measure = fn(&Value) -> usize;
     let bytes: Measure = |value| value.as_str().unwrap().len();
     let chars: Measure = |value| value.as_str().unwrap().chars().count();
@@ -124,16 +124,25 @@ fn size_limits_hold_after_escaping_in_each_services_unit() {
         ("pushover", "/url", chars, 512),
         ("telegram", "/text", utf16, 4_096),
         ("pagerduty", "/payload/summary", bytes, 1_024),
+        ("pagerduty", "/payload/source", bytes, 255),
+        ("gotify", "/message", bytes, 60 << 10),
+        ("ntfy", "/message", bytes, 4_000),
         ("apprise", "/body", utf16, 1_500),
         ("pagerduty", "", whole, 512_000),
     ] {
-        for (filler, count) in [("😀", 1), ("😀", 40), ("&", 1), ("\\", 40)] {
-            let body = sent(
-                service(kind),
-                &jobs(count, &filler.repeat(198), &filler.repeat(900)),
-            );
+        if kind == service {
             let size = measure(body.pointer(field).unwrap());
-            assert!((1..=most).contains(&size), "{kind}{field} {filler}: {size}");
+            assert!((1..=most).contains(&size), "{kind}{field}: {size}");
+        }
+    }
+}
+
+#[test]
+fn size_limits_hold_after_escaping_in_each_services_unit() {
+    for service in SERVICES {
+        for (filler, count) in [("😀", 1), ("😀", 40), ("&", 1), ("\\", 40)] {
+            let message = jobs(count, &filler.repeat(198), &filler.repeat(900));
+            assert_within_limits(service.0, &sent(service, &message));
         }
     }
 }
@@ -315,12 +324,6 @@ fn echoed_secrets_reach_no_error_and_no_debug_output() {
         }
     }
     check(format!("exec: 'echo {SECRET} >&2; false'"));
-}
-
-#[test]
-fn a_program_starts_whatever_the_size_and_content_of_the_text() {
-    let message = jobs(40, "job", &"a\0".repeat(5_000));
-    assert_eq!(deliver("exec: ['true']", &message), Answer::Delivered);
 }
 
 #[test]

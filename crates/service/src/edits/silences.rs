@@ -24,6 +24,8 @@ const VISIBLE_WAIT: Wait = Wait {
 const MATCHERS_MAX: usize = 100;
 /// The longest text field, in bytes.
 pub const TEXT_MAX: usize = 4_096;
+/// The largest encoded silence. The store has room for that, and for the author who ends it.
+const BYTES_MAX: usize = 56 << 10;
 
 /// Fails if the matcher's regular expression is not supported.
 pub fn check_pattern(matcher: &Matcher) -> Result<(), Error> {
@@ -90,6 +92,7 @@ pub(super) async fn set_matchers(
     // The new version needs a later time, even if the previous one was saved in the same millisecond.
     let mut changed = silence(handle, posted)?;
     changed.updated = changed.updated.max(Wall(current.updated.0 + 1));
+    check_size(&changed)?;
     save(handle, vec![changed]).await
 }
 
@@ -192,6 +195,7 @@ pub(super) async fn store_all(
 ) -> Result<(), Error> {
     // A duplicate of a form must not restart a silence that has been ended.
     silences.retain(|it| !submission::is_active() || find(handle, &it.id).is_err());
+    silences.iter().try_for_each(check_size)?;
     for silence in &silences {
         tracing::info!(
             target: "roundsman_agent::web::api::silences", event = "silence_set",
@@ -307,6 +311,17 @@ fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Error>
         kind: Quieting::Silence,
         updated: now,
     })
+}
+
+fn check_size(silence: &Silence) -> Result<(), Error> {
+    let bytes = silence.encode().len();
+    if bytes > BYTES_MAX {
+        return Err(Error::malformed(
+            message!("the silence has {bytes} bytes (limit: {BYTES_MAX})")
+                .with_advice("shorten its matchers or its comment"),
+        ));
+    }
+    Ok(())
 }
 
 fn is_too_long(posted: &PostedSilence) -> bool {

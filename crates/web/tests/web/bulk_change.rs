@@ -70,3 +70,27 @@ async fn a_change_keeps_secrets_and_other_settings_and_names_the_targets_of_the_
     expected.as_object_mut().unwrap().remove("group");
     assert_eq!(current(), expected);
 }
+
+#[tokio::test]
+async fn a_job_gets_the_new_group_but_keeps_its_interval() {
+    let (handle, router) = node(|_| {});
+    let job = json!({ "push": { "every": "1d", "token": "t0ken" } });
+    put(&router, "/v1/targets/backup", &job).await;
+    let current = || target_with_secrets(&handle.view().get("backup").unwrap().definition());
+    let mut expected = current();
+
+    let ada = User::sign_in(&router, "ada-token").await;
+    let tick = ("target:backup", "on");
+    let form = ada.post("/selection/change", &[tick]).await.text;
+    let confirmed = between(&form, "name=\"confirmed\" value=\"", "\"");
+    let fields = [
+        tick,
+        ("confirmed", confirmed),
+        ("group", "new"),
+        ("interval", "10m"),
+    ];
+    ada.post("/selection/change", &fields).await;
+
+    expected["group"] = json!("new");
+    assert_eq!(current(), expected);
+}

@@ -206,7 +206,7 @@ pub(crate) fn check(handle: &NodeHandle, row: &OpenRow) {
 }
 
 fn outcome(result: CheckResult, n: u32, k: u32, row: &OpenRow) -> Outcome {
-    let slow = 1 + (n * 7 + k * 13) % 29;
+    let slow = u64::from(1 + (n * 7 + k * 13) % 29);
     let mut outcome = Outcome::new(result);
     outcome.phases = match result {
         CheckResult::Failed(Reason::Refused) => Phases([900, 310, 0, 0, 0]),

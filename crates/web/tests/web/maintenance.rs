@@ -395,6 +395,18 @@ async fn the_public_page_shows_the_text_of_a_window_until_it_is_ended() {
 }
 
 #[tokio::test]
+async fn a_silence_that_the_store_may_not_hold_is_rejected() {
+    let router = node(|_| {}).1;
+    let matcher = json!({ "name": "team", "value": "x".repeat(4_000) });
+    let silence = json!({
+        "matchers": vec![matcher; 15], "startsAt": "2020-01-01T00:00:00Z", "endsAt": "2999-01-01T00:00:00Z",
+    });
+
+    let reply = schema::send(&router, "POST", "/api/v2/silences", &silence.to_string()).await;
+    reply.assert_is(400, "limit: 57344");
+}
+
+#[tokio::test]
 async fn silences_are_listed_until_they_are_ended() {
     let router = node(|_| {}).1;
     let otto = User::sign_in(&router, "otto-token").await;

@@ -84,7 +84,8 @@ pub(crate) fn record_a_year(handle: &Arc<NodeHandle>) {
                     up_ms: (length - down) as u32,
                     down_ms: down as u32,
                     score: 250,
-                    steps: [10, 12, 19, 30, 60].map(|tenths| Step::of(base * tenths / 12)),
+                    steps: [10, 12, 19, 30, 60]
+                        .map(|tenths| Step::of(Duration::from_micros((base * tenths / 12).into()))),
                     ..Cell::default()
                 };
                 records.push(Record {

@@ -43,7 +43,7 @@ fn row(slot: u32, name: &str, from: Locations, status: (State, Reason, &str)) ->
     )
 }
 
-fn record(handle: &NodeHandle, slot: u32, micros: u32) {
+fn record(handle: &NodeHandle, slot: u32, micros: u64) {
     let mut outcome = Outcome::new(CheckResult::Passed);
     (outcome.phases, outcome.cert_expiry) = (Phases([0, micros, 0, 0, 0]), Some(EXPIRY));
     let (now, wall) = (

@@ -50,8 +50,7 @@ impl History {
         let Some(accumulator) = self.at(slot) else {
             return;
         };
-        let tolerated = accumulator.tolerated().as_micros();
-        let limit = Step::of(u32::try_from(tolerated).unwrap_or(u32::MAX));
+        let limit = Step::of(accumulator.tolerated());
 
         if self.unsaved_slowest[slot.index()].step() >= limit {
             self.save_slowest(slot);

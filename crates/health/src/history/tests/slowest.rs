@@ -8,7 +8,7 @@ const HOUR: u64 = 3_600_000;
 
 /// Checks targets, whose servers respond after `millis`, and then lets `seconds` pass.
 fn respond(node: &mut Keeper, targets: std::ops::Range<u32>, millis: u32, seconds: u64) {
-    let phases = Phases([0, 0, 0, millis * 1_000, 0]);
+    let phases = Phases([0, 0, 0, u64::from(millis) * 1_000, 0]);
     let seen = Seen {
         at: node.wall,
         passed: Some(phases.total()),
@@ -311,4 +311,24 @@ fn a_restored_backup_has_the_checks_of_local_and_of_appended_targets() {
     let mut restored = Keeper::open(new, node.wall);
     assert_eq!(slowest(&mut restored, 0, 24), Some((840, 9)));
     assert_eq!(slowest(&mut restored, 7, 24), Some((840, 9)));
+}
+
+#[test]
+fn a_run_of_up_to_a_day_keeps_its_duration_at_every_resolution_after_a_restart() {
+    for seconds in [119, 125, 180, 3_600, 7_200, 86_400] {
+        let mut node = Keeper::new();
+        respond(&mut node, 0..1, seconds * 1_000, 60);
+        node.advance(HOUR);
+        node.handle(Input::Checkpoint);
+        let mut node = node.restarted(1_000);
+        let error = |found: f64| (found / f64::from(seconds) - 1.0).abs();
+
+        for ring in Ring::ALL {
+            let sum = Sum::of(node.read_history(0, &[ring]).into_values());
+            let median = sum.latency(50).unwrap() as f64 / 1e6;
+            assert!(error(median) < 0.03, "{seconds} s, {ring:?}: {median}");
+        }
+        let (_, tenths) = slowest(&mut node, 0, 24).unwrap();
+        assert!(error(tenths as f64 / 10.0) < 0.005, "{seconds} s: {tenths}");
+    }
 }

@@ -103,6 +103,9 @@ impl Node {
         }
 
         let cx = &mut self.shared.context();
+        let refusal = cx.cluster.refused_writes.review(cx.now);
+        self.incidents
+            .report_fault(cx, Fault::Write, refusal.as_deref());
         self.incidents
             .update_own_warnings(cx, self.verdicts.uplink(), self.pauses.pauses());
         self.apply_effects();

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::LINK_MAX;
 use crate::message::layout::TEXT_MAX;
 use crate::message::markup::Markup;
-use crate::message::text::{is_link, shortened};
+use crate::message::text::{is_link, one_line, shortened};
 use crate::template::{Piece, pieces};
 
 /// The longest title, in bytes. It is Pushover's limit, and leaves space for the body in a chat.
@@ -37,7 +37,7 @@ impl fmt::Display for Failure {
 
 pub(super) fn title(source: &str, variables: Value, markup: Markup) -> Result<String, Failure> {
     let filled = fill(source, variables, markup, &|it| it.len() <= TITLE_MAX);
-    let line = filled.map(|text| text.replace(char::is_control, " "));
+    let line = filled.map(|text| one_line(&text));
     unless_empty("title", line)
 }
 

@@ -54,8 +54,7 @@ impl Fields {
                 self.format = match byte {
                     b'{' => Format::Json,
                     b'-' => Format::Multipart,
-                    // White space and a byte order mark.
-                    b' ' | b'\t' | b'\r' | b'\n' | 0xef | 0xbb | 0xbf => continue,
+                    b' ' | b'\t' | b'\r' | b'\n' => continue,
                     _ => Format::Form,
                 };
             }

@@ -5,6 +5,7 @@
 
 use base::Duration;
 use config_reader::secret::Redactor;
+use encoding_rs::{Decoder, UTF_8};
 use health::Heartbeat;
 use service::Parameters;
 
@@ -14,10 +15,11 @@ use super::fields::{Fields, NAMES, result_of};
 const UNKNOWN_MAX: usize = 8;
 
 /// The part of a request body that has been read.
-#[derive(Default)]
 pub(super) struct Report {
     /// The token of the request. Output may contain it, for example under `set -x`.
     secrets: Redactor,
+    /// Converts the body to UTF-8 from the encoding that its byte order mark names, if it has one.
+    decoder: Decoder,
     text: Excerpt,
     fields: Fields,
 }
@@ -28,13 +30,20 @@ impl Report {
         secrets.add(token.unwrap_or_default());
         Self {
             secrets,
-            ..Self::default()
+            decoder: UTF_8.new_decoder(),
+            text: Excerpt::default(),
+            fields: Fields::default(),
         }
     }
 
     pub(super) fn extend(&mut self, bytes: &[u8]) {
-        self.text.extend(bytes);
-        self.fields.scan(bytes);
+        let room = self.decoder.max_utf8_buffer_length(bytes.len());
+        let mut text = String::with_capacity(room.expect("a chunk of a body fits in memory"));
+        // With that much room, the decoder reads all bytes.
+        let _ = self.decoder.decode_to_string(bytes, &mut text, false);
+
+        self.text.extend(text.as_bytes());
+        self.fields.scan(text.as_bytes());
     }
 
     /// The heartbeat so far, and warnings for the response.
@@ -131,7 +140,7 @@ impl Report {
         let output = if is_structured && !self.fields.has_stray_text {
             self.fields.get("output").unwrap_or_default()
         } else {
-            // Without its zero bytes, a UTF-16 log is readable and its secrets can be found.
+            // Without its zero bytes, UTF-16 that lacks a byte order mark is readable and its secrets can be found.
             String::from_utf8_lossy(self.text.bytes()).replace('\0', "")
         };
         let text = format!("{message}\n{}", self.redact(&output));
@@ -230,6 +239,28 @@ mod tests {
         assert!(read("exit=0", r#"{"status":1}"#).0.is_well);
         assert!(!read("exit=0", "status=down").0.is_well);
         assert_eq!(&*read("", "--- log\n\nmore\n").0.words, "--- log");
+    }
+
+    #[test]
+    fn a_body_is_decoded_by_its_byte_order_mark() {
+        for body in [
+            "{\"status\":\"down\",\"msg\":\"Größe 😀\"}\r\n",
+            "msg=Größe 😀&exit=3\r\n",
+            "status=down\r\n",
+            "Größe 😀\r\n",
+        ] {
+            let marked = format!("\u{feff}{body}");
+            let utf_16 =
+                |order: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(order).collect();
+            let encodings: [Vec<u8>; 3] = [
+                marked.as_bytes().to_vec(),
+                utf_16(u16::to_le_bytes),
+                utf_16(u16::to_be_bytes),
+            ];
+            for bytes in encodings {
+                assert_eq!(read("", bytes), read("", body));
+            }
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::ui::common::parts;
 
 /// The phases of one check, side by side, as long as they took.
 pub(super) fn phases(phases: &Phases) -> Html {
-    let shares = Phase::ALL.map(|phase| (phase.name(), u64::from(phases.0[phase as usize])));
+    let shares = Phase::ALL.map(|phase| (phase.name(), phases.0[phase as usize]));
     html! {
         @if !phases.total().is_zero() { (parts::shares("phases", &shares)) }
         ul.legend {

@@ -67,7 +67,7 @@ impl Blog {
             let mut phases = Phases([0, 10_000, 0, 20_000, 0]);
             if let Some(spell) = spells.iter().find(|spell| spell.covers(at)) {
                 phases = Phases([0, 0, 0, 0, 100_000]);
-                phases.0[spell.phase as usize] = spell.millis as u32 * 1_000;
+                phases.0[spell.phase as usize] = spell.millis * 1_000;
             }
 
             let seen = Seen {

@@ -40,7 +40,7 @@ const INTERVAL: Setting = Setting {
         "interval",
         "Interval",
         "Unchanged",
-        "Such as 30s or 5m. A longer timeout or retry interval is shortened to match. Heartbeats keep their schedules.",
+        "Such as 30s or 5m. A longer timeout or retry interval is shortened to match. Heartbeats are not changed.",
     ),
     keys: &["interval"],
     control: Control::Duration,
@@ -156,7 +156,9 @@ impl Change {
         let kept = current.labels.iter().filter(|(label, _)| is_kept(label));
         let labels = BTreeMap::from_iter(kept.chain(&self.labels).cloned());
 
-        let interval = self.interval.unwrap_or(current.interval);
+        // A job's interval is how often its heartbeats are evaluated, so a longer one would delay its alerts.
+        let interval = self.interval.filter(|_| !current.probe.is_push());
+        let interval = interval.unwrap_or(current.interval);
         let new = Definition {
             group: self.group.as_ref().unwrap_or(&current.group).clone(),
             labels: labels.into_iter().collect(),

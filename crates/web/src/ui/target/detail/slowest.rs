@@ -155,7 +155,8 @@ pub(super) fn rounded(time: Duration) -> String {
         0..1_000 => format!("{millis:.2} ms"),
         1_000..10_000 => format!("{millis:.1} ms"),
         10_000..995_000 => format!("{millis:.0} ms"),
-        _ => format!("{seconds:.1} s"),
+        995_000..120_000_000 => format!("{seconds:.1} s"),
+        _ => health::text::latency(time),
     }
 }
 

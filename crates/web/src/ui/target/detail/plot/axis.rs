@@ -8,12 +8,17 @@ use super::line::Line;
 const LINEAR_RATIO_MAX: f64 = 20.0;
 /// The lowest response time that a logarithmic axis distinguishes, in milliseconds.
 const LOWEST: f64 = 0.1;
+/// The units for long runs of jobs, in milliseconds. An axis uses the first of which it spans four.
+const LONG_UNITS: [(f64, &str); 2] = [(3_600_000.0, "h"), (60_000.0, "min")];
 
 #[derive(Serialize)]
 pub(super) struct Axis {
     pub(super) is_logarithmic: bool,
     /// In ascending order. The first and the last are the ends of the axis.
     pub(super) ticks: Vec<f64>,
+    /// One of [`LONG_UNITS`], if the ticks are its multiples.
+    #[serde(skip)]
+    unit: Option<(f64, &'static str)>,
 }
 
 impl Axis {
@@ -31,11 +36,16 @@ impl Axis {
     }
 
     fn linear(highest: f64) -> Self {
-        let step = round_up(highest.max(0.4) / 4.0, &[1.0, 2.0, 5.0]);
+        let unit = LONG_UNITS
+            .into_iter()
+            .find(|(size, _)| highest >= 4.0 * size);
+        let size = unit.map_or(1.0, |(size, _)| size);
+        let step = size * round_up(highest.max(0.4) / size / 4.0, &[1.0, 2.0, 5.0]);
         let count = (highest / step).ceil().max(1.0) as u32;
         Self {
             is_logarithmic: false,
             ticks: (0..=count).map(|tick| step * f64::from(tick)).collect(),
+            unit,
         }
     }
 
@@ -49,6 +59,17 @@ impl Axis {
         Self {
             is_logarithmic: true,
             ticks,
+            unit: None,
+        }
+    }
+
+    /// The text beside a tick.
+    pub(super) fn label(&self, tick: f64) -> String {
+        let tick = (tick * 10.0).round() / 10.0;
+        match self.unit {
+            Some((size, name)) => format!("{} {name}", tick / size),
+            None if tick >= 1_000.0 => format!("{} s", tick / 1_000.0),
+            None => format!("{tick} ms"),
         }
     }
 

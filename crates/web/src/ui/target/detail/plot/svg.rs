@@ -26,7 +26,7 @@ pub(super) fn draw(plot: &Plot) -> Html {
             @for &tick in &plot.axis.ticks {
                 @let y = format!("{:.1}", HEIGHT * (1.0 - plot.axis.share(tick)));
                 line x2="100%" y1=(y) y2=(y) {}
-                text.value x="-8" y=(y) { (milliseconds(tick)) }
+                text.value x="-8" y=(y) { (plot.axis.label(tick)) }
             }
             svg height=(HEIGHT) viewBox="0 0 100 100" preserveAspectRatio="none" {
                 @for line in &plot.lines { (paths(plot, line)) }
@@ -79,15 +79,6 @@ fn paths(plot: &Plot, line: &Line) -> Html {
     html! {
         path class={ "band " (line.class) } d=(band) {}
         path class={ "median " (line.class) } d=(median) {}
-    }
-}
-
-fn milliseconds(value: f64) -> String {
-    let value = (value * 10.0).round() / 10.0;
-    if value >= 1_000.0 {
-        format!("{} s", value / 1_000.0)
-    } else {
-        format!("{value} ms")
     }
 }
 
