@@ -146,8 +146,10 @@ pub struct Job {
     pub last_log: Option<JobMessage>,
     /// The message of the last failed run; null for a caller without credentials.
     pub last_failure: Option<JobMessage>,
-    /// The last finished runs (at most 10), oldest first.
+    /// The recent runs that have reported a result (at most 20), in the order of their results.
     pub runs: Vec<JobRun>,
+    /// The recent runs that have started and reported no result, oldest first.
+    pub unfinished_runs: Vec<UnfinishedRun>,
 }
 
 /// A finished run of a job.
@@ -156,12 +158,30 @@ pub struct Job {
 pub struct JobRun {
     /// When its heartbeat arrived.
     pub at: Time,
+    /// Null unless the job reported its start or its duration.
+    pub started_at: Option<Time>,
     pub success: bool,
+    /// The result arrived after its deadline.
+    pub late: bool,
     /// Null unless the job reported its start or its duration.
     pub duration_ms: Option<u64>,
-    /// The shortened first line of its message, with the exit status of a failure. Null if there is none,
+    /// Its summary, or for a failure the last line of its output and its exit status. Null if there is none,
     /// and for a caller without credentials.
     pub message: Option<String>,
+    /// The summary and the last lines of a failure's output. Null if the message is all there is, and for a
+    /// caller without credentials.
+    pub output: Option<String>,
+}
+
+/// A run of a job that has started and reported no result.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct UnfinishedRun {
+    pub started_at: Time,
+    /// It has not finished within the grace period.
+    pub late: bool,
+    /// The time since its start. Null once the heartbeat of another run has ended the wait for its result.
+    pub running_ms: Option<u64>,
 }
 
 /// A message of a job.

@@ -16,7 +16,7 @@ use model::{CheckResult, InconclusiveReason, Phase, Phases, Reason, State, TlsFa
 
 use crate::targets::{get_state, state_number};
 use crate::uplink::Finding;
-pub use job::{JobMessage, JobReport, JobRun};
+pub use job::{JobMessage, JobReport, JobRun, RunState};
 pub(crate) use requests::{StatsQuery, StatsRequests};
 
 /// The maximum number of results in a response; the newest are kept.
@@ -452,9 +452,11 @@ pub(crate) mod tests {
                 took: Some(Duration::from_hours(3)),
                 runs: vec![JobRun {
                     at: Wall(7),
-                    is_success: false,
+                    started: None,
+                    state: RunState::Failed,
+                    is_late: false,
                     took: Some(Duration::from_hours(3)),
-                    summary: "exit status 3".into(),
+                    text: "exit status 3".into(),
                 }],
                 ..JobReport::default()
             }),

@@ -4,12 +4,14 @@
 //!
 //! Any node may receive a heartbeat, and writes it to the job's record (`record.rs`, `replication.rs`). Owners and
 //! voters all evaluate that record (`check.rs`), so the job's deadline is the same on every node and across
-//! restarts. A deadline is extended if the heartbeat may have been lost (`contact.rs`). Start reading at
-//! [`Heartbeats::check`], and drain [`Heartbeats::poll`] after every call.
+//! restarts. A deadline is extended if the heartbeat may have been lost (`contact.rs`). Past runs are
+//! stored beside the record (`log.rs`). Start reading at [`Heartbeats::check`], and drain [`Heartbeats::poll`] after every call.
 
 mod check;
 mod contact;
+mod finish;
 mod job;
+mod log;
 mod record;
 mod replication;
 mod report;
@@ -20,10 +22,11 @@ mod waits;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time};
+use base::{Duration, Slot, Time, Version};
 use model::{Calendar, Definition, Push, Status};
 
 use crate::cluster::PendingWrites;
+use crate::cluster::keys::alerts::Key;
 use crate::context::Context;
 use crate::explain::JobMessage;
 use job::{Job, Now};
@@ -70,7 +73,7 @@ pub(crate) enum Effect {
     Unknown(Slot, Option<Arc<str>>),
     /// Write this status, which differs from the current one only in its detail text.
     Amend(Slot, Status),
-    /// The heartbeat record of the target with this name has changed. The target may no longer exist.
+    /// The heartbeat record or the log of the target with this name has changed. The target may no longer exist.
     RecordChanged(Arc<str>),
 }
 
@@ -91,6 +94,10 @@ pub(crate) struct Heartbeats {
     /// When a due heartbeat last triggered an uplink test.
     tested_at: Time,
     pending: PendingWrites<Arc<str>>,
+    /// The targets that have a log in the store.
+    logged: BTreeSet<Arc<str>>,
+    /// This node's writes to logs, which the store does not return until they are on disk.
+    staged_runs: BTreeMap<Key, (Version, Option<Vec<u8>>)>,
     effects: VecDeque<Effect>,
 }
 
@@ -118,8 +125,14 @@ impl Heartbeats {
         }
     }
 
-    pub(crate) fn has_record(&self, target: &str) -> bool {
-        self.jobs.contains_key(target)
+    /// The keys of a target's record and log, as far as they exist.
+    pub(crate) fn keys_of(&self, cx: &Context<'_>, target: &Arc<str>) -> Vec<Key> {
+        let places = self.used_places(cx, target).into_iter();
+        let mut keys = Vec::from_iter(places.map(|place| Key::Run(Arc::clone(target), place)));
+        if self.jobs.contains_key(target) {
+            keys.push(Key::Heartbeat(Arc::clone(target)));
+        }
+        keys
     }
 
     /// The time since a target's last heartbeat, if there was one.

@@ -33,7 +33,7 @@ pub mod owners {
 
 pub use explain::{
     CheckRecord, Consulted, Explanation, JobMessage, JobReport, JobRun, Missing, OwnerStats,
-    PathReport, RecentResults,
+    PathReport, RecentResults, RunState,
 };
 /// The types of alerts, sinks and silences.
 pub mod alerting {

@@ -103,7 +103,37 @@ fn job(job: &api::Job) -> Vec<String> {
             lines.extend(message.text.lines().map(|line| format!("  {line}")));
         }
     }
+    lines.extend(runs(job));
     lines
+}
+
+/// A line for each of a job's recent runs, newest first.
+fn runs(job: &api::Job) -> Vec<String> {
+    let finished = job.runs.iter().map(|run| {
+        let result = match (run.success, run.late) {
+            (true, false) => "succeeded",
+            (true, true) => "succeeded late",
+            (false, _) => "failed",
+        };
+        let at = run.started_at.as_ref().unwrap_or(&run.at);
+        (at, result, run.duration_ms, run.message.as_deref())
+    });
+    let unfinished = job.unfinished_runs.iter().map(|run| {
+        let result = match (run.late, run.running_ms) {
+            (true, _) => "not finished",
+            (false, Some(_)) => "running",
+            (false, None) => "no result",
+        };
+        (&run.started_at, result, run.running_ms, None)
+    });
+
+    let mut runs = Vec::from_iter(finished.chain(unfinished));
+    runs.sort_by_cached_key(|(at, ..)| at.to_string());
+    Vec::from_iter(runs.into_iter().rev().map(|(at, result, ms, message)| {
+        let took = ms.map(|ms| span(Duration::from_millis(ms)));
+        let took = pad(&text(took.as_deref()), 8);
+        format!("run {at}  {}  {took}  {}", pad(result, 14), text(message))
+    }))
 }
 
 fn zone_table(zones: &[Zone]) -> Vec<String> {

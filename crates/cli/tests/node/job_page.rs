@@ -1,6 +1,7 @@
 //! A job's page: its heartbeat URL, and the list of its runs.
 
 use crate::support::assert_has;
+use crate::support::client::request;
 use crate::support::node::Node;
 
 const JOBS: &str = "defaults: { interval: 300ms, timeout: 300ms, fall: 1, rise: 1 }\ntargets:\n\
@@ -57,6 +58,30 @@ fn the_url_on_the_page_reports_successes_and_failures_which_the_page_lists() {
     let for_visitors = node.visit(BACKUP).expect("a response").text;
     assert_eq!(runs(&for_visitors).len(), 4);
     assert!(!for_visitors.contains("disk &lt;full") && !for_visitors.contains("12 files"));
+}
+
+#[test]
+fn a_run_keeps_its_row_from_its_start_to_its_error() {
+    let node = Node::start(JOBS);
+    let call = |suffix: &str, body| {
+        let url = node.url(&format!("/v1/push/nightly%20backup/token=s3cret/{suffix}"));
+        assert_eq!(request("POST", &url, &[], body).text, "OK");
+    };
+    call("start?rid=1", "");
+    node.wait_shows(BACKUP, ">Running</b>");
+    node.wait_shows("/v1/targets/nightly%20backup/explain", "started_at");
+
+    call("3?rid=1", "connecting\ncopying\ndisk full\n");
+    node.wait_shows(BACKUP, "<summary>disk full (exit status 3)</summary>");
+    let listed = runs(&node.text(BACKUP));
+    assert_eq!(listed.len(), 1);
+    assert_has(&listed[0], &["Failed", "copying"]);
+
+    for path in [BACKUP, "/v1/targets/nightly%20backup/explain"] {
+        assert!(node.text(path).contains("copying"));
+        let for_visitors = node.visit(path).expect("a response").text;
+        assert!(!for_visitors.contains("copying") && !for_visitors.contains("disk full"));
+    }
 }
 
 #[test]

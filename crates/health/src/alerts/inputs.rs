@@ -298,6 +298,7 @@ impl Alerts {
             // Other components apply these keys.
             Key::Warnings(_)
             | Key::Heartbeat(_)
+            | Key::Run(..)
             | Key::Container(_)
             | Key::Isolation(_)
             | Key::Dropped(_)

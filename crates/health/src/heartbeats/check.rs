@@ -85,7 +85,9 @@ impl Heartbeats {
         }
 
         let is_extended = !job.record.extension.is_zero();
-        if matches!(result, CheckResult::Failed(it) if it.is_missed()) && !job.record.is_missed {
+        // A pending overrun has already been followed by a heartbeat, so none is awaited.
+        let is_awaited = !job.record.is_missed && job.record.pending_failure().is_none();
+        if matches!(result, CheckResult::Failed(it) if it.is_missed()) && is_awaited {
             if !is_settled {
                 // A peer that keeps restarting could otherwise disturb every regular check.
                 if cx.active[slot.index()].interval > CATCH_UP {
@@ -167,6 +169,9 @@ impl Heartbeats {
                 job.record.of_namesake(now.wall)
             }
         };
+        if defined.is_some() {
+            self.clear_log(cx, name);
+        }
         self.set_job(cx, name, record, true);
         self.store_job(cx, name);
     }

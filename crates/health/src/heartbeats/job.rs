@@ -5,6 +5,7 @@
 //! [`Job::evaluate`]. The store and target ownership are outside this module.
 
 use base::{Duration, Time, Wall};
+use model::alerting::after;
 use model::text::utc;
 use model::{Calendar, CheckResult, InconclusiveReason, Push, Reason, State, Status, between};
 
@@ -197,6 +198,18 @@ impl Job {
         self.age(now).saturating_sub(due).saturating_sub(push.grace)
     }
 
+    /// Whether a heartbeat that arrives now is from the run that has missed its deadline, and not from a later
+    /// one. That is assumed if the run began in the first half of the period.
+    pub(super) fn is_from_missed_run(&mut self, push: &Push, took: Duration, now: Now) -> bool {
+        let overdue = self.overdue(push, now);
+        if overdue.is_zero() || self.record.last.is_none() {
+            return false;
+        }
+        let due = after(self.arrival(now), self.due(push, now).unwrap_or_default());
+        let period = now.calendar.due_after(push, due).unwrap_or_default();
+        overdue.saturating_add(push.grace).saturating_sub(took) < period / 2
+    }
+
     /// The time until the next heartbeat counts as unusually late. The next heartbeat may lag its schedule by
     /// twice as much as the last one did. Returns `None` if the job has never reported, is already marked as
     /// late, or has an extended deadline.
@@ -272,9 +285,15 @@ impl Job {
         now: Now,
     ) -> (CheckResult, String) {
         let failed = self.record.last.as_ref().filter(|last| !last.is_well);
-        let failure = failed.map(|last| &*last.words);
-        if let Some(words) = failure.or(self.record.pending_failure()) {
-            return (CheckResult::Failed(Reason::Reported), words.to_owned());
+        if let Some(last) = failed {
+            return (
+                CheckResult::Failed(Reason::Reported),
+                last.words.to_string(),
+            );
+        }
+        if let Some(words) = self.record.pending_failure() {
+            let reason = self.record.failure_reason();
+            return (CheckResult::Failed(reason), words.to_owned());
         }
         if self.due(push, now).is_none() {
             let why = "the schedule has no runs, or its time zone is unknown on this node";
@@ -355,7 +374,7 @@ impl Job {
 }
 
 /// Formats a duration to the second, such as `1h30m`.
-fn span(span: Duration) -> String {
+pub(super) fn span(span: Duration) -> String {
     let mut left = span.as_secs().max(1);
     let mut text = String::new();
     for (size, unit) in [(86_400, 'd'), (3_600, 'h'), (60, 'm'), (1, 's')] {

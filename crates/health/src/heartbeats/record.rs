@@ -5,8 +5,9 @@
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Wall};
+use model::Reason;
 
-use super::starts::Start;
+use super::starts::{Finishes, Start};
 use super::{Heartbeat, JobMessage};
 use crate::explain::JobRun;
 use crate::timing::micros;
@@ -47,20 +48,24 @@ pub(crate) struct Record {
     pub(crate) failure: Option<Failure>,
     /// The unfinished runs, oldest first.
     pub(super) starts: Vec<Start>,
+    /// The runs that have finished last, which a merge must not revive.
+    pub(super) finishes: Finishes,
     /// The last log message, and that of the last failed run. They are only shown.
     pub(super) last_log: Option<JobMessage>,
     pub(super) last_failure: Option<JobMessage>,
-    /// The runs before `last`, oldest first.
+    /// The runs before `last`, if 0.5.0 has received it. The next heartbeat moves them to the log.
     pub(super) earlier_runs: Vec<JobRun>,
 }
 
-/// A failed run. When two records merge, the greater `Failure` by the derived `Ord` wins.
+/// A failed or overdue run. When two records merge, the greater `Failure` by the derived `Ord` wins.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Failure {
     order: i64,
     /// The failed run has been handled, usually by causing an outage, and no longer fails checks.
     is_settled: bool,
     words: Box<str>,
+    /// The run has reported no failure, but has not finished in time.
+    is_overrun: bool,
 }
 
 impl Record {
@@ -96,6 +101,7 @@ impl Record {
                 order,
                 is_settled: false,
                 words: heartbeat.words.clone(),
+                is_overrun: false,
             })
         };
         Self {
@@ -103,7 +109,6 @@ impl Record {
             last: Some(heartbeat),
             last_log: previous.and_then(|it| it.last_log.clone()),
             last_failure: previous.and_then(|it| it.last_failure.clone()),
-            earlier_runs: previous.map(Self::runs_before_next).unwrap_or_default(),
             failure,
             ..Self::expecting(now)
         }
@@ -137,6 +142,27 @@ impl Record {
         pending.map(|failure| &*failure.words)
     }
 
+    /// The reason for the outage that [`Self::pending_failure`] causes.
+    pub(super) fn failure_reason(&self) -> Reason {
+        if self.failure.as_ref().is_some_and(|it| it.is_overrun) {
+            Reason::Unfinished
+        } else {
+            Reason::Reported
+        }
+    }
+
+    /// Keeps an overdue run that this heartbeat has ended as a failure, so that it still causes an outage.
+    pub(super) fn add_overrun(&mut self, words: Box<str>) {
+        if self.pending_failure().is_none() {
+            self.failure = Some(Failure {
+                order: self.order,
+                is_settled: false,
+                words,
+                is_overrun: true,
+            });
+        }
+    }
+
     /// Marks the failed run as handled. It stays in the record, so that a concurrent write cannot revive it.
     pub(crate) fn settle_failure(&mut self) {
         if let Some(failure) = &mut self.failure {
@@ -166,11 +192,13 @@ impl Record {
             let extension = |it: &Self| (it.extension, it.is_extension_used);
             (self.extension, self.is_extension_used) = extension(&self).max(extension(&other));
             other.stamps.iter().for_each(|at| self.add_stamp(*at));
+            if other.earlier_runs.len() > self.earlier_runs.len() {
+                self.earlier_runs = std::mem::take(&mut other.earlier_runs);
+            }
         }
         self.merge_starts(&other);
-        // A new job does not inherit the runs and messages of a deleted one.
+        // A new job does not inherit the messages of a deleted one.
         if self.replaces.is_none() || self.replaces == other.replaces {
-            self.merge_runs(&other);
             self.last_log = JobMessage::later(self.last_log, other.last_log);
             self.last_failure = JobMessage::later(self.last_failure, other.last_failure);
         }
@@ -217,6 +245,9 @@ impl Record {
                 w.signed(failure.order);
                 w.number(u64::from(failure.is_settled));
                 w.bytes(failure.words.as_bytes());
+                if failure.is_overrun {
+                    w.field_bytes(1, &[]);
+                }
             });
         }
         if self.is_extension_used {
@@ -239,10 +270,13 @@ impl Record {
                 w.field(tag, |w| message.put(w));
             }
         }
-
-        let mut bytes = w.finish();
-        bytes.extend(self.encode_runs(bytes.len()));
-        bytes
+        for run in &self.earlier_runs {
+            w.field(17, |w| run.put(w));
+        }
+        if !self.finishes.is_empty() {
+            w.field(18, |w| self.finishes.put(w));
+        }
+        w.finish()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
@@ -268,6 +302,7 @@ impl Record {
                         order: field.signed()?,
                         is_settled: field.number()? != 0,
                         words: field.text()?.into(),
+                        is_overrun: matches!(field.field()?, Some((1, _))),
                     });
                 }
                 10 => record.is_extension_used = true,
@@ -277,7 +312,10 @@ impl Record {
                 14 => record.add_start(Start::get(field)?),
                 15 => record.last_log = Some(JobMessage::get(field)?),
                 16 => record.last_failure = Some(JobMessage::get(field)?),
-                17 => record.add_earlier_run(JobRun::get(field)?),
+                17 if record.earlier_runs.len() < JobRun::KEPT => {
+                    record.earlier_runs.push(JobRun::get(field)?);
+                }
+                18 => record.finishes = Finishes::get(field)?,
                 _ => {}
             }
         }

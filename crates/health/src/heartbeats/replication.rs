@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use base::{Version, hash64};
-use model::Push;
 
-use super::{Effect, Heartbeat, Heartbeats, Job, JobMessage, Record, RunId, Signal};
+use super::finish::Arrival;
+use super::{Effect, Heartbeats, Job, JobMessage, Record, Signal};
 use crate::cluster::keys::alerts::Key;
 use crate::cluster::{Answer, Reply};
 use crate::context::Context;
-use crate::defect::Defect;
-use crate::timing::{REJOIN, WRITTEN_EVERY};
+use crate::timing::REJOIN;
 
 fn key_of(target: &Arc<str>) -> Vec<u8> {
     Key::Heartbeat(Arc::clone(target)).to_bytes()
@@ -25,22 +24,33 @@ impl Heartbeats {
         signal: Signal,
     ) -> Reply {
         let slot = cx.known(&target).map(|entry| entry.slot);
-        let Some(push) = slot.and_then(|slot| self.push_of(cx, slot)) else {
+        let Some((slot, push)) = slot.and_then(|slot| Some((slot, self.push_of(cx, slot)?))) else {
             return Reply::Now(Answer::NotFound);
         };
 
         let now = self.clocks(cx);
         let me = hash64(cx.members().name.as_bytes());
         self.refresh_job(cx, &target);
+        let is_amendment = matches!(signal, Signal::Amend(..));
         let has_changed = match signal {
-            Signal::Start(run) => self.job_or_new(cx, &target).start(run, me, now),
+            Signal::Start(run) => {
+                !self.is_overtaken(cx, &target, run)
+                    && self.job_or_new(cx, &target).start(run, me, &push, now)
+            }
             Signal::Log(text) => {
                 let log = &mut self.job_or_new(cx, &target).record.last_log;
                 *log = Some(JobMessage::after(log.as_ref(), &text, now.wall));
                 true
             }
-            Signal::Finish(heartbeat, run) => self.finish(cx, &target, &push, heartbeat, run),
-            Signal::Amend(heartbeat, run) => self.amend(cx, &target, &push, heartbeat, run),
+            Signal::Finish(heartbeat, run) | Signal::Amend(heartbeat, run) => {
+                let arrival = Arrival {
+                    heartbeat,
+                    run,
+                    receiver: me,
+                    is_amendment,
+                };
+                self.finish(cx, slot, &push, arrival)
+            }
         };
 
         if has_changed {
@@ -50,89 +60,10 @@ impl Heartbeats {
         }
     }
 
-    fn job_or_new(&mut self, cx: &Context<'_>, target: &Arc<str>) -> &mut Job {
+    pub(super) fn job_or_new(&mut self, cx: &Context<'_>, target: &Arc<str>) -> &mut Job {
         let now = self.clocks(cx);
         let job = self.jobs.entry(Arc::clone(target));
         job.or_insert_with(|| Job::new(Record::expecting(now.wall), now, true))
-    }
-
-    /// Replaces the result of the last run with its complete form. Returns whether the record changed.
-    fn amend(
-        &mut self,
-        cx: &Context<'_>,
-        target: &Arc<str>,
-        push: &Push,
-        mut heartbeat: Heartbeat,
-        run: RunId,
-    ) -> bool {
-        let previous = self.jobs.get(target).map(|job| &job.record);
-        heartbeat.took = heartbeat.took.or_else(|| previous?.took());
-
-        // A heartbeat that another node has received in the meantime belongs to another run.
-        let me = hash64(cx.members().name.as_bytes());
-        let amended = previous.filter(|record| record.receiver == Some(me));
-        let earlier_runs = amended.map(|record| record.earlier_runs.clone());
-
-        let has_changed = self.finish(cx, target, push, heartbeat, run);
-        if let Some(earlier_runs) = earlier_runs
-            && let Some(job) = self.jobs.get_mut(target)
-        {
-            job.record.earlier_runs = earlier_runs;
-        }
-        has_changed
-    }
-
-    /// Applies the result of a run. Returns whether the record changed.
-    fn finish(
-        &mut self,
-        cx: &Context<'_>,
-        target: &Arc<str>,
-        push: &Push,
-        mut heartbeat: Heartbeat,
-        run: RunId,
-    ) -> bool {
-        let now = self.clocks(cx);
-        let job = self.jobs.get(target);
-        let recent = job.filter(|job| {
-            job.age(now) < WRITTEN_EVERY && !job.record.is_missed && job.record.starts.is_empty()
-        });
-        let last = recent.and_then(|job| job.record.last.as_ref());
-        // A job with a run time may have sent another start, which has not been replicated here yet.
-        let last = last.filter(|it| cx.is_alone || it.took.is_none() || heartbeat.took.is_some());
-        if last.is_some_and(|last| last.is_well && heartbeat.is_well || *last == heartbeat) {
-            return false;
-        }
-
-        let (took, open) = job.map(|it| it.finish(run, push, now)).unwrap_or_default();
-        heartbeat.took = heartbeat.took.or(took);
-        let mut record = match job {
-            Some(job) => job.next(heartbeat, now),
-            None => Record::after(None, heartbeat, now.wall),
-        };
-
-        match record.last.as_ref().filter(|it| !it.is_well) {
-            Some(failed) => {
-                let previous = record.last_failure.as_ref();
-                record.last_failure = Some(JobMessage::after(previous, &failed.words, now.wall));
-            }
-            None => record.starts = open,
-        }
-
-        record.received_by(
-            hash64(cx.members().name.as_bytes()),
-            job.map(|job| &job.record),
-            cx.members().missing().next().is_none(),
-        );
-
-        let is_paused = cx
-            .known(target)
-            .is_some_and(|it| cx.row(it.slot).is_paused());
-        if is_paused || Defect::SuccessHidesFailure.is_in(cx.defect) {
-            record.settle_failure();
-        }
-
-        self.set_job(cx, target, record, true);
-        true
     }
 
     /// Applies a change of a job's record in the store.

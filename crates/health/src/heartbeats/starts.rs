@@ -2,7 +2,8 @@
 //!
 //! They are part of the record of the previous heartbeat, and do not change its rank. A 0.2.0 node therefore
 //! sees no new heartbeat, and any heartbeat that it receives finishes them. Their times are on the job's
-//! logical clock ([`Job::clock`]). If concurrent writes leave it open whether a run has finished, it has.
+//! logical clock ([`Job::clock`]). A record also names the runs that have finished last, so that a merge can tell
+//! a finished run from one whose start the other writer had not seen. If that stays open, the run has finished.
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Wall};
@@ -10,16 +11,20 @@ use model::alerting::after;
 use model::{Push, between};
 
 use super::{Job, Now, Record, RunId};
-use crate::timing::{EXTENSION_MAX, WRITTEN_EVERY};
+use crate::timing::{CLOCK_TOLERANCE, EXTENSION_MAX, REPEATED_WITHIN, WRITTEN_EVERY};
 
-/// The most starts in a record. The oldest is always kept, because it has the first deadline.
-const STARTS_MAX: usize = 8;
+/// The most starts in a record, which then fills half of the largest value. Later ones are not tracked.
+const STARTS_MAX: usize = 1_000;
+/// The most starts without an ID. The oldest has the first deadline, and the newest are only listed.
+const UNNAMED_MAX: usize = 20;
+/// The most finished runs that a record names.
+const FINISHES_MAX: usize = 8;
 
 /// The start of an unfinished run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Start {
-    at: Wall,
-    run: RunId,
+    pub(super) at: Wall,
+    pub(super) run: RunId,
     /// A hash of the name of the node that received the start, and so probably receives the finish.
     pub(super) receiver: u64,
     /// The extended deadline, if the finish may have been lost.
@@ -60,6 +65,58 @@ impl Start {
     }
 }
 
+/// The last heartbeats of a job, as long as all of them had an ID.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Finishes {
+    /// No run that started since then has ended, except those in `named`. Unused if that is empty.
+    horizon: i64,
+    /// The logical timestamp and the ID of each heartbeat, oldest first.
+    named: Vec<(i64, u64)>,
+}
+
+impl Finishes {
+    /// Keeps the last heartbeats after `horizon`, and moves that past any others.
+    fn new(mut horizon: i64, mut named: Vec<(i64, u64)>) -> Self {
+        named.sort_unstable();
+        named.dedup();
+        if let Some((dropped, _)) = named.iter().rev().nth(FINISHES_MAX) {
+            horizon = horizon.max(*dropped);
+        }
+        named.retain(|(at, _)| *at > horizon);
+        if named.is_empty() {
+            return Self::default();
+        }
+        Self { horizon, named }
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.named.is_empty()
+    }
+
+    /// When the run with this ID has last finished.
+    pub(super) fn time_of(&self, run: u64) -> Option<Wall> {
+        let found = self.named.iter().rfind(|(_, id)| *id == run);
+        found.map(|(at, _)| Wall(*at))
+    }
+
+    pub(super) fn put(&self, w: &mut Writer) {
+        w.signed(self.horizon);
+        for (at, run) in &self.named {
+            w.signed(*at);
+            w.number(*run);
+        }
+    }
+
+    pub(super) fn get(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let horizon = r.signed()?;
+        let mut named = Vec::new();
+        while !r.is_empty() {
+            named.push((r.signed()?, r.number()?));
+        }
+        Ok(Self::new(horizon, named))
+    }
+}
+
 impl Record {
     pub(super) fn add_start(&mut self, start: Start) {
         let starts = &mut self.starts;
@@ -67,35 +124,85 @@ impl Record {
             Ok(at) => starts[at].extended = starts[at].extended.max(start.extended),
             Err(at) => starts.insert(at, start),
         }
-        if starts.len() > STARTS_MAX {
-            starts.remove(1);
+        if start.run.is_none() {
+            let unnamed = Vec::from_iter((0..starts.len()).filter(|at| starts[*at].run.is_none()));
+            if unnamed.len() > UNNAMED_MAX {
+                starts.remove(unnamed[1]);
+            }
         }
+        starts.truncate(STARTS_MAX);
+    }
+
+    /// A run that started before this time and is not in `starts` counts as finished.
+    const fn horizon(&self) -> i64 {
+        if self.finishes.is_empty() {
+            self.order
+        } else {
+            self.finishes.horizon
+        }
+    }
+
+    /// Notes that this record's heartbeat, which follows `previous`, is from `run` and has ended `ended`.
+    pub(super) fn add_finish(&mut self, previous: &Self, run: RunId, ended: &[Start]) {
+        let Some(run) = run else {
+            return;
+        };
+        let others = ended.iter().filter(|it| it.run.is_some_and(|id| id != run));
+        let horizon = others.fold(previous.horizon(), |horizon, it| {
+            horizon.max(it.at.0.saturating_add(1))
+        });
+        let named = [&previous.finishes.named[..], &[(self.order, run)]].concat();
+        self.finishes = Finishes::new(horizon, named);
     }
 
     /// Merges the starts of a record whose rank is not higher.
     pub(super) fn merge_starts(&mut self, other: &Self) {
-        self.starts.retain(|it| !other.has_finished(it));
         let are_both_new =
             self.last.is_none() && other.last.is_none() && self.replaces == other.replaces;
-        if are_both_new || self.rank() == other.rank() {
-            for start in &other.starts {
-                if !self.has_finished(start) {
-                    self.add_start(*start);
-                }
-            }
+        let is_same_heartbeat = are_both_new || self.rank() == other.rank();
+        // The logical clocks of two writers can differ by the tolerance.
+        let is_certain = |it: &Start| {
+            it.run.is_some()
+                && !self.finishes.is_empty()
+                && between(Wall(self.horizon()), it.at) > CLOCK_TOLERANCE
+        };
+        let mut added = other.starts.clone();
+        added.retain(|it| {
+            (is_same_heartbeat || is_certain(it)) && !self.has_finished(it, &other.finishes)
+        });
+
+        self.starts
+            .retain(|it| !other.has_finished(it, &self.finishes));
+        added.into_iter().for_each(|it| self.add_start(it));
+
+        if self.last.is_some() && other.last.is_some() {
+            let named = [&self.finishes.named[..], &other.finishes.named].concat();
+            self.finishes = Finishes::new(self.horizon().max(other.horizon()), named);
         }
     }
 
-    fn has_finished(&self, start: &Start) -> bool {
-        self.last.is_some()
-            && start.at.0 < self.order
-            && self.starts.iter().all(|it| it.key() != start.key())
+    /// Whether this record has ended a run that another one still has. If the other knows of a finish (`known`),
+    /// its start belongs to a later run with the same ID.
+    fn has_finished(&self, start: &Start, known: &Finishes) -> bool {
+        let is_open = self.starts.binary_search_by_key(&start.key(), Start::key);
+        if self.last.is_none() || is_open.is_ok() {
+            return false;
+        }
+        let Some(run) = start.run else {
+            return start.at.0 < self.order;
+        };
+        let ends_it = |&(at, id): &(i64, u64)| {
+            id == run
+                && between(Wall(at), start.at) < REPEATED_WITHIN
+                && !known.named.contains(&(at, id))
+        };
+        start.at.0 < self.horizon() || self.finishes.named.iter().any(ends_it)
     }
 }
 
 impl Job {
     /// The last heartbeat's logical timestamp plus its age. Nodes agree on it even if their wall clocks differ.
-    fn clock(&self, now: Now) -> Wall {
+    pub(super) fn clock(&self, now: Now) -> Wall {
         after(Wall(self.record.order), self.age(now))
     }
 
@@ -105,10 +212,11 @@ impl Job {
     }
 
     /// Notes a start. Returns whether the record changed.
-    pub(super) fn start(&mut self, run: RunId, receiver: u64, now: Now) -> bool {
+    pub(super) fn start(&mut self, run: RunId, receiver: u64, push: &Push, now: Now) -> bool {
         let at = self.clock(now);
-        let is_same = |it: &Start| it.run == run && between(it.at, at) < WRITTEN_EVERY;
-        let is_new = !self.record.starts.last().is_some_and(is_same);
+        let repeats_within = run.map_or(WRITTEN_EVERY, |_| push.grace);
+        let is_same = |it: &Start| it.run == run && between(it.at, at) < repeats_within;
+        let is_new = !self.record.starts.iter().any(is_same);
         if is_new {
             self.record.add_start(Start {
                 at,
@@ -120,20 +228,41 @@ impl Job {
         is_new
     }
 
-    /// The duration of a run that finishes now, and the runs that continue if it has succeeded.
-    pub(super) fn finish(
+    /// Splits the starts into those that a heartbeat of `run` ends, and those that continue. `resumed` is the end
+    /// of the last pause or maintenance window.
+    pub(super) fn split_starts(
         &self,
         run: RunId,
+        is_success: bool,
         push: &Push,
+        resumed: Option<Wall>,
         now: Now,
-    ) -> (Option<Duration>, Vec<Start>) {
-        let starts = &self.record.starts;
-        let age = |it: &Start| between(it.at, self.clock(now));
-        let own = starts.iter().rposition(|it| run.is_none() || it.run == run);
-        let later = starts[own.map_or(0, |at| at + 1)..].iter().copied();
-        // A run that is already overdue must not keep a success from ending the outage.
-        let open = later.filter(|it| it.run.is_some() && age(it) < push.grace);
-        (own.map(|at| age(&starts[at])), open.collect())
+    ) -> (Vec<Start>, Vec<Start>) {
+        self.record.starts.iter().partition(|it| {
+            let is_own = run.is_none() || it.run.is_none() || it.run == run;
+            // A success ends the outage of an overdue run, and the wait for a finish that may never come.
+            let is_overdue = between(it.at, self.clock(now)) > push.grace;
+            is_own || is_success && (is_overdue || self.is_excused(it, resumed, now))
+        })
+    }
+
+    /// Whether a node's fault, or a pause that ended at `resumed`, may keep a run's finish from arriving.
+    fn is_excused(&self, start: &Start, resumed: Option<Wall>, now: Now) -> bool {
+        let watched = resumed.map_or(Duration::MAX, |at| between(at, now.wall));
+        start.extended.is_some() || between(start.at, self.clock(now)) >= watched
+    }
+
+    /// Whether this run has overrun, and has no excuse.
+    pub(super) fn is_run_hung(
+        &self,
+        start: &Start,
+        push: &Push,
+        resumed: Option<Wall>,
+        now: Now,
+    ) -> bool {
+        self.has_overrun(push, now)
+            && between(start.at, self.clock(now)) >= push.grace
+            && !self.is_excused(start, resumed, now)
     }
 
     /// Whether a run has not finished within the grace period.
@@ -147,12 +276,8 @@ impl Job {
 
     /// Whether a run has overrun that neither a node's fault nor a pause that ended at `resumed` can explain.
     pub(super) fn is_hung(&self, push: &Push, resumed: Option<Wall>, now: Now) -> bool {
-        let watched = resumed.map_or(Duration::MAX, |at| between(at, now.wall));
-        let is_hung = |it: &Start| {
-            it.extended.is_none()
-                && (push.grace..watched).contains(&between(it.at, self.clock(now)))
-        };
-        self.has_overrun(push, now) && self.record.starts.iter().any(is_hung)
+        let mut starts = self.record.starts.iter();
+        starts.any(|it| self.is_run_hung(it, push, resumed, now))
     }
 
     /// Whether the oldest run has an extended deadline that has not passed.

@@ -390,6 +390,8 @@ impl Node {
             Key::Heartbeat(target) => {
                 self.with_heartbeats(|heartbeats, cx| heartbeats.write(cx, &target, value))
             }
+            Key::Run(target, place) => self
+                .with_heartbeats(|heartbeats, cx| heartbeats.write_run(cx, &target, place, value)),
             key => self.with_incidents(|incidents, cx| incidents.write_entry(cx, key, value)),
         }
     }

@@ -225,9 +225,8 @@ pub(crate) fn unneeded(
     let mut keys = Vec::new();
 
     // Only a `push` target needs heartbeats.
-    let is_push = || slot.is_some_and(|slot| heartbeats.is_push(slot));
-    if heartbeats.has_record(name) && !is_push() {
-        keys.push(Key::Heartbeat(Arc::clone(name)));
+    if !slot.is_some_and(|slot| heartbeats.is_push(slot)) {
+        keys.extend(heartbeats.keys_of(cx, name));
     }
 
     // Warnings, and the remembered state of a container, are needed while the target exists.

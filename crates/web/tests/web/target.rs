@@ -203,13 +203,13 @@ fn turn_into_job(handle: &NodeHandle, name: &str) {
 }
 
 #[tokio::test]
-async fn the_open_incident_of_a_job_precedes_its_runs() {
+async fn the_runs_of_a_job_precede_even_its_open_incident() {
     let (handle, router) = node(|_| {});
     turn_into_job(&handle, "login-eu-0001");
 
     let page = get(&router, DOWN).await.text;
     let above_runs = between(&page, "aria-label=\"Actions\"", "id=\"runs\"");
-    assert_text(above_runs, &["id=\"incidents\""], &[]);
+    assert_text(above_runs, &[], &["id=\"incidents\"", "id=\"heartbeat\""]);
     assert_eq!(page.matches("id=\"incidents\"").count(), 1);
 }
 

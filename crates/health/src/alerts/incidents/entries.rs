@@ -218,6 +218,7 @@ impl Incidents {
             Key::Gaps(node) => self.apply_gaps(cx, node, &values),
             Key::Delivery(_, subject) => self.apply_delivery_records(cx, subject, &values),
             Key::Heartbeat(_)
+            | Key::Run(..)
             | Key::Container(_)
             | Key::Failure(..)
             | Key::OpenGroup(..)

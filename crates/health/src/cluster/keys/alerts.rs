@@ -8,6 +8,7 @@
 //! | `s`, id | a silence or an acknowledgement |
 //! | `w`, target | the warnings that the target's owner found |
 //! | `h`, target | the target's last heartbeat |
+//! | `r`, place, 0, target | a run in the log of the target's job |
 //! | `c`, target | what the target remembers about its container |
 //! | `b`, node | the named node is isolated: it reaches no target |
 //! | `d`, node | the named node is dead, and membership has dropped it |
@@ -26,6 +27,7 @@ pub(crate) enum Key {
     Silence(Arc<str>),
     Warnings(Arc<str>),
     Heartbeat(Arc<str>),
+    Run(Arc<str>, u8),
     Container(Arc<str>),
     Isolation(Arc<str>),
     Dropped(Arc<str>),
@@ -44,6 +46,7 @@ impl Key {
             Self::Silence(id) => (b's', id.as_bytes().to_vec()),
             Self::Warnings(target) => (b'w', target.as_bytes().to_vec()),
             Self::Heartbeat(target) => (b'h', target.as_bytes().to_vec()),
+            Self::Run(target, place) => (b'r', pair(&place.to_string(), target)),
             Self::Container(target) => (b'c', target.as_bytes().to_vec()),
             Self::Isolation(node) => (b'b', node.as_bytes().to_vec()),
             Self::Dropped(node) => (b'd', node.as_bytes().to_vec()),
@@ -69,6 +72,7 @@ impl Key {
             b's' => Some(Self::Silence(text.into())),
             b'w' => Some(Self::Warnings(text.into())),
             b'h' => Some(Self::Heartbeat(text.into())),
+            b'r' => pair().and_then(|(it, target)| Some(Self::Run(target, it.parse().ok()?))),
             b'c' => Some(Self::Container(text.into())),
             b'b' => Some(Self::Isolation(text.into())),
             b'd' => Some(Self::Dropped(text.into())),
@@ -95,6 +99,7 @@ mod tests {
             Key::Silence(a()),
             Key::Warnings(b()),
             Key::Heartbeat(a()),
+            Key::Run(b(), 23),
             Key::Container(a()),
             Key::Isolation(a()),
             Key::Dropped(a()),

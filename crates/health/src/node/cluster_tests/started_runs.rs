@@ -4,7 +4,7 @@ use base::wire::{Reader, Writer};
 use model::alerting::{Plan, Quieting, Silence, Sink};
 
 use super::*;
-use crate::{Heartbeat, RunId, Signal};
+use crate::{Heartbeat, JobRun, RunId, RunState, Signal};
 
 const START: Signal = Signal::Start(None);
 const UP: (State, Reason) = (State::Up, Reason::None);
@@ -20,6 +20,14 @@ fn success(run: RunId) -> Signal {
         },
         run,
     )
+}
+
+fn failure(words: &str) -> Heartbeat {
+    Heartbeat {
+        is_well: false,
+        took: None,
+        words: words.into(),
+    }
 }
 
 /// A job with a period of 200 s and a grace of 20 s.
@@ -49,6 +57,31 @@ fn send(cluster: &mut TestCluster, at: usize, signal: Signal) {
     assert_eq!(cluster.request(at, input), Answer::Accepted);
 }
 
+/// Sends requests to different nodes, none of which knows of the others.
+fn send_at_once(cluster: &mut TestCluster, signals: [(usize, Signal); 2]) {
+    for (at, signal) in signals {
+        let input = Input::Heartbeat(Request(2), "job".into(), Box::new(signal));
+        cluster.handle(at, input);
+    }
+}
+
+fn runs(cluster: &mut TestCluster) -> Vec<JobRun> {
+    cluster.run(2);
+    let (_, stats) = cluster.owner_stats(0, "job");
+    stats.unwrap().job.unwrap().runs
+}
+
+/// The state of each run after the first, and whether it is late.
+fn results(cluster: &mut TestCluster) -> Vec<(RunState, bool)> {
+    Vec::from_iter(runs(cluster)[1..].iter().map(|it| (it.state, it.is_late)))
+}
+
+fn stored_runs(cluster: &TestCluster) -> usize {
+    let entries = cluster.store(0).iter();
+    let runs = entries.filter(|(key, held)| key.starts_with(b"nr") && held.value.is_some());
+    runs.count()
+}
+
 #[track_caller]
 fn expect_after(cluster: &mut TestCluster, seconds: u64, expected: (State, Reason)) {
     cluster.run(seconds);
@@ -70,17 +103,12 @@ fn only_a_result_ends_a_run_however_often_the_job_starts_or_logs() {
             _ => expect_after(&mut cluster, 1, HUNG),
         }
     }
-    send(&mut cluster, 1, success(Some(29)));
+    send(&mut cluster, 1, success(None));
     expect_after(&mut cluster, 30, UP);
 }
 
 #[test]
 fn each_run_is_listed_once_whichever_node_receives_it_and_even_if_it_is_amended() {
-    let failure = |words: &str| Heartbeat {
-        is_well: false,
-        took: None,
-        words: words.into(),
-    };
     let mut cluster = cluster(3);
     for (node, signal) in [
         (1, START),
@@ -92,16 +120,187 @@ fn each_run_is_listed_once_whichever_node_receives_it_and_even_if_it_is_amended(
         cluster.run(2);
     }
 
-    let (_, stats) = cluster.owner_stats(0, "job");
-    let runs = stats.unwrap().job.unwrap().runs;
-    let results = runs
-        .iter()
-        .map(|run| (run.is_success, run.summary.for_node()));
-    assert_eq!(
-        Vec::from_iter(results),
-        [(true, ""), (false, "disk full"), (true, "")]
-    );
+    let runs = runs(&mut cluster);
+    let texts = Vec::from_iter(runs.iter().map(|run| run.text.for_node()));
+    assert_eq!(texts, ["", "disk full\nlog", ""]);
     assert!(runs[1].took.is_some() && runs.is_sorted_by_key(|run| run.at));
+}
+
+#[test]
+fn the_last_twenty_runs_keep_their_output_in_a_bounded_store_until_the_job_is_deleted() {
+    let text = |run: usize| format!("{run}\n{}", "x".repeat(600));
+    let mut cluster = cluster(3);
+    for run in 0..50 {
+        let signal = Signal::Finish(failure(&text(run)), None);
+        send(&mut cluster, run % 3, signal);
+        cluster.run(1);
+    }
+    cluster.kill(0);
+    cluster.boot(0);
+    cluster.run(20);
+
+    let listed = runs(&mut cluster);
+    let texts = Vec::from_iter(listed.iter().map(|run| run.text.for_node()));
+    assert_eq!(texts, Vec::from_iter((30..50).map(text)));
+    assert!(stored_runs(&cluster) <= 24);
+
+    for at in 0..3 {
+        cluster.load_file(at, vec![target("other", 2)]);
+    }
+    assert_eq!(stored_runs(&cluster.after(90)), 0);
+}
+
+#[test]
+fn a_burst_is_listed_in_full_but_a_flood_causes_few_writes() {
+    let mut cluster = cluster(1);
+    let writes = |cluster: &TestCluster| cluster.store(0).version().unwrap().seq;
+    let before = writes(&cluster);
+    for _ in 0..10 {
+        send(&mut cluster, 0, success(None));
+    }
+    assert_eq!(runs(&mut cluster).len(), 11);
+
+    for _ in 0..500 {
+        let input = Input::Heartbeat(Request(2), "job".into(), Box::new(success(None)));
+        cluster.handle(0, input);
+    }
+    assert!(writes(&cluster) - before < 40);
+}
+
+#[test]
+fn the_runs_in_a_record_of_0_5_0_are_listed_once() {
+    let mut cluster = cluster(1).after(10);
+    let now = cluster.wall(0).0;
+    let mut w = Writer::new();
+    w.field(1, |w| w.signed(now));
+    w.field_bytes(4, b"last");
+    w.field(17, |w| {
+        w.signed(now - 1_000);
+        w.number(1);
+        w.bytes(b"earlier");
+    });
+    let value = Some(w.finish());
+    let key = alerts::Key::Heartbeat("job".into());
+    cluster.node_mut(0).write_entry(key, value);
+    cluster.handle(0, Input::Tick);
+
+    for expected in [&["", "earlier", "last"][..], &["", "earlier", "last", ""]] {
+        let listed = runs(&mut cluster);
+        let texts = Vec::from_iter(listed.iter().map(|run| run.text.for_node()));
+        assert_eq!(texts, expected);
+        send(&mut cluster, 0, success(None));
+    }
+}
+
+#[test]
+fn a_hanging_run_keeps_its_row_until_it_finishes_late() {
+    let mut cluster = cluster(3);
+    send(&mut cluster, 0, Signal::Start(Some(1)));
+    assert_eq!(results(&mut cluster), [(RunState::Running, false)]);
+    expect_after(&mut cluster, 45, HUNG);
+    assert_eq!(results(&mut cluster), [(RunState::Running, true)]);
+
+    let other = (RunState::Succeeded, false);
+    send(&mut cluster, 1, success(Some(2)));
+    assert_eq!(results(&mut cluster), [(RunState::Abandoned, true), other]);
+    expect_after(&mut cluster, 10, UP);
+
+    send(&mut cluster, 2, success(Some(1)));
+    assert_eq!(results(&mut cluster), [(RunState::Succeeded, true), other]);
+    assert!(runs(&mut cluster)[1].took > Some(Duration::from_secs(55)));
+    expect_after(&mut cluster, 1, UP);
+}
+
+#[test]
+fn a_heartbeat_after_the_deadline_is_late_unless_it_is_from_the_next_run() {
+    for (seconds, is_late) in [(240, true), (395, false)] {
+        let mut cluster = cluster(1).after(seconds);
+        send(&mut cluster, 0, success(None));
+        assert_eq!(results(&mut cluster), [(RunState::Succeeded, is_late)]);
+    }
+}
+
+#[test]
+fn a_stuck_run_is_notified_once_however_often_others_succeed() {
+    for hosts in [1, 3] {
+        let mut cluster = cluster(hosts);
+        (0..hosts).for_each(|at| cluster.add_sink(at));
+        send(&mut cluster, 0, Signal::Start(Some(0)));
+
+        let mut reasons = Vec::new();
+        for run in 1..60 {
+            send(&mut cluster, run % hosts, Signal::Start(Some(run as u64)));
+            send(&mut cluster, (run + 1) % hosts, success(Some(run as u64)));
+            cluster.run(1);
+            let row = cluster.row(0, "job");
+            reasons.push((row.state(), row.reason()));
+        }
+        reasons.dedup();
+        assert_eq!(reasons, [UP, HUNG, UP]);
+        let alerts: usize = cluster.hosts.iter().map(|it| it.alerts.len()).sum();
+        assert_eq!(alerts, 2, "a problem and a recovery");
+    }
+}
+
+#[test]
+fn among_many_overlapping_runs_only_a_stuck_one_causes_an_outage() {
+    for (stuck, expected) in [(None, UP), (Some(0), HUNG), (Some(7), HUNG)] {
+        let mut cluster = cluster(1);
+        for run in 0..40 {
+            send(&mut cluster, 0, Signal::Start(Some(run)));
+        }
+        for run in (0..40).filter(|run| Some(*run) != stuck) {
+            send(&mut cluster, 0, success(Some(run)));
+        }
+        expect_after(&mut cluster, 30, expected);
+    }
+}
+
+#[test]
+fn neither_a_failure_nor_a_concurrent_success_hides_a_stuck_run() {
+    let mut cluster = cluster(3).after(5);
+    send_at_once(
+        &mut cluster,
+        [(0, Signal::Start(Some(1))), (1, success(Some(2)))],
+    );
+    cluster.run(1);
+    send(&mut cluster, 2, Signal::Finish(failure("full"), Some(3)));
+    cluster.run(1);
+    send(&mut cluster, 0, success(Some(4)));
+    expect_after(&mut cluster, 30, HUNG);
+}
+
+#[test]
+fn repeated_and_reordered_requests_are_one_run_and_no_outage() {
+    let start = || Signal::Start(Some(1));
+    let finish = || success(Some(1));
+    for signals in [
+        vec![start(), start(), finish(), finish()],
+        vec![finish(), start()],
+        vec![START, START, success(None)],
+        vec![],
+    ] {
+        let mut cluster = cluster(3).after(5);
+        if signals.is_empty() {
+            send_at_once(&mut cluster, [(0, start()), (1, finish())]);
+        }
+        for (index, signal) in signals.into_iter().enumerate() {
+            send(&mut cluster, index % 3, signal);
+            cluster.run(2);
+        }
+        expect_after(&mut cluster, 30, UP);
+        assert_eq!(results(&mut cluster), [(RunState::Succeeded, false)]);
+    }
+}
+
+#[test]
+fn a_run_that_reuses_the_id_of_the_last_one_must_finish_too() {
+    let mut cluster = cluster(3);
+    let start = Signal::Start(Some(1));
+    for signal in [start.clone(), success(Some(1)), start] {
+        send(&mut cluster, 0, signal);
+    }
+    expect_after(&mut cluster, 30, HUNG);
 }
 
 #[test]

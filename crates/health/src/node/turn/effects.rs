@@ -243,6 +243,9 @@ impl Node {
             Kind::Alerts(Key::Heartbeat(target)) => {
                 self.with_heartbeats(|heartbeats, cx| heartbeats.record_stored(cx, &target))
             }
+            Kind::Alerts(Key::Run(target, place)) => {
+                self.with_heartbeats(|heartbeats, cx| heartbeats.run_stored(cx, &target, place))
+            }
             Kind::Alerts(Key::Container(target)) => self.track_orphans(&target),
             Kind::Alerts(key) => {
                 self.with_incidents(|incidents, cx| incidents.entry_stored(cx, key))

@@ -7,7 +7,7 @@ use api::{History, ZoneExplanation};
 use axum::extract::State;
 use axum::{Extension, Json};
 use health::text::whole_millis;
-use health::{Audience, CheckRecord, Missing, OpenRow, Row};
+use health::{Audience, CheckRecord, Missing, OpenRow, Row, RunState};
 use net::text::parse_rfc3339;
 use service::format::time;
 use service::published::readable::Labels;
@@ -84,22 +84,37 @@ fn job(report: &health::JobReport, audience: Audience) -> api::Job {
             text: it.text.show(audience)?.into(),
         })
     };
+    let runs = report.runs.iter();
+    let (mut finished, unfinished): (Vec<_>, Vec<_>) = runs.partition(|run| run.state.has_result());
+    finished.sort_by_key(|run| run.at);
+
     api::Job {
         running_ms: report.running.map(whole_millis),
         duration_ms: report.took.map(whole_millis),
         last_log: report.log.as_ref().and_then(message),
         last_failure: report.failure.as_ref().and_then(message),
-        runs: Vec::from_iter(report.runs.iter().map(|run| job_run(run, audience))),
+        runs: Vec::from_iter(finished.into_iter().map(|run| job_run(run, audience))),
+        unfinished_runs: Vec::from_iter(unfinished.into_iter().map(unfinished_run)),
     }
 }
 
 fn job_run(run: &health::JobRun, audience: Audience) -> api::JobRun {
-    let summary = run.summary.show(audience);
     api::JobRun {
         at: time(run.at),
-        success: run.is_success,
+        started_at: run.took.map(|_| time(run.began())),
+        success: run.state == RunState::Succeeded,
+        late: run.is_late,
         duration_ms: run.took.map(whole_millis),
-        message: summary.filter(|text| !text.is_empty()).map(String::from),
+        message: run.summary(audience),
+        output: run.output(audience).map(String::from),
+    }
+}
+
+fn unfinished_run(run: &health::JobRun) -> api::UnfinishedRun {
+    api::UnfinishedRun {
+        started_at: time(run.began()),
+        late: run.is_late,
+        running_ms: run.took.map(whole_millis),
     }
 }
 

@@ -120,7 +120,7 @@ pub(in crate::ui) async fn show(
     let push = details.row.definition.probe.push();
     let is_fragment = query.get("fragment").is_some();
 
-    // An open incident comes before the chart or the runs, so that its buttons are within reach on a phone.
+    // An open incident comes before the chart, so that its buttons are within reach on a phone.
     let latest = found.items.first();
     let is_incident_open = latest.is_some_and(|latest| incidents::needs_attention(&viewer, latest));
     let incidents_and_last_check = html! {
@@ -142,12 +142,12 @@ pub(in crate::ui) async fn show(
             @let address = html! { @if !is_fragment { (heartbeat::address(&viewer, &details.row, push, &headers)) } };
             @let runs = html! {
                 div data-live="runs" {
-                    @if is_incident_open { (incidents_and_last_check) }
                     div.columns { (runs::card(details, &found.items)) (heartbeat::last_run(details, push)) }
+                    @if is_incident_open { (incidents_and_last_check) }
                 }
             };
             // A job that has never reported first needs its URL.
-            @if row.awaits_first_heartbeat() { (address) (runs) } @else { (runs) (address) }
+            @if row.awaits_first_heartbeat() && details.job.as_ref().is_none_or(|job| job.runs.is_empty()) { (address) (runs) } @else { (runs) (address) }
         }
         div data-live="target" {
             @if is_incident_open && push.is_none() { (incidents_and_last_check) }

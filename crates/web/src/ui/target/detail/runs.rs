@@ -4,79 +4,87 @@ use std::cmp::Reverse;
 
 use api::Incident;
 use base::{Duration, Wall};
-use health::{Audience, JobRun, Reason, text};
+use health::{Audience, JobRun, Reason, RunState, text};
 use maud::{Html, html};
 use net::text::parse_rfc3339;
 use service::targets::detail::{TargetDetails, missing};
 
 use crate::ui::common::{format, parts};
 
-/// As many as the owner keeps, so that the list has no holes.
-const LISTED: usize = 10;
-
 struct Run<'a> {
-    at: Wall,
+    began: Wall,
     /// The state whose colour the result has.
     look: &'static str,
     result: &'static str,
     took: Option<Duration>,
-    message: &'a str,
+    message: Option<String>,
+    output: Option<&'a str>,
 }
 
 impl<'a> Run<'a> {
     fn reported(run: &'a JobRun, audience: Audience) -> Self {
+        let (look, result) = match (run.state, run.is_late) {
+            (RunState::Succeeded, false) => ("up", "Succeeded"),
+            (RunState::Succeeded, true) => ("unknown", "Succeeded late"),
+            (RunState::Failed, _) => ("down", "Failed"),
+            (RunState::Running | RunState::Abandoned, true) => ("down", "Not finished"),
+            (RunState::Running, false) => ("quiet", "Running"),
+            (RunState::Abandoned, false) => ("quiet", "No result"),
+        };
+        let message = match run.state {
+            RunState::Succeeded | RunState::Failed => run.summary(audience),
+            _ if run.is_late => Some("The run started, but did not end in time.".into()),
+            RunState::Abandoned => Some("Another heartbeat ended the wait for this run.".into()),
+            RunState::Running => None,
+        };
         Self {
-            at: run.at,
-            look: if run.is_success { "up" } else { "down" },
-            result: if run.is_success {
-                "Succeeded"
-            } else {
-                "Failed"
-            },
+            began: run.began(),
+            look,
+            result,
             took: run.took,
-            message: run.summary.show(audience).unwrap_or_default(),
+            message,
+            output: run.output(audience),
         }
     }
 
-    /// A run without a heartbeat leaves only an incident. One incident may span several scheduled runs,
-    /// and may have begun with a failed one.
-    fn missed_in(incident: &Incident) -> Option<Self> {
-        let mut later = incident.observations.iter();
-        Self::missed(&incident.began_at, &incident.reason)
-            .or_else(|| later.find_map(|seen| Self::missed(&seen.at, &seen.reason)))
-    }
-
-    fn missed(at: &str, reason: &str) -> Option<Self> {
-        let at = parse_rfc3339(at)?;
-        let run = |result, message| Self {
-            at,
+    fn missed(at: Wall) -> Self {
+        Self {
+            began: at,
             look: "down",
-            result,
+            result: "Missed",
             took: None,
-            message,
-        };
-
-        if reason == Reason::Missed.code() {
-            Some(run("Missed", "No heartbeat arrived in time."))
-        } else if reason == Reason::Unfinished.code() {
-            Some(run(
-                "Not finished",
-                "The run started, but did not end in time.",
-            ))
-        } else {
-            None
+            message: Some("No heartbeat arrived in time.".into()),
+            output: None,
         }
     }
 }
 
-pub(super) fn card(details: &TargetDetails, incidents: &[Incident]) -> Html {
-    let reported = details.job.iter().flat_map(|job| &job.runs);
-    let reported = reported.map(|run| Run::reported(run, details.audience));
-    let missed = incidents.iter().filter_map(Run::missed_in);
+/// A run without a heartbeat leaves only an incident. One incident may span several scheduled runs,
+/// and may have begun with a failed one.
+fn missed_in(incident: &Incident) -> Option<Wall> {
+    let later = incident.observations.iter().map(|it| (&it.at, &it.reason));
+    let mut all = std::iter::once((&incident.began_at, &incident.reason)).chain(later);
+    let (at, _) = all.find(|(_, reason)| **reason == Reason::Missed.code())?;
+    parse_rfc3339(at)
+}
 
-    let mut runs = Vec::from_iter(reported.rev().chain(missed));
-    runs.sort_by_key(|run| Reverse(run.at));
-    runs.truncate(LISTED);
+/// Whether a run that was missed at `at` needs a row besides the `reported` runs.
+fn is_listed(at: Wall, reported: &[JobRun]) -> bool {
+    let results = reported.iter().filter(|run| run.state.has_result());
+    let next = results.filter(|run| run.at >= at).min_by_key(|run| run.at);
+    let is_too_old = reported.len() >= JobRun::KEPT && reported.iter().all(|run| at < run.began());
+    !is_too_old && !next.is_some_and(|run| run.is_late)
+}
+
+pub(super) fn card(details: &TargetDetails, incidents: &[Incident]) -> Html {
+    let reported = details.job.as_ref().map_or(&[][..], |job| &job.runs);
+    let missed = incidents.iter().filter_map(missed_in);
+    let missed = missed.filter(|at| is_listed(*at, reported));
+    let missed = missed.take(JobRun::KEPT).map(Run::missed);
+    let reported = (reported.iter().rev()).map(|run| Run::reported(run, details.audience));
+
+    let mut runs = Vec::from_iter(reported.chain(missed));
+    runs.sort_by_key(|run| Reverse(run.began));
 
     html! {
         section.card #runs aria-label="Recent runs" {
@@ -95,13 +103,18 @@ pub(super) fn card(details: &TargetDetails, incidents: &[Incident]) -> Html {
 fn table(runs: &[Run<'_>]) -> Html {
     html! {
         table {
-            thead { tr { @for title in ["When", "Result", "Duration", "Message"] { th scope="col" { (title) } } } }
+            thead { tr { @for title in ["Started", "Result", "Duration", "Message"] { th scope="col" { (title) } } } }
             tbody { @for run in runs {
                 tr {
-                    th scope="row" { (parts::moment(run.at)) }
+                    th scope="row" { (parts::moment(run.began)) }
                     td { b class=(run.look) { (run.result) } }
                     td { @if let Some(took) = run.took { (duration(took)) } }
-                    td { (run.message) }
+                    td {
+                        @let message = run.message.as_deref().unwrap_or_default();
+                        @if let Some(output) = run.output {
+                            details id={ "output-" (run.began.0) } { summary { (message) } div.lines { (output) } }
+                        } @else { (message) }
+                    }
                 }
             } }
         }
