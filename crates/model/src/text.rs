@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use base::{Duration, Wall};
+use jiff::Timestamp;
 
 use crate::CheckResult;
 
@@ -36,28 +37,11 @@ pub fn tail(text: &str, limit: usize) -> &str {
     &text[text.ceil_char_boundary(text.len().saturating_sub(limit))..]
 }
 
-/// Formats a time for a stored detail, in which an age would become wrong: "2026-01-31 08:00:00 UTC".
+/// Formats `at` as RFC 3339 in UTC with milliseconds, clamped to the years 1970 to 9999.
 #[must_use]
 pub fn utc(at: Wall) -> String {
-    let seconds = at.0.max(0) / 1_000;
-    let time = seconds % 86_400;
-
-    // Pure crates use no date library. This is Howard Hinnant's `civil_from_days`, whose years begin in March.
-    let days = seconds / 86_400 + 719_468;
-    let of_era = days % 146_097;
-    let year_of_era = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * from_march + 2) / 5 + 1;
-    let month = (from_march + 2) % 12 + 1;
-    let year = days / 146_097 * 400 + year_of_era + i64::from(month <= 2);
-
-    format!(
-        "{year}-{month:02}-{day:02} {:02}:{:02}:{:02} UTC",
-        time / 3_600,
-        time / 60 % 60,
-        time % 60
-    )
+    let at = Timestamp::from_millisecond(at.0.max(0)).unwrap_or(Timestamp::MAX);
+    format!("{at:.3}")
 }
 
 /// Formats a latency with about three digits: "1.23 ms", "412 ms", "1.40 s", "20.5 min", "3.25 h".
@@ -162,16 +146,9 @@ mod tests {
     }
 
     #[test]
-    fn times_follow_the_gregorian_calendar() {
-        for (seconds, text) in [
-            (0, "1970-01-01 00:00:00 UTC"),
-            (951_868_799, "2000-02-29 23:59:59 UTC"),
-            (1_798_761_599, "2026-12-31 23:59:59 UTC"),
-            (1_798_765_323, "2027-01-01 01:02:03 UTC"),
-            (4_107_542_400, "2100-03-01 00:00:00 UTC"),
-        ] {
-            assert_eq!(utc(Wall(seconds * 1_000 + 999)), text);
-        }
+    fn a_time_always_has_milliseconds() {
+        assert_eq!(utc(Wall(-1)), "1970-01-01T00:00:00.000Z");
+        assert_eq!(utc(Wall(1_798_765_323_040)), "2027-01-01T01:02:03.040Z");
     }
 
     #[test]

@@ -188,7 +188,7 @@ const CORES: [&str; 8] = [
     "roundsman-ownership",
     HEALTH,
 ];
-const CORES_MAY_USE: [&str; 1] = ["thiserror"];
+const CORES_MAY_USE: [&str; 2] = ["jiff", "thiserror"];
 
 /// Directories that need identical `clippy.toml` files: clippy reads only the nearest one.
 const PURE_FOLDERS: [&str; 10] = [
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pure_crate_may_use_only_thiserror_except_in_tests() {
+    fn a_pure_crate_may_use_only_the_listed_libraries_except_in_tests() {
         let with = |to, kind| import(BASE, to, kind).error();
         assert_eq!(with("thiserror", DependencyKind::Normal), None);
         assert_eq!(with("proptest", DependencyKind::Development), None);

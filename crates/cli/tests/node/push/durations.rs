@@ -35,5 +35,6 @@ fn the_error_of_a_missed_heartbeat_states_a_time_instead_of_an_age() {
     });
 
     node.wait_shows("/v1/targets/job", "last received at 20");
-    node.wait_shows("/v1/targets/job", " UTC, expected every 1s");
+    node.wait_shows("/v1/targets/job", "Z, expected every 1s");
+    node.wait_shows("/incidents", "last received at <time");
 }

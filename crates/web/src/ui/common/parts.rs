@@ -85,14 +85,14 @@ pub(crate) fn moment(at: Wall) -> Html {
     html! { time datetime=(rfc3339(at)) data-as="second" { (format::moment(at)) " UTC" } }
 }
 
-/// A text of the API, with each time after "since" or "until" as a [`moment`]. Other times may be
+/// A text of the API, with each time after one of our own phrases as a [`moment`]. Other times may be
 /// quoted from a response, so they stay as they are.
 pub(crate) fn with_moments(text: &str) -> Html {
     const LENGTH: usize = "2026-01-31T12:00:00.000Z".len();
     let mut pieces = Vec::new();
     let mut from = 0;
     for (space, _) in text.match_indices(' ') {
-        let is_ours = ["since", "until"]
+        let is_ours = ["since", "until", "last received at", "started at"]
             .iter()
             .any(|it| text[..space].ends_with(it));
         let stamp = text.get(space + 1..=space + LENGTH).filter(|_| is_ours);

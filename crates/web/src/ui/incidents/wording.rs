@@ -76,7 +76,7 @@ pub(super) fn has_several_nodes(viewer: &Viewer) -> bool {
 
 /// The text of a failure. The cards and the overview show every failure through this function.
 pub(in crate::ui) fn failure(text: &str) -> Html {
-    html! { (reword(text)) }
+    parts::with_moments(&reword(text))
 }
 
 pub(super) fn wall(at: &Time) -> Wall {
