@@ -4,7 +4,7 @@ use api::{Incident, Time};
 use base::Wall;
 use health::alerting::{AlertKind, OpenAlert};
 use health::journal::IncidentKind;
-use maud::{Html, html};
+use maud::Html;
 use net::text::parse_rfc3339;
 
 use crate::ui::Viewer;
