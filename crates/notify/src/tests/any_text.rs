@@ -84,6 +84,7 @@ fn assert_well_formed(kind: &str, body: &Value) {
 }
 
 #[test]
+#[expect(clippy::print_stderr, reason = "it is shown with the failure")]
 fn no_name_label_or_detail_fails_any_sink() {
     // Besides these, there are `exec`, `mail`, and `alive`, which sends no text.
     assert_eq!(SERVICES.len() + 3, KINDS.len());
