@@ -133,6 +133,8 @@ pub struct Subscription {
     node: Arc<str>,
     /// When the subscription began. A new record treats everything earlier as sent.
     began: Wall,
+    /// Takes the place of the record's `since` once that has been seen in the future.
+    corrected_since: Option<Wall>,
     /// This node's copy of what has been sent.
     record: Option<Record>,
     /// The last write, and when to repeat it.
@@ -182,6 +184,7 @@ impl Subscription {
         Self {
             node,
             began,
+            corrected_since: None,
             record: None,
             written: None,
             nodes: Vec::new(),
@@ -222,9 +225,8 @@ impl Subscription {
     /// Takes in the present state, and starts a delivery if one is due.
     fn apply_snapshot(&mut self, now: Time, snapshot: &Snapshot) {
         self.deadline = None;
-        // The clock may have been ahead when the subscription began.
-        self.began = self.began.min(snapshot.wall);
         self.sync_record(now, snapshot);
+        self.correct_since(snapshot.wall);
         self.update_nodes(now, &snapshot.nodes);
         self.send_if_due(now, snapshot);
     }
@@ -247,6 +249,15 @@ impl Subscription {
         // The store keeps only one of two concurrent writes, so this node may have to write again.
         if self.record != snapshot.stored {
             self.store(now);
+        }
+    }
+
+    /// Keeps a record that was begun by a clock that was ahead from hiding the updates until then.
+    fn correct_since(&mut self, wall: Wall) {
+        if let Some(record) = self.record.as_ref().filter(|it| it.since > wall) {
+            // The record lists every update since the first that it lists.
+            let times = record.posts.values().copied().chain([self.began, wall]);
+            self.corrected_since = times.chain(self.corrected_since).min();
         }
     }
 
@@ -290,7 +301,7 @@ impl Subscription {
         let (Some(record), Some(timeout)) = (&self.record, snapshot.timeout) else {
             return;
         };
-        let Some((id, content)) = next_bulletin(record, self.began, snapshot) else {
+        let Some((id, content)) = next_bulletin(record, self.corrected_since, snapshot) else {
             return;
         };
 
@@ -349,10 +360,17 @@ impl Subscription {
 }
 
 /// The next bulletin, with its ID. Updates come first, then announcements, then withdrawals.
-fn next_bulletin(record: &Record, began: Wall, snapshot: &Snapshot) -> Option<(u64, News)> {
-    let since = record.complete_since(began, snapshot.wall);
-    let oldest = since.max(Wall(snapshot.wall.0 - AGE_MAX_MS));
-    let is_due = |post: &&Post| post.at >= oldest && !record.posts.contains_key(&post.id);
+fn next_bulletin(
+    record: &Record,
+    corrected_since: Option<Wall>,
+    snapshot: &Snapshot,
+) -> Option<(u64, News)> {
+    let is_due = |post: &&Post| {
+        // An update that is in the future too shows that this node's clock is behind instead.
+        let is_hidden = corrected_since.is_some_and(|it| (it..=snapshot.wall).contains(&post.at));
+        let is_recent = post.at.0 >= snapshot.wall.0 - AGE_MAX_MS;
+        (post.at >= record.since || is_hidden) && is_recent && !record.posts.contains_key(&post.id)
+    };
     if let Some(post) = snapshot.posts.iter().find(is_due) {
         return Some((post.id, News::Post(*post)));
     }

@@ -120,15 +120,6 @@ impl Record {
         record
     }
 
-    /// The time from which the record lists every update that was sent. This node has had the subscription since `began`.
-    pub(super) fn complete_since(&self, began: Wall, wall: Wall) -> Wall {
-        if self.since <= wall {
-            return self.since;
-        }
-        // `since` is from a clock that was ahead.
-        self.posts.values().copied().fold(began, Wall::min)
-    }
-
     /// Since when deliveries have failed, and the latest error.
     #[must_use]
     pub fn failure(&self) -> Option<(Wall, Private)> {

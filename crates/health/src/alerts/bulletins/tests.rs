@@ -247,6 +247,34 @@ fn a_clock_that_was_ahead_stops_no_update_and_withdraws_no_maintenance() {
 }
 
 #[test]
+fn a_clock_that_is_behind_sends_no_update_from_before_the_subscription() {
+    let mut cluster = Cluster::new();
+    let at = Wall(START.0 - 20 * 86_400_000);
+    cluster.posts.push(Post { id: 9, at });
+    assert_eq!(cluster.run(100), []);
+
+    for ahead_ms in [-400 * 86_400_000, 0] {
+        cluster.ahead_ms = ahead_ms;
+        (0..3).for_each(|at| cluster.restart(at));
+        assert_eq!(cluster.run(100), []);
+    }
+}
+
+#[test]
+fn an_update_is_still_retried_once_the_clock_reaches_the_wrong_start_of_the_subscription() {
+    let mut cluster = Cluster::new();
+    cluster.ahead_ms = 40_000;
+    (0..3).for_each(|at| cluster.restart(at));
+    cluster.run(5);
+
+    cluster.ahead_ms = 0;
+    cluster.run(1);
+    cluster.answers = vec![Answer::Refused("down".into()); 6].into();
+    cluster.post();
+    assert_eq!(cluster.run(400), [News::Post(cluster.posts[0])]);
+}
+
+#[test]
 fn an_interrupted_node_sends_nothing_until_it_has_settled() {
     let mut cluster = Cluster::new();
     cluster.run(10);
