@@ -165,7 +165,7 @@ pub struct JobRun {
     pub late: bool,
     /// Null unless the job reported its start or its duration.
     pub duration_ms: Option<u64>,
-    /// Its summary, or for a failure the last line of its output and its exit status. Null if there is none,
+    /// Its summary, or for a failure without `msg` the last line of its output and its exit status. Null if there is none,
     /// and for a caller without credentials.
     pub message: Option<String>,
     /// The summary and the last lines of a failure's output. Null if the message is all there is, and for a

@@ -82,7 +82,7 @@ fn a_visitor_enters_the_password_and_only_listed_sites_embed_the_page() {
 
     browser.open(&url);
     let shown = browser.eval("document.body.innerText.split(/\\s+/).join(' ').trim()");
-    assert_eq!(shown, "Acme status Password Show status");
+    assert_eq!(shown, "Password Show status");
     browser.fill("#password", "wrong");
     browser.follow("button");
     browser.until_text("#password-notes", "The password is wrong");

@@ -118,6 +118,7 @@ impl JobRun {
     }
 
     /// The last line of the text, where programs print their error, with the exit status of a failure.
+    /// A first line that an empty one follows is the job's own summary, and is preferred.
     #[must_use]
     pub fn summary(&self, audience: Audience) -> Option<String> {
         let is_stack_frame = |line: &str| {
@@ -126,7 +127,9 @@ impl JobRun {
         };
         let mut lines = self.text.show(audience)?.lines();
         let first = lines.next()?;
-        let Some(last) = lines.rfind(|line| !is_stack_frame(line)).map(str::trim) else {
+        let is_own = lines.clone().next() == Some("");
+        let last = lines.rfind(|line| !is_stack_frame(line)).map(str::trim);
+        let Some(last) = last.filter(|_| !is_own) else {
             return Some(first.to_owned());
         };
 
@@ -237,6 +240,7 @@ mod tests {
             ("start (exit status 3)\n1\nfull", "full (exit status 3)"),
             ("exit status 3\n  full", "full (exit status 3)"),
             ("start (daily)\nfull", "full"),
+            ("disk full\n\ncleaning up", "disk full"),
             ("start\nIOError\n at Main.run\n ... 2 more", "IOError"),
         ] {
             let run = JobRun {

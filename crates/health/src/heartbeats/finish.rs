@@ -18,6 +18,8 @@ use crate::timing::{OVERDUE, REPEATED_WITHIN, WRITTEN_EVERY};
 
 /// A request's body is read for a minute at most, so an older result is not the one that it amends.
 const AMENDED_WITHIN: Duration = Duration::from_mins(2);
+/// A client may repeat a result for this long, as `curl -m 10 --retry 3` does.
+const RETRIED_WITHIN: Duration = Duration::from_secs(50);
 /// A heartbeat that is too frequent for the record replaces only a run of this age in the log. A burst is thus
 /// listed in full, but the log is written no more often than the record in the long run.
 const BURST_EVERY: Duration = Duration::from_secs(12);
@@ -50,10 +52,15 @@ impl Arrival {
 
         let is_abandoned = |run: &JobRun| run.state == RunState::Abandoned;
         let is_repeated = |run: &JobRun| {
-            let ended = run.started.zip(run.took).map(|(at, took)| after(at, took));
+            let (ended, within) = match run.started.zip(run.took) {
+                Some((at, took)) => (after(at, took), RETRIED_WITHIN),
+                // Without starts, this may be the next run of a job that reuses its ID.
+                None if push.schedule.is_some() => (run.at, REPEATED_WITHIN),
+                None => (run.at, RETRIED_WITHIN.min(push.every / 2)),
+            };
             run.state == RunState::of_result(self.heartbeat.is_well)
                 && run.text.for_node() == &*self.heartbeat.words
-                && ended.is_some_and(|at| between(at, clock) < REPEATED_WITHIN)
+                && between(ended, clock) < within
         };
         let found = match self.run {
             Some(_) => {
@@ -115,6 +122,11 @@ impl Heartbeats {
         let is_revision = logged
             .as_ref()
             .is_some_and(|it| it.shown.state.has_result());
+        if is_revision && !arrival.is_amendment {
+            // A repeated result must not undo those of other runs since.
+            return false;
+        }
+
         let is_success = arrival.heartbeat.is_well;
         let (ended, open) = if is_revision {
             (Vec::new(), job.record.starts.clone())
@@ -235,7 +247,10 @@ impl Heartbeats {
 fn resumed(cx: &Context<'_>, slot: Slot) -> Option<Wall> {
     let status = cx.row(slot).status();
     let unpaused = status.recent.iter().rfind(|it| it.from == State::Paused);
-    unpaused.map(|it| it.at).max(status.resumed)
+    // After a silence, the job is not `unknown`. That has interrupted no run.
+    let follows_window = status.state == State::Unknown && !status.is_outage();
+    let window_ended = status.resumed.filter(|_| follows_window);
+    unpaused.map(|it| it.at).max(window_ended)
 }
 
 /// Whether a result adds nothing to a record of this age.

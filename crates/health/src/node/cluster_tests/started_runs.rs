@@ -277,6 +277,7 @@ fn repeated_and_reordered_requests_are_one_run_and_no_outage() {
     for signals in [
         vec![start(), start(), finish(), finish()],
         vec![finish(), start()],
+        vec![finish(), finish()],
         vec![START, START, success(None)],
         vec![],
     ] {
@@ -291,6 +292,31 @@ fn repeated_and_reordered_requests_are_one_run_and_no_outage() {
         expect_after(&mut cluster, 30, UP);
         assert_eq!(results(&mut cluster), [(RunState::Succeeded, false)]);
     }
+}
+
+#[test]
+fn a_repeated_failure_does_not_undo_a_later_success() {
+    let mut cluster = cluster(1);
+    let failed = || Signal::Finish(failure("bad"), Some(1));
+    for signal in [Signal::Start(Some(1)), failed(), success(Some(2))] {
+        send(&mut cluster, 0, signal);
+        cluster.run(1);
+    }
+    expect_after(&mut cluster, 20, UP);
+    send(&mut cluster, 0, failed());
+    expect_after(&mut cluster, 10, UP);
+}
+
+#[test]
+fn a_silence_does_not_excuse_a_run_whose_deadline_is_after_it() {
+    let mut cluster = cluster(1).after(30);
+    suppress(&mut cluster, Quieting::Silence, 4);
+    cluster.run(2);
+    send(&mut cluster, 0, Signal::Start(Some(1)));
+    cluster.run(8);
+    send(&mut cluster, 0, success(Some(2)));
+    expect_after(&mut cluster, 25, HUNG);
+    assert!(!cluster.after(20).hosts[0].alerts.is_empty());
 }
 
 #[test]
@@ -373,26 +399,31 @@ fn a_pause_excuses_only_the_runs_that_started_before_its_end() {
     expect_after(&mut cluster, 30, HUNG);
 }
 
-#[test]
-fn a_run_that_maintenance_interrupts_is_not_notified() {
-    let mut cluster = cluster(1).after(30);
+/// Adds a sink, and suppresses its alerts for the next `seconds`.
+fn suppress(cluster: &mut TestCluster, kind: Quieting, seconds: i64) {
     let from = cluster.wall(0);
-    let window = Silence {
+    let suppression = Silence {
         id: "reboot".into(),
         of: [].into(),
         from,
-        until: Wall(from.0 + 10_000),
+        until: Wall(from.0 + seconds * 1_000),
         by: "".into(),
         why: "".into(),
-        kind: Quieting::Window("UTC".into()),
+        kind,
         updated: from,
     };
     let plan = Plan {
         sinks: vec![Sink::new("oncall")],
-        windows: vec![window],
+        windows: vec![suppression],
         ..Plan::default()
     };
     cluster.handle(0, Input::Alerting(Arc::new(plan)));
+}
+
+#[test]
+fn a_run_that_maintenance_interrupts_is_not_notified() {
+    let mut cluster = cluster(1).after(30);
+    suppress(&mut cluster, Quieting::Window("UTC".into()), 10);
     cluster.run(2);
     send(&mut cluster, 0, START);
     expect_after(&mut cluster, 100, UNKNOWN);

@@ -154,7 +154,13 @@ impl Report {
             Some(cause) => format!("{first} ({cause})"),
             None => first,
         };
-        format!("{first}\n{last}").trim().to_owned()
+        // The empty line marks a summary that the job has chosen.
+        let gap = if lines(&message).count() == 1 {
+            "\n"
+        } else {
+            ""
+        };
+        format!("{first}\n{gap}{last}").trim().to_owned()
     }
 }
 
@@ -266,7 +272,7 @@ mod tests {
     #[test]
     fn the_token_is_masked_in_the_output() {
         let (heartbeat, _) = read("status=down&msg=s3cret/", "+ curl ?token=s3cret%2F");
-        assert_eq!(&*heartbeat.words, "***\n+ curl ?token=***");
+        assert_eq!(&*heartbeat.words, "***\n\n+ curl ?token=***");
         assert_eq!(&*read("", "s3cret/".replace("", "\0")).0.words, "***");
     }
 

@@ -73,7 +73,8 @@ fn is_listed(at: Wall, reported: &[JobRun]) -> bool {
     let results = reported.iter().filter(|run| run.state.has_result());
     let next = results.filter(|run| run.at >= at).min_by_key(|run| run.at);
     let is_too_old = reported.len() >= JobRun::KEPT && reported.iter().all(|run| at < run.began());
-    !is_too_old && !next.is_some_and(|run| run.is_late)
+    let is_running = |run: &JobRun| run.state == RunState::Running && run.began() <= at;
+    !is_too_old && !reported.iter().any(is_running) && !next.is_some_and(|run| run.is_late)
 }
 
 pub(super) fn card(details: &TargetDetails, incidents: &[Incident]) -> Html {
