@@ -70,6 +70,7 @@ async fn withdraw(handle: &Arc<NodeHandle>, issued: &Token) -> Result<bool, Erro
         holder: &issued.name,
         began: handle.clock().wall(),
         link: None,
+        is_indirect: false,
     };
     // The administrator takes it for unused, so even an earlier use must not count.
     let expiry = Wall(invitation.expiry + SESSION_MS);

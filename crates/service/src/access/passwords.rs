@@ -84,6 +84,7 @@ impl Permit {
     ) -> Result<Self, Error> {
         let issued = holder(handle, token)?;
         let Some(current) = history::current_entry(&handle.items(), &issued) else {
+            check_first(session)?;
             return Ok(Self::new(Proof::OldPassword(None), session));
         };
 
@@ -129,6 +130,30 @@ pub fn is_any_set(tokens: &Tokens) -> bool {
 /// will never be possible.
 pub fn check_allowed(handle: &NodeHandle, token: &Token) -> Result<(), Error> {
     holder(handle, token).map(drop)
+}
+
+/// Like [`check_allowed`], for one session of `token`.
+pub fn check_session(
+    handle: &NodeHandle,
+    token: &Token,
+    session: SessionId<'_>,
+) -> Result<(), Error> {
+    check_allowed(handle, token)?;
+    if is_set(handle, token) {
+        return Ok(());
+    }
+    check_first(session)
+}
+
+/// A sign-out voids only the passwords of that session, so one that it has begun must not set a first password.
+fn check_first(session: SessionId<'_>) -> Result<(), Error> {
+    if session.is_indirect {
+        let detail = message!("this browser cannot set your first password").with_advice(
+            "set it in the browser in which you first signed in, or ask for a new invitation",
+        );
+        return Err(Error::conflict(detail));
+    }
+    Ok(())
 }
 
 /// `token` as it was created, if its holder can set a password now.

@@ -30,6 +30,8 @@ pub struct SessionId<'a> {
     pub began: Wall,
     /// The ID of the link with which it began, if that allows a new password.
     pub link: Option<&'a str>,
+    /// It began with a password, or with a link from another session.
+    pub is_indirect: bool,
 }
 
 impl<'a> SessionId<'a> {

@@ -181,6 +181,7 @@ impl Session {
             holder: &self.token.name,
             began: self.id.began(),
             link: self.id.link(),
+            is_indirect: self.id.is_indirect(),
         }
     }
 

@@ -76,7 +76,7 @@ fn proof_of(link: &Link) -> Proof {
             issued: link.issued_at(),
         }
     } else {
-        Proof::Person
+        Proof::Indirect
     }
 }
 

@@ -1,6 +1,6 @@
 //! The ID of a session, which also records how and when the session began.
 //!
-//! Its form is `[m]RANDOM_BEGAN[_ISSUED_LINK][s]`, with times in milliseconds since 1970. It is part of what the
+//! Its form is `[m[i]]RANDOM_BEGAN[_ISSUED_LINK][s]`, with times in milliseconds since 1970. It is part of what the
 //! cookie's tag signs.
 
 use base::Wall;
@@ -13,6 +13,8 @@ pub(super) const MONTH_MS: i64 = 30 * DAY_MS;
 const FRESH_MS: i64 = 15 * 60_000;
 /// The start of the ID of a session that lasts a month. Other IDs start with a hex digit.
 const MONTH: &str = "m";
+/// The start of the ID of a session that began with [`Proof::Indirect`].
+const INDIRECT: &str = "mi";
 /// The end of the ID of a session that began over HTTPS. The request that renews it may not show its scheme.
 const HTTPS: &str = "s";
 
@@ -21,8 +23,10 @@ const HTTPS: &str = "s";
 pub(crate) enum Proof {
     /// The token itself. The session lasts a day without use, because the user can sign in again with it.
     Token,
-    /// A password, a sign-in key, a link from another browser, or the word of the provider.
+    /// A sign-in key, or the word of the provider.
     Person,
+    /// A password, or a link from another browser. A session that had ended may have made either on a cut-off node.
+    Indirect,
     /// A link that allows a new password.
     Link { id: String, issued: Wall },
 }
@@ -37,6 +41,7 @@ impl Id {
         Self(match proof {
             Proof::Token => format!("{unique}{scheme}"),
             Proof::Person => format!("{MONTH}{unique}{scheme}"),
+            Proof::Indirect => format!("{INDIRECT}{unique}{scheme}"),
             Proof::Link { id, issued } => format!("{MONTH}{unique}_{}_{id}{scheme}", issued.0),
         })
     }
@@ -48,6 +53,10 @@ impl Id {
         } else {
             DAY_MS
         }
+    }
+
+    pub(super) fn is_indirect(&self) -> bool {
+        self.0.starts_with(INDIRECT)
     }
 
     pub(super) fn is_https(&self) -> bool {
@@ -91,7 +100,7 @@ mod tests {
         assert_eq!(by_link.fresh_link(Wall(5_000 + FRESH_MS)), Some(issued));
         assert_eq!(by_link.fresh_link(Wall(5_001 + FRESH_MS)), None);
 
-        for proof in [Proof::Token, Proof::Person] {
+        for proof in [Proof::Token, Proof::Person, Proof::Indirect] {
             assert_eq!(Id::new(proof, true, began).fresh_link(began), None);
         }
     }

@@ -90,7 +90,7 @@ fn offers_password(viewer: &Viewer) -> bool {
     viewer.path == "/"
         && !viewer.has_dismissed_offer
         && !passwords::is_set(handle, &session.token)
-        && passwords::check_allowed(handle, &session.token).is_ok()
+        && passwords::check_session(handle, &session.token, session.identity()).is_ok()
 }
 
 fn banner(look: &str, text: &Html, link: Option<(&str, &str)>) -> Html {

@@ -95,7 +95,7 @@ async fn change_password(
         return with_cookies(Vec::from_iter(device), viewer.redirect(next_path(&form)));
     }
 
-    let response = start(viewer, headers, &token, Proof::Person, next_path(&form)).await;
+    let response = start(viewer, headers, &token, Proof::Indirect, next_path(&form)).await;
     with_cookies(session.removal(&viewer.app.handle, headers), response)
 }
 
@@ -149,11 +149,12 @@ fn page(viewer: &Viewer, session: &Session, form: &Form, outcome: &Outcome) -> R
 }
 
 fn password_section(viewer: &Viewer, session: &Session, form: &Form) -> Html {
-    let content = match passwords::check_allowed(&viewer.app.handle, &session.token) {
-        Ok(()) => password_form(viewer, session, form),
-        Err(error) if error.kind() == ErrorKind::Forbidden => return html! {},
-        Err(error) => html! { p { (format::sentence(error.detail())) } },
-    };
+    let content =
+        match passwords::check_session(&viewer.app.handle, &session.token, session.identity()) {
+            Ok(()) => password_form(viewer, session, form),
+            Err(error) if error.kind() == ErrorKind::Forbidden => return html! {},
+            Err(error) => html! { p { (format::sentence(error.detail())) } },
+        };
     html! { section.way.own { h2 { "Password" } (content) } }
 }
 

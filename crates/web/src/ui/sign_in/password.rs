@@ -30,7 +30,7 @@ pub(super) async fn submit(
     let password = form.raw(PASSWORD);
 
     match sign_in::check(&app.handle, &app.passwords, &client, name, password).await {
-        Ok(token) => start(viewer, headers, &token, Proof::Person, next_path(&form)).await,
+        Ok(token) => start(viewer, headers, &token, Proof::Indirect, next_path(&form)).await,
         Err(refusal) => refused(viewer, address, form, refusal),
     }
 }

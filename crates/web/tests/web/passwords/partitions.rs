@@ -8,9 +8,10 @@ use base::Duration;
 use health::{ApiItem, ItemId};
 
 use super::{
-    ANNA, ANNAS_TOKEN, FIRST, SECOND, accepts, at, change_password, code_in, create_shared_person,
-    enter, invite, invite_again, is_signed_in, join, set_password, sign_in,
+    ACCOUNT, ANNA, ANNAS_TOKEN, FIRST, SECOND, accepts, at, change_password, code_in,
+    create_shared_person, enter, invite, invite_again, is_signed_in, join, set_password, sign_in,
 };
+use crate::account::follow;
 use crate::schema::call;
 use crate::user::{User, node, private};
 
@@ -174,6 +175,35 @@ async fn a_second_sign_out_does_not_make_a_first_password_valid() {
     heal(&handle, &other);
 
     assert!(!accepts(&router, "ben", STOLEN).await);
+}
+
+#[tokio::test]
+async fn a_signed_out_session_begins_none_that_can_set_a_first_password() {
+    let (handle, router) = node(private);
+    let value = create_shared_person(&router, "ben").await;
+    let stolen = User::sign_in(&router, &value).await;
+    let (other, other_router) = cut_off(&handle);
+    let mut thief = at(&other_router, &stolen);
+    stolen.post("/sign-out", &[]).await;
+
+    let reply = thief.post(ACCOUNT, &[("show", "link")]).await;
+    let code = code_in(&follow(&mut thief, reply).await);
+    let mut by_link = User::anonymous(&other_router);
+    let opened = by_link.get(&format!("/sign-in?code={code}")).await;
+    follow(&mut by_link, opened).await;
+    let reply = by_link.post(ACCOUNT, &[("password", STOLEN)]).await;
+    assert!(reply.text.contains("cannot set your first password"));
+    assert!(!accepts(&other_router, "ben", STOLEN).await);
+
+    set_password(&mut thief, STOLEN).await;
+    let by_password = sign_in(&other_router, "ben", STOLEN).await;
+    heal(&handle, &other);
+    let by_password = at(&router, &by_password);
+    by_password.post(ACCOUNT, &[("password", STOLEN)]).await;
+    assert!(!accepts(&router, "ben", STOLEN).await);
+
+    set_password(&mut User::sign_in(&router, &value).await, FIRST).await;
+    assert!(accepts(&router, "ben", FIRST).await);
 }
 
 #[tokio::test]
