@@ -141,7 +141,7 @@ pub(crate) const NEXT_RUN_SOON: Duration = Duration::from_mins(15);
 pub(crate) const EXTENSION_MAX: Duration = Duration::from_hours(1);
 /// A job's repeated heartbeats are stored at most this often.
 pub(crate) const WRITTEN_EVERY: Duration = Duration::from_millis(500);
-/// A job's request may be repeated, or overtaken by its next one, for this long. It covers `curl --retry 3` twice.
+/// Two requests of a job that are this close, and that no ID or order tells apart, belong to one run.
 pub(crate) const REPEATED_WITHIN: Duration = Duration::from_secs(15);
 
 // Gaps and pending incidents

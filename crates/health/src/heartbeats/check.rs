@@ -136,6 +136,9 @@ impl Heartbeats {
             return outcome;
         } else if result == CheckResult::Passed && writes && is_listening && !is_extended {
             self.note_lateness(cx, slot, &name, push, proof);
+            if proof == Proof::Given {
+                self.note_long_runs(cx, &name);
+            }
         } else if writes && job.is_awaited_heartbeat_due(push, now) {
             job.record.is_extension_used = true;
             self.store_job(cx, &name);
@@ -217,6 +220,7 @@ impl Heartbeats {
         push: &Push,
     ) -> Proof {
         let now = self.clocks(cx);
+        let usual = self.usual_duration(cx, name);
         let Some(job) = self.jobs.get_mut(name) else {
             return Proof::Given;
         };
@@ -237,7 +241,8 @@ impl Heartbeats {
         let is_test_due = is_overdue || has_become_late || cx.now.since(self.tested_at) >= pause;
 
         if proof == Proof::Missing
-            && (job.extend(push, now, false) | job.extend_runs(push, now, Duration::ZERO))
+            && (job.extend(push, now, false)
+                | job.extend_runs(push, usual.as_ref(), now, Duration::ZERO))
         {
             self.store_job(cx, name);
         }

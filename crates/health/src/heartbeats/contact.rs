@@ -66,6 +66,18 @@ impl Heartbeats {
         }
     }
 
+    /// Notes which runs have taken unusually long while their finish could arrive, so that a later fault of a
+    /// node does not hide that they are stuck.
+    pub(super) fn note_long_runs(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
+        let now = self.clocks(cx);
+        if let Some(usual) = self.usual_duration(cx, name)
+            && let Some(job) = self.jobs.get_mut(name)
+            && job.fix_deadlines(*usual.end(), now)
+        {
+            self.store_job(cx, name);
+        }
+    }
+
     /// Extends the deadlines of the jobs whose requests this node may just have refused.
     pub(crate) fn requests_refused(&mut self, cx: &mut Context<'_>) {
         for name in self.jobs.keys().cloned().collect::<Vec<_>>() {
@@ -98,6 +110,7 @@ impl Heartbeats {
             .all(|it| it.incarnation.0 >= booted);
 
         self.refresh_job(cx, name);
+        let usual = self.usual_duration(cx, name);
         let Some(job) = self.jobs.get_mut(name).filter(|_| is_watched) else {
             return;
         };
@@ -128,7 +141,7 @@ impl Heartbeats {
         } else {
             Duration::ZERO
         };
-        if may_finish_here && job.extend_runs(&push, now, ago) || is_extended {
+        if may_finish_here && job.extend_runs(&push, usual.as_ref(), now, ago) || is_extended {
             self.store_job(cx, name);
         }
     }

@@ -14,11 +14,11 @@ use super::{Heartbeat, Heartbeats, Job, JobMessage, Record, RunId};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::explain::{JobRun, RunState};
-use crate::timing::{OVERDUE, REPEATED_WITHIN, WRITTEN_EVERY};
+use crate::timing::{OVERDUE, WRITTEN_EVERY};
 
 /// A request's body is read for a minute at most, so an older result is not the one that it amends.
 const AMENDED_WITHIN: Duration = Duration::from_mins(2);
-/// A client may repeat a result for this long, as `curl -m 10 --retry 3` does.
+/// A client may repeat a request for this long, as `curl -m 10 --retry 3` does.
 const RETRIED_WITHIN: Duration = Duration::from_secs(50);
 /// A heartbeat that is too frequent for the record replaces only a run of this age in the log. A burst is thus
 /// listed in full, but the log is written no more often than the record in the long run.
@@ -52,15 +52,14 @@ impl Arrival {
 
         let is_abandoned = |run: &JobRun| run.state == RunState::Abandoned;
         let is_repeated = |run: &JobRun| {
-            let (ended, within) = match run.started.zip(run.took) {
-                Some((at, took)) => (after(at, took), RETRIED_WITHIN),
-                // Without starts, this may be the next run of a job that reuses its ID.
-                None if push.schedule.is_some() => (run.at, REPEATED_WITHIN),
-                None => (run.at, RETRIED_WITHIN.min(push.every / 2)),
-            };
+            // Later than this, it may be the next run of a job that reuses its ID. A schedule's period is a minute or more.
+            let period = push
+                .schedule
+                .as_ref()
+                .map_or(push.every, |_| Duration::from_mins(1));
             run.state == RunState::of_result(self.heartbeat.is_well)
                 && run.text.for_node() == &*self.heartbeat.words
-                && between(ended, clock) < within
+                && between(ended(run), clock) < RETRIED_WITHIN.min(period / 2)
         };
         let found = match self.run {
             Some(_) => {
@@ -128,11 +127,16 @@ impl Heartbeats {
         }
 
         let is_success = arrival.heartbeat.is_well;
-        let (ended, open) = if is_revision {
+        let is_usual_known = log.usual_duration().is_some();
+        let (ended, mut open) = if is_revision {
             (Vec::new(), job.record.starts.clone())
         } else {
-            job.split_starts(arrival.run, is_success, push, resumed(cx, slot), now)
+            job.split_starts(arrival.run, is_success, is_usual_known, push, now)
         };
+        if is_success && !is_revision {
+            // Nothing suggests that these runs ended during a fault.
+            open.iter_mut().for_each(Start::reject_extension);
+        }
 
         let mut others = job.started_runs(&ended, push, now);
         let own = logged.or_else(|| arrival.take_started_run(&mut others));
@@ -225,22 +229,32 @@ impl Heartbeats {
         has_watched && is_informed && !is_notified
     }
 
-    /// Whether a start that arrives now belongs to a run whose result has arrived first.
+    /// Whether a start that arrives now belongs to a run whose result has already arrived.
     pub(super) fn is_overtaken(&self, cx: &Context<'_>, target: &Arc<str>, run: RunId) -> bool {
         let (Some(id), Some(job)) = (run, self.jobs.get(target)) else {
             return false;
         };
         let log = self.read_log(cx, target);
-        let namesakes = Vec::from_iter(log.runs().into_iter().filter(|it| it.run == run));
+        let named = log.runs().into_iter().filter(|it| it.run.is_some());
+        let (namesakes, others): (Vec<_>, Vec<_>) = named.partition(|it| it.run == run);
         let finished = match namesakes[..] {
             // The record may reach this node before the log.
             [] => job.record.finishes.time_of(id),
             [only] if only.shown.started.is_none() => Some(only.shown.at),
-            // The job reuses its IDs.
+            // The job gives each run its own ID, and has no reason to run this one again.
+            [only] if !others.is_empty() && only.shown.state == RunState::Succeeded => {
+                Some(ended(&only.shown))
+            }
             _ => None,
         };
-        finished.is_some_and(|at| between(at, job.clock(self.clocks(cx))) < REPEATED_WITHIN)
+        finished.is_some_and(|at| between(at, job.clock(self.clocks(cx))) < RETRIED_WITHIN)
     }
+}
+
+/// When a run ended. The entry's own time moves if the result is amended.
+fn ended(run: &JobRun) -> Wall {
+    let measured = run.started.zip(run.took);
+    measured.map_or(run.at, |(at, took)| after(at, took))
 }
 
 /// When the target's last pause or maintenance window ended.

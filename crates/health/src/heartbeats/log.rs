@@ -6,15 +6,17 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
-use base::{Version, Wall};
+use base::{Duration, Version, Wall};
 
 use super::{Effect, Heartbeats, RunId};
 use crate::cluster::keys::alerts::Key;
 use crate::context::Context;
 use crate::explain::JobRun;
+use crate::timing::CLOCK_TOLERANCE;
 
 /// A few more than the runs that are listed, because one that two nodes have written may take two places.
 const PLACES: u8 = 24;
@@ -86,6 +88,13 @@ impl Log {
 
         runs.sort_by_key(|it| (it.shown.at, it.shown.began()));
         runs
+    }
+
+    /// How long a run can be expected to take, if any has been timed.
+    pub(super) fn usual_duration(&self) -> Option<RangeInclusive<Duration>> {
+        let durations = self.places.iter().flatten().filter_map(|it| it.shown.took);
+        let longest = durations.clone().max()?.saturating_mul(2);
+        Some(durations.min()? / 2..=longest.saturating_add(CLOCK_TOLERANCE))
     }
 
     /// The place for a new run, and the end of the run that it would replace.

@@ -4,13 +4,16 @@
 //! 0.5.0 node has received. The logical timestamp of their heartbeats tells whether the log has them too.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use base::{Duration, Wall, hash64};
 use model::{Push, between};
 
 use super::log::{Entry, Log};
 use super::starts::Start;
-use super::{Job, Now, Record, RunId};
+use super::{Heartbeats, Job, Now, Record, RunId};
+use crate::context::Context;
 use crate::explain::{JobRun, RunState};
 use crate::timing::{CLOCK_TOLERANCE, REPEATED_WITHIN};
 
@@ -42,6 +45,19 @@ impl Record {
                 });
             }
         }
+    }
+}
+
+impl Heartbeats {
+    /// [`Log::usual_duration`], if it matters to any of the job's started runs.
+    pub(super) fn usual_duration(
+        &self,
+        cx: &Context<'_>,
+        target: &Arc<str>,
+    ) -> Option<RangeInclusive<Duration>> {
+        let mut starts = self.jobs.get(target)?.record.starts.iter();
+        starts.find(|it| it.run.is_some() && it.may_be_extended())?;
+        self.read_log(cx, target).usual_duration()
     }
 }
 

@@ -5,6 +5,8 @@
 //! logical clock ([`Job::clock`]). A record also names the runs that have finished last, so that a merge can tell
 //! a finished run from one whose start the other writer had not seen. If that stays open, the run has finished.
 
+use std::ops::RangeInclusive;
+
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Wall};
 use model::alerting::after;
@@ -29,11 +31,26 @@ pub(super) struct Start {
     pub(super) receiver: u64,
     /// The extended deadline, if the finish may have been lost.
     extended: Option<Wall>,
+    /// The run has had time to finish while it was watched, so a node's fault is no excuse.
+    is_firm: bool,
 }
 
 impl Start {
     const fn key(&self) -> (Wall, RunId, u64) {
         (self.at, self.run, self.receiver)
+    }
+
+    fn extended(&self) -> Option<Wall> {
+        self.extended.filter(|_| !self.is_firm)
+    }
+
+    pub(super) const fn may_be_extended(&self) -> bool {
+        self.extended.is_none() && !self.is_firm
+    }
+
+    /// Withdraws an extension of the deadline.
+    pub(super) const fn reject_extension(&mut self) {
+        self.is_firm |= self.extended.is_some();
     }
 
     pub(super) fn put(&self, w: &mut Writer) {
@@ -45,6 +62,9 @@ impl Start {
         if let Some(until) = self.extended {
             w.field(2, |w| w.signed(until.0));
         }
+        if self.is_firm {
+            w.field_number(3, 1);
+        }
     }
 
     pub(super) fn get(mut r: Reader<'_>) -> Result<Self, DecodeError> {
@@ -53,11 +73,13 @@ impl Start {
             receiver: r.number()?,
             run: None,
             extended: None,
+            is_firm: false,
         };
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => start.run = Some(field.number()?),
                 2 => start.extended = Some(Wall(field.signed()?)),
+                3 => start.is_firm = true,
                 _ => {}
             }
         }
@@ -121,7 +143,10 @@ impl Record {
     pub(super) fn add_start(&mut self, start: Start) {
         let starts = &mut self.starts;
         match starts.binary_search_by_key(&start.key(), Start::key) {
-            Ok(at) => starts[at].extended = starts[at].extended.max(start.extended),
+            Ok(at) => {
+                starts[at].extended = starts[at].extended.max(start.extended);
+                starts[at].is_firm |= start.is_firm;
+            }
             Err(at) => starts.insert(at, start),
         }
         if start.run.is_none() {
@@ -223,33 +248,37 @@ impl Job {
                 run,
                 receiver,
                 extended: None,
+                is_firm: false,
             });
         }
         is_new
     }
 
-    /// Splits the starts into those that a heartbeat of `run` ends, and those that continue. `resumed` is the end
-    /// of the last pause or maintenance window.
+    /// Splits the starts into those that a heartbeat of `run` ends, and those that continue. `is_usual_known` is
+    /// whether the job's log shows how long its runs take.
     pub(super) fn split_starts(
         &self,
         run: RunId,
         is_success: bool,
+        is_usual_known: bool,
         push: &Push,
-        resumed: Option<Wall>,
         now: Now,
     ) -> (Vec<Start>, Vec<Start>) {
         self.record.starts.iter().partition(|it| {
             let is_own = run.is_none() || it.run.is_none() || it.run == run;
-            // A success ends the outage of an overdue run, and the wait for a finish that may never come.
+            // A success ends the outage of an overdue run, and the wait for a finish that was probably lost.
             let is_overdue = between(it.at, self.clock(now)) > push.grace;
-            is_own || is_success && (is_overdue || self.is_excused(it, resumed, now))
+            let is_lost = it.extended().is_some() && is_usual_known;
+            is_own || is_success && (is_overdue || is_lost)
         })
     }
 
-    /// Whether a node's fault, or a pause that ended at `resumed`, may keep a run's finish from arriving.
+    /// Whether a node's fault may have lost a run's finish, or the job has not reported since a pause that
+    /// interrupted the run and ended at `resumed`.
     fn is_excused(&self, start: &Start, resumed: Option<Wall>, now: Now) -> bool {
         let watched = resumed.map_or(Duration::MAX, |at| between(at, now.wall));
-        start.extended.is_some() || between(start.at, self.clock(now)) >= watched
+        let unreported = between(start.at, self.clock(now)).min(self.age(now));
+        start.extended().is_some() || unreported >= watched
     }
 
     /// Whether this run has overrun, and has no excuse.
@@ -285,19 +314,50 @@ impl Job {
         self.record
             .starts
             .first()
-            .is_some_and(|it| it.extended > Some(self.clock(now)))
+            .is_some_and(|it| it.extended() > Some(self.clock(now)))
     }
 
     /// Extends the deadlines of the runs that started at least `ago`, because their finish may have been lost.
-    /// Each is extended once, so a node that keeps restarting still reports it. Returns whether the record changed.
-    pub(super) fn extend_runs(&mut self, push: &Push, now: Now, ago: Duration) -> bool {
+    /// Each is extended once, so a node that keeps restarting still reports it. One with an ID must be old enough
+    /// to have finished in the `usual` time. Returns whether the record changed.
+    pub(super) fn extend_runs(
+        &mut self,
+        push: &Push,
+        usual: Option<&RangeInclusive<Duration>>,
+        now: Now,
+        ago: Duration,
+    ) -> bool {
         let clock = self.clock(now);
         let mut has_changed = false;
-        for start in &mut self.record.starts {
-            if start.extended.is_none() && between(start.at, clock) >= ago {
+        for start in self
+            .record
+            .starts
+            .iter_mut()
+            .filter(|it| it.may_be_extended())
+        {
+            let soonest = start.run.and(usual).map_or(ago, |it| ago.max(*it.start()));
+            if between(start.at, clock) >= soonest {
                 let next = now.calendar.due_after(push, now.wall).unwrap_or_default();
                 let wait = next.saturating_add(push.grace).min(EXTENSION_MAX);
                 (start.extended, has_changed) = (Some(after(clock, wait)), true);
+            }
+        }
+        has_changed
+    }
+
+    /// Makes the deadlines of the runs with an ID firm, if they are older than `longest`. Returns whether the
+    /// record changed.
+    pub(super) fn fix_deadlines(&mut self, longest: Duration, now: Now) -> bool {
+        let clock = self.clock(now);
+        let mut has_changed = false;
+        for start in self
+            .record
+            .starts
+            .iter_mut()
+            .filter(|it| it.may_be_extended())
+        {
+            if start.run.is_some() && between(start.at, clock) > longest {
+                (start.is_firm, has_changed) = (true, true);
             }
         }
         has_changed

@@ -329,6 +329,88 @@ fn a_run_that_reuses_the_id_of_the_last_one_must_finish_too() {
     expect_after(&mut cluster, 30, HUNG);
 }
 
+/// Reports a successful run with this ID, which takes `seconds`.
+fn run_for(cluster: &mut TestCluster, run: u64, seconds: u64) {
+    send(cluster, 0, Signal::Start(Some(run)));
+    cluster.run(seconds);
+    send(cluster, 0, success(Some(run)));
+}
+
+#[test]
+fn a_start_that_is_repeated_after_its_result_is_no_new_run() {
+    let mut cluster = cluster(3);
+    run_for(&mut cluster, 1, 2);
+    run_for(&mut cluster, 2, 2);
+    cluster.run(20);
+    send(&mut cluster, 1, Signal::Start(Some(2)));
+    expect_after(&mut cluster, 40, UP);
+    assert_eq!(results(&mut cluster), [(RunState::Succeeded, false); 2]);
+}
+
+#[test]
+fn the_retry_of_a_failed_run_may_have_its_id() {
+    let mut cluster = cluster(1);
+    run_for(&mut cluster, 1, 2);
+    for _ in 0..2 {
+        send(&mut cluster, 0, Signal::Start(Some(2)));
+        cluster.run(2);
+        send(&mut cluster, 0, Signal::Finish(failure("bad"), Some(2)));
+    }
+    assert_eq!(results(&mut cluster)[1..], [(RunState::Failed, false); 2]);
+}
+
+#[test]
+fn a_restart_excuses_a_run_with_an_id_only_when_that_would_usually_have_ended() {
+    let patient = changed(job(), |it| {
+        let mut push = model::Push::every(Duration::from_secs(600));
+        push.grace = Duration::from_secs(200);
+        it.probe = (&push).into();
+    });
+    for (usual, restart, expected) in [
+        (Some(40), 38, UP),
+        (Some(40), 5, HUNG),
+        (Some(40), 120, HUNG),
+        (None, 38, HUNG),
+    ] {
+        for hosts in [1, 3] {
+            let mut cluster = with_skew(hosts, 0);
+            cluster.file = vec![Arc::clone(&patient)];
+            (0..hosts).for_each(|at| cluster.reload(at, model::Cause::Requested));
+            cluster.run(2);
+            if let Some(seconds) = usual {
+                run_for(&mut cluster, 1, seconds);
+            }
+
+            send(&mut cluster, 0, Signal::Start(Some(2)));
+            cluster.run(restart);
+            cluster.boot(0);
+            cluster.run(20);
+            run_for(&mut cluster, 3, 30);
+            expect_after(&mut cluster, 170 - restart, expected);
+        }
+    }
+}
+
+#[test]
+fn a_success_after_a_pause_or_a_window_does_not_hide_a_run_that_is_not_yet_overdue() {
+    for is_pause in [false, true] {
+        let mut cluster = cluster(1).after(30);
+        cluster.add_sink(0);
+        send(&mut cluster, 0, Signal::Start(Some(1)));
+        if is_pause {
+            cluster.load_file(0, vec![changed(job(), |it| it.paused = true)]);
+            cluster.run(4);
+            cluster.load_file(0, vec![job()]);
+        } else {
+            suppress(&mut cluster, Quieting::Window("UTC".into()), 4);
+        }
+        cluster.run(8);
+        run_for(&mut cluster, 2, 1);
+        expect_after(&mut cluster, 25, HUNG);
+        assert!(!cluster.after(60).hosts[0].alerts.is_empty());
+    }
+}
+
 #[test]
 fn a_start_does_not_postpone_the_next_heartbeat() {
     let mut cluster = cluster(1).after(215);

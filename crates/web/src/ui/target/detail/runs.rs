@@ -70,11 +70,18 @@ fn missed_in(incident: &Incident) -> Option<Wall> {
 
 /// Whether a run that was missed at `at` needs a row besides the `reported` runs.
 fn is_listed(at: Wall, reported: &[JobRun]) -> bool {
-    let results = reported.iter().filter(|run| run.state.has_result());
-    let next = results.filter(|run| run.at >= at).min_by_key(|run| run.at);
+    let results = || reported.iter().filter(|run| run.state.has_result());
+    let next = results()
+        .filter(|run| run.at >= at)
+        .min_by_key(|run| run.at);
     let is_too_old = reported.len() >= JobRun::KEPT && reported.iter().all(|run| at < run.began());
-    let is_running = |run: &JobRun| run.state == RunState::Running && run.began() <= at;
-    !is_too_old && !reported.iter().any(is_running) && !next.is_some_and(|run| run.is_late)
+
+    // A run that starts in the first half of the next period will be listed as the late one.
+    let previous = results().map(|run| run.at).filter(|it| *it < at).max();
+    let late_until = at.0 + previous.map_or(0, |it| (at.0 - it.0) / 2);
+    let is_running = |run: &JobRun| run.state == RunState::Running && run.began().0 <= late_until;
+    let has_own_row = next.map_or_else(|| reported.iter().any(is_running), |run| run.is_late);
+    !is_too_old && !has_own_row
 }
 
 pub(super) fn card(details: &TargetDetails, incidents: &[Incident]) -> Html {
@@ -128,5 +135,26 @@ pub(super) fn duration(took: Duration) -> String {
         text::latency(took)
     } else {
         format::span(took)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_that_starts_late_takes_the_row_of_the_missed_one_but_the_next_run_does_not() {
+        let run = |at: i64, state| JobRun {
+            at: Wall(at),
+            started: Some(Wall(at)),
+            state,
+            is_late: false,
+            took: None,
+            text: "".into(),
+        };
+        for (started, expected) in [(105, false), (120, false), (200, true)] {
+            let reported = [run(0, RunState::Succeeded), run(started, RunState::Running)];
+            assert_eq!(is_listed(Wall(110), &reported), expected, "{started}");
+        }
     }
 }
