@@ -133,6 +133,11 @@ impl Members {
         self.peers.encode(self.me, &home, self.membership.members())
     }
 
+    /// This node's newest wire version.
+    pub(crate) fn own_wire(&self) -> u8 {
+        self.membership.me().meta.wire.1
+    }
+
     /// Live members whose newest wire version is below `wire`.
     pub(crate) fn older_than(&self, wire: u8) -> Vec<Arc<str>> {
         let older = self.living_members().filter(|m| m.meta.wire.1 < wire);

@@ -46,7 +46,11 @@ impl ConfigSync {
 
         let before = self.manifest(part);
         let by = Arc::clone(&cx.members().name);
-        let mut next = before.next(wall, written, sum, by);
+        // A new reading of the same text must lose to any reload that this node has yet to learn of.
+        let is_same_text = part == TARGETS && before.revision > 0 && written == before.written;
+        let number = if is_same_text && !is_reload { 0 } else { wall };
+        let mut next = before.next(number, written, sum, by);
+        next.parser = cx.members().own_wire().into();
         if next.root.id == 0 && before.revision == 0 {
             let past = self.own_file.past.map(|past| past.0.max(0).unsigned_abs());
             // `| 1` keeps the random cluster id from being 0, which means "no id".

@@ -39,6 +39,8 @@ pub(crate) struct Manifest {
     pub(crate) past: VecDeque<u64>,
     /// The hash of the config's text as the operator wrote it. Older releases leave it at 0.
     pub(crate) written: u64,
+    /// The wire version of the node that parsed that text; 0 from 0.5.0.
+    pub(crate) parser: u64,
     /// The cluster that created the revision.
     pub(crate) root: Root,
     /// The outdated versions of a config section, as pairs of checksums: (outdated version, newest
@@ -96,6 +98,7 @@ impl Manifest {
                 w.number(*latest);
             });
         }
+        w.field_number(12, self.parser);
         w.finish()
     }
 
@@ -121,6 +124,7 @@ impl Manifest {
                 11 if manifest.replaced.len() < REPLACED_MAX => {
                     manifest.replaced.push((field.number()?, field.number()?));
                 }
+                12 => manifest.parser = field.number()?,
                 _ => {}
             }
         }
@@ -225,6 +229,7 @@ impl Manifest {
             by,
             past,
             written,
+            parser: 0,
             root: self.root,
             replaced: self.replaced.clone(),
         }

@@ -58,6 +58,8 @@ impl world::Node for Process {
 pub(super) struct Agent {
     /// The targets in this node's config file, which may differ from those of other nodes.
     pub(super) file: Vec<Arc<Definition>>,
+    /// The hash of the text of `file`, unless that follows from the targets.
+    pub(super) written: Option<u64>,
     pub(super) file_sections: BTreeMap<Arc<str>, Vec<Item>>,
     /// The cluster-wide config sections that are in effect on this node.
     pub(super) sections: BTreeMap<Arc<str>, Option<Arc<Section>>>,
@@ -241,11 +243,14 @@ impl TestCluster {
     }
 
     pub(super) fn reload(&mut self, at: usize, cause: Cause) {
-        let file = model::File {
+        let mut file = model::File {
             sections: self.hosts[at].file_sections.clone(),
             cause,
             ..self.file.clone().into()
         };
+        if let Some((targets, written)) = file.targets.as_mut().zip(self.hosts[at].written) {
+            targets.written = written;
+        }
         self.handle(at, Input::Load(file));
     }
 
