@@ -7,7 +7,8 @@
 (* - Every write of a member compares and renews the member's own beat. So a  *)
 (*   write of unknown outcome is void once a later one has passed, and who    *)
 (*   was evicted learns it at its next write.                                 *)
-(* - A life begins with its beat, and only then joins. Here both are one step.*)
+(* - A life begins with its beat, and joins once its application is ready.    *)
+(*   Here both are one step.                                                  *)
 (* - Who hears no answer stops its work before others may take it for dead.   *)
 (* - A lock outlives its resource, and is given up only after the work on it  *)
 (*   has ended.                                                               *)
@@ -22,7 +23,7 @@
 (* Abstracted: time. "Stands still for a whole time to live" may come true as *)
 (* soon as the member's work has ended, which is what the margin is for; with *)
 (* Beyond it may come true at any time. Also weights, preparation, grace, how *)
-(* many beats are looked at by whom, and that work may end by itself.         *)
+(* many beats are looked at by whom, and why work ends by itself.             *)
 EXTENDS Naturals, FiniteSets, TLC
 
 CONSTANTS
@@ -259,6 +260,13 @@ Stopped(n, r) ==
     /\ st[n][r].s = "stopping" /\ Become(n, r, "held", st[n][r].t)
     /\ UNCHANGED <<registry, phase, lease, view, stage, seen, read, budget>>
 
+(* Work that has ended by itself starts again under a new token. What it has  *)
+(* left behind counts as work throughout, so only a stop releases it.         *)
+Retry(n, r) ==
+    /\ Tokens > 0 /\ Passes(n) /\ st[n][r].s = "on" /\ ~IsOver(n, r) /\ lock[r].by = n /\ MayCount(lock[r].t)
+    /\ lock' = [lock EXCEPT ![r].t = Next(@)] /\ Issue(r, Next(lock[r].t)) /\ Become(n, r, "on", Next(lock[r].t))
+    /\ UNCHANGED <<late, here, still, lead, exists, target, round, told, phase, lease, view, stage, seen, read, budget>>
+
 Give(n, r) ==
     /\ n \in lease /\ phase[n] # "over" /\ IsOver(n, r) /\ st[n][r].s = "held" /\ Become(n, r, "giving", st[n][r].t)
     /\ UNCHANGED <<registry, phase, lease, view, stage, seen, read, budget>>
@@ -310,7 +318,7 @@ OfResource(n, r) ==
 
 Do ==
     \/ \E n \in Members: OfMember(n) \/ FallSilent(n) \/ Crash(n) \/ Leave(n)
-    \/ \E n \in Members, r \in Resources: OfResource(n, r) \/ Read(n, r) \/ Collect(n, r)
+    \/ \E n \in Members, r \in Resources: OfResource(n, r) \/ Retry(n, r) \/ Read(n, r) \/ Collect(n, r)
     \/ \E r \in Resources: Change(r)
 
 Spec == Init /\ [][Do]_vars

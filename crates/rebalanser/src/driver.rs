@@ -23,6 +23,8 @@ const WARNINGS_RETRY: Duration = Duration::from_secs(5);
 const STALL_REPORTED: Duration = Duration::from_secs(8);
 const WATCH_STALLED: &str = "the watch on the registry is stalled or refused, so this member polls, and \
     handovers are slower; check that proxies and permissions allow watches";
+const NONE_READY: &str =
+    "no member is ready, so no resource is served; this one joins once its application has started";
 
 /// An input for the state machine.
 #[derive(Debug)]
@@ -101,7 +103,9 @@ impl Driver {
             let message = self.next().await;
             if let Message::Input(Input::Stopped(resource, token))
             | Message::Request(
-                Request::Failed(resource, token) | Request::Completed(resource, token),
+                Request::Failed(resource, token)
+                | Request::Completed(resource, token)
+                | Request::Interrupted(resource, token),
             ) = &message
             {
                 logging::has_ended(&self.core, resource, *token);
@@ -255,6 +259,9 @@ impl Driver {
         let unserved = view.unserved();
         let lost = view.lost().count();
         let mut warnings = view.warnings();
+        if self.core.is_overdue_to_start() && view.session_ids().next().is_none() {
+            warnings.push(NONE_READY.to_owned());
+        }
         let (before, was_stalled) = {
             let published = self.published.borrow();
             (

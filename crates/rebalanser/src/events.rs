@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::lease::Lease;
-use crate::protocol::{Input, Name};
+use crate::protocol::{Input, Name, Request};
 use crate::{Preparation, Work};
 
 /// A change in the resources that are assigned to a member.
@@ -57,6 +57,11 @@ impl Events {
     /// as soon as [`Self::next`] returns its [`Event::Start`].
     pub const fn defer_acknowledgements(&mut self) {
         self.acknowledges = false;
+    }
+
+    /// Lets a member join that [waits for its application](crate::Group::with_deferred_join).
+    pub fn mark_ready(&self) {
+        self.lease.notify(Request::Ready.into());
     }
 }
 

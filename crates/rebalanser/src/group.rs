@@ -91,6 +91,14 @@ impl Group {
         self
     }
 
+    /// Makes members that are created with [`Self::events`] join only after [`Events::mark_ready`], so that no
+    /// resource moves to an application that is still starting. Until then, [`Self::joining`] lists them.
+    #[must_use]
+    pub const fn with_deferred_join(mut self) -> Self {
+        self.options.awaits_readiness = true;
+        self
+    }
+
     /// Returns the default member settings for this group, for use with [`Self::join_with`].
     ///
     /// The TTL is long enough for work to continue during a leader election: 10 s, or 20 s on
@@ -132,6 +140,7 @@ impl Group {
         W: Future<Output = ()> + Send + 'static,
     {
         let (member, mut events) = self.events(config)?;
+        events.mark_ready();
         let work = Arc::new(work);
         tokio::spawn(async move {
             let mut running = JoinSet::new();

@@ -73,7 +73,9 @@ impl Group {
     /// recorded that.
     pub async fn silent(&self) -> Result<BTreeMap<Name, Silence>, Error> {
         let view = self.view().await?;
-        let first = self.heartbeats().await?;
+        let mut first = self.heartbeats().await?;
+        // One that has not joined evicts nobody.
+        first.retain(|session, _| view.has_session(*session));
         let begin = Instant::now();
         let mut now = first.clone();
 
@@ -108,6 +110,41 @@ impl Group {
             sleep(POLL_INTERVAL).await;
             now = self.heartbeats().await?;
         }
+    }
+
+    /// Returns the members that send heartbeats but have not joined: their application is
+    /// [not ready](Self::with_deferred_join), their name is in use, or they were evicted.
+    ///
+    /// This waits for their next heartbeats, for at most 10 s.
+    pub async fn joining(&self) -> Result<BTreeSet<Name>, Error> {
+        let mut awaited = self.heartbeats().await?;
+        let view = self.view().await?;
+        awaited.retain(|session, _| !view.has_session(*session));
+        let begin = Instant::now();
+
+        let mut alive = BTreeMap::new();
+        while !awaited.is_empty() {
+            sleep(POLL_INTERVAL).await;
+            let now = self.heartbeats().await?;
+            awaited.retain(|session, (first, heartbeat)| {
+                let Some((revision, _)) = now.get(session) else {
+                    return false;
+                };
+                let due = Duration::from_millis(heartbeat.ttl_ms) / 2;
+                // A heartbeat with a long TTL counts until it is proven to have stopped.
+                let is_alive = revision != first || due > WAIT_FOR_ONE;
+                if is_alive {
+                    alive.insert(*session, heartbeat.name.clone());
+                }
+                !is_alive && begin.elapsed() < due
+            });
+        }
+
+        if !alive.is_empty() {
+            let view = self.view().await?;
+            alive.retain(|session, _| !view.has_session(*session));
+        }
+        Ok(alive.into_values().collect())
     }
 
     /// Returns whether the member sends a heartbeat within its TTL. If not, its lease has expired.

@@ -130,6 +130,20 @@ pub enum Request {
     Failed(Name, u64),
     /// The work on this resource with this fencing token has ended and reported success.
     Completed(Name, u64),
+    /// The work on this resource with this fencing token has ended through no fault of its own. Start it again at once.
+    Interrupted(Name, u64),
+    /// The work has ended by itself, but what it has left behind may still use the resource. Start it again, and keep
+    /// the resource until the end of this run or of the next is reported.
+    Retry {
+        /// The resource's name.
+        resource: Name,
+        /// The work's fencing token.
+        token: u64,
+        /// Whether the work has failed.
+        has_failed: bool,
+    },
+    /// The application can work, so the member may join; see [`Options::awaits_readiness`].
+    Ready,
     /// The work on this resource with this fencing token has noticed that its lease expired. Stop that work.
     Expire(Name, u64),
     /// Confirms that this earlier session with the member's name has ended; see [`Config::replaces`].

@@ -17,6 +17,8 @@ pub struct Statistics {
     pub ready: bool,
     /// Whether the member has joined. This stays true while the registry is unreachable.
     pub joined: bool,
+    /// Whether it waits for [`Events::mark_ready`](crate::Events::mark_ready) before it joins.
+    pub starting: bool,
     /// Whether it is handing its resources over in order to leave.
     pub leaving: bool,
     /// Whether an operator has drained it.
@@ -86,6 +88,7 @@ impl Published {
         let view = core.view();
         (self.turned_at, self.stops_at) = (now, core.stops_at());
         statistics.joined = core.has_joined();
+        statistics.starting = core.is_starting();
         statistics.leaving = core.is_leaving();
         statistics.drained = view.drained.contains(core.name());
         statistics.coordinator = core.is_coordinator();

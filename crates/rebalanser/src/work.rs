@@ -28,10 +28,17 @@ struct Held {
     resource: Name,
     token: u64,
     lease: Arc<Lease>,
-    succeeded: OnceLock<bool>,
+    outcome: OnceLock<Outcome>,
     is_started: AtomicBool,
     /// The earliest time for the next progress report, in microseconds on the member's clock.
     next_report: AtomicU64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Completed,
+    Failed,
+    Interrupted,
 }
 
 impl Drop for Held {
@@ -39,9 +46,10 @@ impl Drop for Held {
         let resource = self.resource.clone();
         let token = self.token;
         self.lease.release(&(resource.clone(), token));
-        self.lease.notify(match self.succeeded.get() {
-            Some(true) => Request::Completed(resource, token).into(),
-            Some(false) => Request::Failed(resource, token).into(),
+        self.lease.notify(match self.outcome.get() {
+            Some(Outcome::Completed) => Request::Completed(resource, token).into(),
+            Some(Outcome::Failed) => Request::Failed(resource, token).into(),
+            Some(Outcome::Interrupted) => Request::Interrupted(resource, token).into(),
             None => Message::from(Input::Stopped(resource, token)),
         });
     }
@@ -56,7 +64,7 @@ impl Work {
                 resource,
                 token,
                 lease: lease.clone(),
-                succeeded: OnceLock::new(),
+                outcome: OnceLock::new(),
                 is_started: AtomicBool::new(false),
                 next_report: AtomicU64::new(0),
             }),
@@ -126,7 +134,7 @@ impl Work {
     /// Records that the work is about to end with an error. After three failures in a row the resource moves to another
     /// member. A panic counts as a failure, and so does work that ends within ten seconds without a recorded result.
     pub fn mark_failed(&self) {
-        let _ = self.held.succeeded.set(false);
+        let _ = self.held.outcome.set(Outcome::Failed);
     }
 
     /// Reports that the work has failed, but must hold the resource for some time yet. The resource does not count
@@ -138,7 +146,26 @@ impl Work {
 
     /// Records that the work is about to end successfully, as a periodic job does. It is started again on this member.
     pub fn mark_completed(&self) {
-        let _ = self.held.succeeded.set(true);
+        let _ = self.held.outcome.set(Outcome::Completed);
+    }
+
+    /// Records that the work is about to end through no fault of its own. It is started again without a pause.
+    pub fn mark_interrupted(&self) {
+        let _ = self.held.outcome.set(Outcome::Interrupted);
+    }
+
+    /// Ends the work like dropping it, but keeps the resource, which something that it has left behind may still use.
+    /// The work has failed unless it is [marked as completed](Self::mark_completed).
+    ///
+    /// Keep this value until the resource's next [`Event::Start`](crate::Event::Start), whose `Work` takes its place.
+    /// If the resource must leave before that, this one is stopped.
+    pub fn retry(&self) {
+        let request = Request::Retry {
+            resource: self.held.resource.clone(),
+            token: self.token,
+            has_failed: self.held.outcome.get() != Some(&Outcome::Completed),
+        };
+        self.held.lease.notify(request.into());
     }
 
     /// Waits until the work must stop. Any executor can poll this, even while the member's runtime is blocked.

@@ -246,6 +246,15 @@ impl Member {
         match request {
             Request::Failed(name, token) => self.handle_work_ended(&name, token, End::Failed),
             Request::Completed(name, token) => self.handle_work_ended(&name, token, End::Completed),
+            Request::Interrupted(name, token) => {
+                self.handle_work_ended(&name, token, End::Interrupted)
+            }
+            Request::Retry {
+                resource,
+                token,
+                has_failed,
+            } => self.handle_retry(&resource, token, has_failed),
+            Request::Ready => self.options.awaits_readiness = false,
             Request::Expire(name, token) => self.stop_expired_work(&name, token),
             Request::Replace(session) => self.config.replaces = Some(session),
             Request::Started(name, token) => self.handle_started(&name, token),
@@ -327,6 +336,16 @@ impl Member {
 
     pub(crate) fn has_joined(&self) -> bool {
         self.phase == Phase::Present
+    }
+
+    /// Whether the member waits for its application before it joins.
+    pub(crate) const fn is_starting(&self) -> bool {
+        self.options.awaits_readiness
+    }
+
+    /// Whether that has taken longer than a TTL.
+    pub(crate) fn is_overdue_to_start(&self) -> bool {
+        self.is_starting() && self.now.long > self.config.ttl
     }
 
     pub(crate) const fn is_leaving(&self) -> bool {

@@ -13,6 +13,9 @@ pub struct Options {
     /// Whether the caller acknowledges each start with [`Request::Started`](super::Request::Started).
     /// Otherwise, [`Output::Start`](super::Output::Start) counts as the acknowledgement.
     pub acknowledges_starts: bool,
+    /// Whether the member joins only after [`Request::Ready`](super::Request::Ready). Until then, it writes only its
+    /// heartbeat.
+    pub awaits_readiness: bool,
     /// The longest time that work may run without a [`Request::Progress`](super::Request::Progress).
     pub progress_deadline: Option<Duration>,
     /// For how long the membership must be stable before this member, as the coordinator, moves running work.

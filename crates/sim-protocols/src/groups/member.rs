@@ -76,6 +76,8 @@ enum Timer {
     Starts(Name, u64),
     Progress,
     Ends(Name, u64),
+    EndsItself(Name, u64),
+    Ready,
     WatchAgain,
 }
 
@@ -104,6 +106,11 @@ pub(super) struct MemberProcess {
     rng: Rng,
     /// The running work, and whether it hangs.
     works: BTreeMap<(Name, u64), bool>,
+    /// Whether the application is one process for all resources. It takes time to get ready, and work that ends by
+    /// itself leaves something behind, or is interrupted.
+    is_multiplexed: bool,
+    /// The work that has left something behind.
+    retried: BTreeSet<(Name, u64)>,
     timers: BTreeMap<(Time, u64), Timer>,
     count: u64,
     leaving: bool,
@@ -145,6 +152,8 @@ impl MemberProcess {
 
         let mut options = Options::default();
         options.acknowledges_starts = true;
+        let is_multiplexed = scenario.work.ends_itself > 0 && boot.seed.is_multiple_of(2);
+        options.awaits_readiness = is_multiplexed;
         options.rebalance_delay = scenario.rebalance_delay;
         options.progress_deadline = (scenario.work.hangs > 0).then_some(PROGRESS_DEADLINE);
         let list = scenario.list(boot.host).map(ResourceList::new);
@@ -168,6 +177,8 @@ impl MemberProcess {
             work: scenario.work,
             rng,
             works: BTreeMap::new(),
+            is_multiplexed,
+            retried: BTreeSet::new(),
             leaving: false,
             timers: BTreeMap::new(),
             count: 0,
@@ -177,6 +188,10 @@ impl MemberProcess {
 
         if scenario.work.hangs > 0 {
             member.later(boot.now, Timer::Progress);
+        }
+        if is_multiplexed {
+            let wait = Duration::from_millis(member.rng.below(1_000));
+            member.later(boot.now + wait, Timer::Ready);
         }
         member.perform_outputs(boot.now);
         member
@@ -287,6 +302,16 @@ impl MemberProcess {
         let target = view.targets.get(&resource).map(|seen| &seen.value.to);
         let planned = target == Some(self.core.name()) && view.resources.contains_key(&resource);
         let round = self.core.round();
+        // The new run takes over what the last one has left behind.
+        let mut earlier = self.works.keys().filter(|(name, _)| *name == resource);
+        if let Some(key) = earlier
+            .next()
+            .cloned()
+            .filter(|key| self.retried.remove(key))
+        {
+            self.works.remove(&key);
+            self.report(Observation::Ended(key.0, key.1));
+        }
         self.works.insert((resource.clone(), token), false);
         let micros = u64::try_from(self.work.starts_within.as_micros()).expect("seconds");
         let takes = Duration::from_micros(self.rng.below(micros + 1));
@@ -294,7 +319,7 @@ impl MemberProcess {
         if self.work.ends_itself > 0 && self.rng.chance(self.work.ends_itself) {
             let after = Duration::from_millis(self.rng.below(3_000));
             if now + after < Time::ZERO + FAULT_PHASE {
-                self.later(now + after, Timer::Ends(resource.clone(), token));
+                self.later(now + after, Timer::EndsItself(resource.clone(), token));
             }
         }
         self.report(Observation::Started {
@@ -353,12 +378,33 @@ impl MemberProcess {
         }
     }
 
+    fn end_itself(&mut self, now: Time, resource: Name, token: u64) {
+        if !self.is_multiplexed || self.rng.chance(25) {
+            return self.ended(now, resource, token);
+        }
+        if self.works.contains_key(&(resource.clone(), token)) {
+            self.retried.insert((resource.clone(), token));
+            self.request(
+                now,
+                Request::Retry {
+                    resource,
+                    token,
+                    has_failed: true,
+                },
+            );
+        }
+    }
+
     fn ended(&mut self, now: Time, name: Name, token: u64) {
         if self.works.remove(&(name.clone(), token)).is_none() {
             return;
         }
         self.report(Observation::Ended(name.clone(), token));
-        self.handle(now, Input::Stopped(name, token));
+        if self.is_multiplexed {
+            self.request(now, Request::Interrupted(name, token));
+        } else {
+            self.handle(now, Input::Stopped(name, token));
+        }
         if self.gone && self.works.is_empty() {
             self.report(Observation::Left);
         }
@@ -411,6 +457,8 @@ impl MemberProcess {
                 Timer::Starts(name, token) => self.acknowledge(now, name, token),
                 Timer::Progress => self.report_progress(now),
                 Timer::Ends(name, token) => self.ended(now, name, token),
+                Timer::EndsItself(name, token) => self.end_itself(now, name, token),
+                Timer::Ready => self.request(now, Request::Ready),
                 Timer::WatchAgain => {
                     self.request_watch();
                     self.later(now + WATCH_AGAIN, Timer::WatchAgain);

@@ -89,6 +89,10 @@ impl Member {
             return Some(WriteRequest::new(Purpose::Heartbeat));
         }
 
+        if self.is_starting() {
+            return self.due_heartbeat();
+        }
+
         // Go through `next_write_from`, so that a rejected join is retried with a backoff.
         self.next_write_from(&[|member| member.join_write()])
     }

@@ -39,6 +39,7 @@ pub(super) enum End {
     Unreported,
     Failed,
     Completed,
+    Interrupted,
 }
 
 /// The state of the application's work on a resource.
@@ -49,6 +50,8 @@ enum Run {
     Preparing { assigned_at: Revision, ready: bool },
     /// The work has been running since `since`.
     Running { token: u64, since: Duration },
+    /// The work has ended by itself and waits for its next start. What it has left behind may still use the resource.
+    Retrying { token: u64 },
     /// The work was asked to stop at `since`, and has not ended yet.
     Stopping { token: u64, since: Duration },
 }
@@ -255,6 +258,10 @@ impl Member {
                 self.stop_if_needed(name, token, planned_owner);
                 return;
             }
+            Some(Run::Retrying { token }) => {
+                self.retry_or_stop(name, token, planned_owner);
+                return;
+            }
             Some(Run::Stopping { token, since }) => {
                 let is_abandoned = self.enforce_stop_timeout(name, token, since);
                 if !is_abandoned {
@@ -292,6 +299,18 @@ impl Member {
         } else if let Some(hang) = self.detect_hang_or_set_timer(name) {
             self.handle_hang(name, hang);
             self.stop(name, token);
+        }
+    }
+
+    /// Starts work again once its delay is over. If the resource must leave instead, stops what the last run has
+    /// left behind.
+    fn retry_or_stop(&mut self, name: &Name, token: u64, planned_owner: PlannedOwner) {
+        if !self.holds(name) || !self.may_work() || self.must_stop_now(name, planned_owner) {
+            self.stop(name, token);
+        } else if planned_owner == PlannedOwner::ThisMember
+            && let Some(needed) = self.start_or_choose_write(name, planned_owner)
+        {
+            self.work.pending_writes.insert(name.clone(), needed);
         }
     }
 

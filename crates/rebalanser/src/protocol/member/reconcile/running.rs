@@ -106,10 +106,36 @@ impl Member {
 
     /// Stops work that has noticed by itself that its lease expired.
     pub(in crate::protocol::member) fn stop_expired_work(&mut self, name: &Name, token: u64) {
-        if let Some(Run::Running { token: current, .. }) = self.work.runs.get(name)
+        if let Some(Run::Running { token: current, .. } | Run::Retrying { token: current }) =
+            self.work.runs.get(name)
             && *current == token
         {
             self.stop(name, token);
+            self.work.dirty.insert(name.clone());
+        }
+    }
+
+    /// Like [`Self::handle_work_ended`], but keeps the resource for what the work has left behind.
+    pub(in crate::protocol::member) fn handle_retry(
+        &mut self,
+        name: &Name,
+        token: u64,
+        has_failed: bool,
+    ) {
+        if let Some(Run::Running {
+            token: current,
+            since,
+        }) = self.work.runs.get(name).copied()
+            && current == token
+        {
+            let end = if has_failed {
+                End::Failed
+            } else {
+                End::Completed
+            };
+            self.handle_unexpected_end(name, self.now.long.saturating_sub(since), end);
+            self.work.runs.insert(name.clone(), Run::Retrying { token });
+            self.work.dirty.insert(name.clone());
         }
     }
 
@@ -131,6 +157,7 @@ impl Member {
                     return;
                 }
             }
+            Some(Run::Retrying { token: current }) if current == token => {}
             Some(Run::Stopping { token: current, .. }) if current == token => {
                 // The work has ended on request, which breaks a series of unexpected ends.
                 self.work.unexpected_ends.remove(name);
@@ -146,6 +173,9 @@ impl Member {
     /// Handles work that ended after running for `ran`, without being asked to stop. Delays its
     /// restart, and counts the run as a failure or a success.
     fn handle_unexpected_end(&mut self, name: &Name, ran: Duration, end: End) {
+        if end == End::Interrupted {
+            return;
+        }
         let was_short = ran < SHORT_RUN;
         let earlier_ends = if was_short {
             self.work.unexpected_ends(name)
@@ -155,10 +185,10 @@ impl Member {
         };
         self.count_end_and_delay_restart(name, earlier_ends);
 
-        match end {
-            End::Failed => self.count_failure(name, ran),
-            End::Unreported if was_short => self.count_failure(name, ran),
-            End::Unreported | End::Completed => self.clear_failures(name),
+        if end == End::Failed || end == End::Unreported && was_short {
+            self.count_failure(name, ran);
+        } else {
+            self.clear_failures(name);
         }
     }
 
