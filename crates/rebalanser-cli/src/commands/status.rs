@@ -1,6 +1,6 @@
 //! `rebalanser status` and `rebalanser plan`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -26,6 +26,8 @@ struct Status {
     /// Everything that needs an operator's attention.
     warnings: Vec<String>,
     members: Vec<Member>,
+    /// The members that run, but have not joined.
+    joining: Vec<Name>,
     resources: Vec<Resource>,
     /// Whether members declare the list of resources.
     declared: bool,
@@ -75,8 +77,8 @@ struct Move {
 }
 
 pub(crate) async fn status(group: &Group, json: bool) -> Result<ExitCode, Failure> {
-    let silent = group.silent().await.map_err(explain)?;
-    let status = Status::of(&group.view().await.map_err(explain)?, &silent);
+    let (silent, joining) = tokio::try_join!(group.silent(), group.joining()).map_err(explain)?;
+    let status = Status::of(&group.view().await.map_err(explain)?, &silent, joining);
     if json {
         out::json(&status);
         return Ok(ExitCode::SUCCESS);
@@ -91,6 +93,12 @@ pub(crate) async fn status(group: &Group, json: bool) -> Result<ExitCode, Failur
     ));
     if status.declared {
         out::print("the members declare the list of resources");
+    }
+    if !status.joining.is_empty() {
+        out::print(out::plain(&format!(
+            "not joined yet: {}",
+            out::list(&status.joining)
+        )));
     }
     for line in &status.warnings {
         out::print(out::plain(line));
@@ -124,7 +132,9 @@ pub(crate) async fn status(group: &Group, json: bool) -> Result<ExitCode, Failur
 pub(crate) async fn plan(group: &Group, json: bool) -> Result<ExitCode, Failure> {
     let view = group.view().await.map_err(explain)?;
     let next = view.next_plan();
-    let now = Status::of(&view, &BTreeMap::new()).resources.into_iter();
+    let now = Status::of(&view, &BTreeMap::new(), BTreeSet::new())
+        .resources
+        .into_iter();
     let moves: Vec<Move> = now
         .map(|resource| Move {
             to: next.get(&resource.name).cloned(),
@@ -146,7 +156,7 @@ pub(crate) async fn plan(group: &Group, json: bool) -> Result<ExitCode, Failure>
 }
 
 impl Status {
-    fn of(view: &View, silent: &Silent) -> Self {
+    fn of(view: &View, silent: &Silent, joining: BTreeSet<Name>) -> Self {
         let lead = view.lead.as_ref();
         let lead = lead.and_then(|lead| view.name_of(lead.value.life));
         let resource = |name| Resource::of(view, silent, name);
@@ -186,6 +196,7 @@ impl Status {
             opening: settings.is_some_and(|settings| !settings.open),
             warnings: Vec::new(),
             members: members.collect(),
+            joining: Vec::from_iter(joining),
             resources,
             declared: view.is_declared(),
             lost: lost.collect(),
@@ -229,7 +240,14 @@ impl Status {
             ));
         }
 
-        if !silent.is_empty() && silent.len() == self.members.len() {
+        let is_working = |member: &Member| !matches!(member.state, "away" | "silent");
+        if !self.joining.is_empty() && !self.members.iter().any(is_working) {
+            lines.push(format!(
+                "no member is ready; see the log of {}, because with --multiplex, a member joins only once its \
+                 command reads its standard input",
+                out::list(&self.joining)
+            ));
+        } else if !silent.is_empty() && silent.len() == self.members.len() {
             lines.push("no member is sending heartbeats".to_owned());
         }
         lines

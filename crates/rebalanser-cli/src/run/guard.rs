@@ -93,11 +93,12 @@ pub(crate) fn guard(
     let _ = writeln!(control, "{}", pid.as_raw_nonzero());
 
     let code = std::panic::catch_unwind(AssertUnwindSafe(|| {
-        if let Some(streams) = streams {
-            relay(&mut child, streams, control);
-        }
+        let relayed = streams.map(|streams| relay(&mut child, streams, control));
         thread::spawn(move || reap(&sender));
-        watch(pid, until, &messages)
+        let code = watch(pid, until, &messages);
+        // The command's last line may say why it has exited.
+        let _ = relayed.map(|ended| ended.recv_timeout(POLL_INTERVAL));
+        code
     }));
 
     // Starting a thread panics at the limit of processes. An exit code would report that the command is gone.
@@ -125,7 +126,13 @@ fn socket(stream: impl AsFd) -> Result<UnixStream, Failure> {
 }
 
 /// Connects the command's pipes to `run`, so that each side notices when the other closes one direction.
-fn relay(child: &mut Child, [mut from_run, mut to_run]: [UnixStream; 2], control: UnixStream) {
+/// The returned channel reports the end of the output.
+fn relay(
+    child: &mut Child,
+    [mut from_run, mut to_run]: [UnixStream; 2],
+    control: UnixStream,
+) -> Receiver<()> {
+    let (has_ended, ended) = channel();
     if let Some(input) = child.stdin.take() {
         thread::spawn(move || {
             feed(&mut from_run, input, control);
@@ -135,9 +142,11 @@ fn relay(child: &mut Child, [mut from_run, mut to_run]: [UnixStream; 2], control
     if let Some(output) = child.stdout.take() {
         thread::spawn(move || {
             copy(output, &mut to_run);
-            to_run.shutdown(Shutdown::Write)
+            let _ = to_run.shutdown(Shutdown::Write);
+            has_ended.send(())
         });
     }
+    ended
 }
 
 /// Copies the command's input, and reports to `run` how much of it has left the pipe.

@@ -45,6 +45,9 @@ impl Setup {
         if let Some(deadline) = progress_deadline {
             group = group.with_progress_deadline(deadline.for_member());
         }
+        if run.multiplex {
+            group = group.with_deferred_join();
+        }
         let per_resource = progress_deadline.filter(|_| !run.multiplex);
         Ok(Self {
             group,
@@ -77,7 +80,7 @@ pub(crate) async fn run(
     mut setup: Setup,
     observer: &Observer,
 ) -> Result<ExitCode, Failure> {
-    let config = config(run, &setup.group);
+    let mut config = config(run, &setup.group);
     let timeouts = Timeouts {
         ttl: config.ttl,
         stop: config.stop_timeout.unwrap_or(config.ttl),
@@ -88,15 +91,20 @@ pub(crate) async fn run(
     let files = raise_files();
     let mut signals = Signals::new()?;
 
-    let mut joined = None;
-    // After a signal, a member that is still joining leaves like any other.
-    let is_signaled = tokio::select! {
-        result = join(run, &mut setup, config, observer, &mut joined) => result.map(|()| false)?,
-        () = signals.next() => true,
-    };
-    let Some((member, mut events)) = joined else {
-        return Ok(ExitCode::SUCCESS);
-    };
+    let predecessor = run.name.clone().map(|name| Predecessor {
+        group: setup.group.clone(),
+        group_name: run.location.group.clone(),
+        name,
+    });
+    if let Some(predecessor) = &predecessor {
+        tokio::select! {
+            gone = predecessor.gone_now() => config.replaces = gone,
+            () = signals.next() => return Ok(ExitCode::SUCCESS),
+        }
+    }
+    let replaced = config.replaces;
+    let (member, mut events) = start(run, &setup.group, config)?;
+    observer.watch(&member);
 
     events.defer_acknowledgements();
     let template = Template {
@@ -105,23 +113,27 @@ pub(crate) async fn run(
         files,
     };
     let counters = Arc::clone(&observer.counters);
-    let supervisor = match (is_signaled, run.multiplex) {
-        (true, _) => tokio::spawn(async { drop(events) }),
-        (false, true) => tokio::spawn(multiplex::supervise(template, events, counters, timeouts)),
-        (false, false) => tokio::spawn(child::supervise(
-            template,
-            events,
-            member.monitor(),
-            counters,
-            setup.progress_files.take(),
-        )),
+    let monitor = member.monitor();
+    let supervisor = if run.multiplex {
+        tokio::spawn(multiplex::supervise(
+            template, events, monitor, counters, timeouts,
+        ))
+    } else {
+        let progress = setup.progress_files.take();
+        tokio::spawn(child::supervise(
+            template, events, monitor, counters, progress,
+        ))
     };
 
-    let is_signaled = is_signaled
-        || tokio::select! {
-            _ = setup.declaring(&member, observer, member.ended()) => false,
-            () = signals.next() => true,
-        };
+    let ended = async {
+        replace_until_joined(&member, predecessor, replaced).await;
+        member.ended().await
+    };
+    // After a signal, a member that is still joining leaves like any other.
+    let is_signaled = tokio::select! {
+        _ = setup.declaring(&member, observer, ended) => false,
+        () = signals.next() => true,
+    };
     if is_signaled {
         info!(
             target: "rebalanser::member", event = "member_leaving",
@@ -150,32 +162,11 @@ async fn leave(
     }
 }
 
-/// Puts the member in `slot` and waits until it has joined. Replaces a predecessor as soon as that is provably gone.
-async fn join(
-    run: &Run,
-    setup: &mut Setup,
-    mut config: Config,
-    observer: &Observer,
-    slot: &mut Option<(Member, Events)>,
-) -> Result<(), Failure> {
-    let group = &setup.group;
-    let predecessor = run.name.clone().map(|name| Predecessor {
-        group: group.clone(),
-        group_name: run.location.group.clone(),
-        name,
-    });
-    if let Some(predecessor) = &predecessor {
-        config.replaces = predecessor.gone_now().await;
-    }
-
-    let known = config.replaces;
-    let (member, _) = slot.insert(
-        group
-            .events(config)
-            .map_err(|error| explain(error, group))?,
-    );
-    observer.watch(member);
-
+/// Creates the member, which joins in the background.
+fn start(run: &Run, group: &Group, config: Config) -> Result<(Member, Events), Failure> {
+    let (member, events) = group
+        .events(config)
+        .map_err(|error| explain(error, group))?;
     let registry = registry::without_login(&run.location.registry);
     // `cargo xtask timeline` matches this message.
     info!(
@@ -185,17 +176,15 @@ async fn join(
         registry,
         "joins"
     );
-
-    let joined = wait_until_joined(member, predecessor, known);
-    setup.declaring(member, observer, joined).await
+    Ok((member, events))
 }
 
-/// `known` is the session that the member already replaces.
-async fn wait_until_joined(
+/// Replaces a predecessor as soon as that is provably gone. `known` is the session that the member already replaces.
+async fn replace_until_joined(
     member: &Member,
     predecessor: Option<Predecessor>,
     mut known: Option<SessionId>,
-) -> Result<(), Failure> {
+) {
     while let Some(predecessor) = &predecessor {
         let session = tokio::select! {
             biased;
@@ -209,7 +198,6 @@ async fn wait_until_joined(
         member.replace(session);
         known = Some(session);
     }
-    member.joined().await.map_err(Failure::other)
 }
 
 fn config(run: &Run, group: &Group) -> Config {

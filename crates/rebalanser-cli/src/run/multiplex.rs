@@ -2,7 +2,7 @@
 //!
 //! A resource is released when the child reports `stopped` with its token, or when the child and all its descendants
 //! are dead. The child's guard always has the earliest deadline of all resources, and it gets a resource's deadline
-//! before the child gets the resource. Start reading at [`supervise`].
+//! before the child gets the resource. The member joins once a child has read its first line. Start reading at [`supervise`].
 
 mod ledger;
 mod protocol;
@@ -11,14 +11,14 @@ mod suspects;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rebalanser::Events;
+use rebalanser::{Event, Events, Monitor, Work};
 use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::time::{Instant, interval, sleep, sleep_until};
+use tokio::time::{Instant, interval, sleep, sleep_until, timeout};
 use tracing::{error, info, warn};
 
-use super::guarded::{Guarded, KILLED, RENEW_INTERVAL, Report, Template};
+use super::guarded::{Guarded, KILL_MARGIN, KILLED, RENEW_INTERVAL, Report, Template};
 use super::observe::Counters;
 use ledger::Ledger;
 use protocol::{Response, Responses};
@@ -30,6 +30,11 @@ const MAX_BACKOFF: Duration = Duration::from_secs(5);
 const STABLE: Duration = Duration::from_secs(30);
 /// The time between closing the child's standard input and SIGTERM.
 const EXIT_GRACE: Duration = Duration::from_secs(1);
+/// The plan of a group with more resources than this may take several writes.
+const ONE_WRITE: usize = 50;
+/// After a planned restart in such a group, the next child gets its resources once none has been stopped for the
+/// first time, so that one plan causes one restart. It waits at most for the second.
+const PLAN_SETTLES: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(5)];
 /// At most this many invalid lines are logged per interval. All of them are counted.
 const LOGGED_LINES: (u32, Duration) = (10, Duration::from_secs(60));
 
@@ -45,6 +50,7 @@ pub(crate) struct Timeouts {
 pub(crate) async fn supervise(
     template: Template,
     events: Events,
+    monitor: Monitor,
     counters: Arc<Counters>,
     timeouts: Timeouts,
 ) {
@@ -54,27 +60,49 @@ pub(crate) async fn supervise(
         counters,
         timeouts,
         logged: (0, Instant::now()),
+        settling: None,
     };
 
     let mut backoff = MIN_BACKOFF;
     while supervisor.events.is_some() {
         let started = Instant::now();
-        let crashed = match template.start_piped().await {
+        let exit = match template.start_piped().await {
             Ok((guarded, stream)) => supervisor.run(Child::new(guarded, stream)).await,
             Err(error) => {
                 error!(target: "rebalanser::multiplex", event = "command_start_failed", %error, "cannot start the command");
-                Instant::now()
+                Exit::Crashed(Instant::now())
             }
         };
-        // The member restarts these resources under new tokens, or moves them if they keep failing.
-        supervisor.ledger.release_after_crash(crashed);
-
         if started.elapsed() > STABLE {
             backoff = MIN_BACKOFF;
         }
-        supervisor.wait(backoff).await;
-        backoff = (backoff * 2).min(MAX_BACKOFF);
+
+        // The member restarts these resources under new tokens, or moves them if they keep failing.
+        let is_planned = matches!(exit, Exit::Announced) && supervisor.ledger.has_stops();
+        match exit {
+            Exit::Announced => supervisor.ledger.release_after_restart(),
+            Exit::Crashed(at) => supervisor.ledger.release_after_crash(at),
+        }
+
+        let statistics = monitor.statistics();
+        if statistics.leaving {
+            supervisor.wait(Duration::MAX).await;
+        } else if !is_planned {
+            supervisor.wait(backoff).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
+        } else if statistics.resources > ONE_WRITE {
+            supervisor.settling = Some(PLAN_SETTLES.map(|wait| Instant::now() + wait));
+        }
     }
+}
+
+/// How a child has ended.
+#[derive(Clone, Copy)]
+enum Exit {
+    /// It has written `restart`.
+    Announced,
+    /// It has stopped working at this time.
+    Crashed(Instant),
 }
 
 struct Supervisor {
@@ -85,6 +113,8 @@ struct Supervisor {
     timeouts: Timeouts,
     /// How many invalid lines were logged, and since when.
     logged: (u32, Instant),
+    /// The two times of [`PLAN_SETTLES`].
+    settling: Option<[Instant; 2]>,
 }
 
 /// One start of the command.
@@ -100,6 +130,8 @@ struct Child {
     /// When and why the input was closed.
     closed: Option<(Instant, &'static str)>,
     is_terminated: bool,
+    /// When it wrote `restart`.
+    restarting: Option<Instant>,
 }
 
 impl Child {
@@ -113,6 +145,7 @@ impl Child {
             progress: Instant::now(),
             closed: None,
             is_terminated: false,
+            restarting: None,
         }
     }
 
@@ -148,14 +181,16 @@ impl Supervisor {
         }
     }
 
-    /// Returns when the child and all its descendants are dead, with the time at which it stopped working.
-    async fn run(&mut self, mut child: Child) -> Instant {
+    /// Returns when the child and all its descendants are dead.
+    async fn run(&mut self, mut child: Child) -> Exit {
         let mut next_tick = self.tick(&mut child).await;
         let code = loop {
             // A child that is being killed gets nothing new.
             let is_open = child.input.is_some() && !child.guarded.time_left().is_zero();
             if child.unwritten.is_empty() && is_open {
-                child.unwritten = self.ledger.next_batch();
+                self.settling
+                    .take_if(|[quiet, latest]| *quiet.min(latest) <= Instant::now());
+                child.unwritten = self.ledger.next_batch(self.settling.is_none());
                 child.progress = Instant::now();
             }
 
@@ -180,16 +215,37 @@ impl Supervisor {
                         self.counters.started();
                         info!(target: "rebalanser::multiplex", event = "command_started", pid, "started");
                     }
-                    Report::Read(bytes) => self.ledger.record_read(bytes),
+                    Report::Read(bytes) => self.record_read(bytes),
                     Report::Exited(code) => break code,
                 },
             }
         };
 
-        self.log_exit(code, child.guarded.time_left().is_zero());
+        let is_overdue = child.guarded.time_left().is_zero();
         let ended = child.closed.map_or_else(Instant::now, |(closed, _)| closed);
+        // The exit may be noticed before the last lines.
+        while let Some(output) = &mut child.output
+            && let Ok(line) = timeout(KILL_MARGIN, output.next()).await
+        {
+            self.handle_line(&mut child, line);
+        }
+
+        let exit = child
+            .restarting
+            .map_or(Exit::Crashed(ended), |_| Exit::Announced);
+        self.log_exit(code, is_overdue, exit);
         child.guarded.finish(code).await;
-        ended
+        exit
+    }
+
+    fn record_read(&mut self, bytes: u64) {
+        let had_greeted = self.ledger.has_greeted();
+        self.ledger.record_read(bytes);
+        if let Some(events) = &self.events
+            && self.ledger.has_greeted() != had_greeted
+        {
+            events.mark_ready();
+        }
     }
 
     /// Renews the deadline and ends a child that cannot be used. Returns when to do so again.
@@ -205,6 +261,9 @@ impl Supervisor {
         // A child without resources also needs a deadline, in case this process is killed.
         let most_urgent = self.ledger.most_urgent();
         let mut deadline = most_urgent.map_or(now + self.timeouts.ttl, |work| work.ends_by());
+        if let Some(announced) = child.restarting {
+            deadline = deadline.min(announced + self.timeouts.stop);
+        }
         if let Some((closed, reason)) = child.closed {
             deadline = deadline.min(closed + EXIT_GRACE + self.timeouts.stop);
             if now >= closed + EXIT_GRACE && !std::mem::replace(&mut child.is_terminated, true) {
@@ -225,13 +284,16 @@ impl Supervisor {
         Instant::now() + delay
     }
 
-    async fn handle_event(&mut self, child: &mut Child, event: Option<rebalanser::Event>) {
+    async fn handle_event(&mut self, child: &mut Child, event: Option<Event>) {
         let Some(event) = event else {
             self.events = None;
             return child.close(
                 "the member has left the group, but the command did not exit after its standard input was closed",
             );
         };
+        if let (Event::Stop { .. }, Some([quiet, _])) = (&event, &mut self.settling) {
+            *quiet = Instant::now() + PLAN_SETTLES[0];
+        }
         if let Some(deadline) = self.ledger.apply(event) {
             child.guarded.limit_deadline(deadline).await;
         }
@@ -255,7 +317,27 @@ impl Supervisor {
                 token,
                 error,
                 completed,
-            })) => self.release(&resource, token, error, completed == true),
+            })) => match self.ledger.take(&resource, token) {
+                Some(work) => record_end(&work, error, completed == true),
+                None => self.ignore_unheld(&resource, token),
+            },
+            Some(Ok(Response::Ended {
+                resource,
+                token,
+                error,
+                completed,
+            })) => match self.ledger.retain(&resource, token) {
+                Some(work) if work.is_stopped() => {}
+                Some(work) => {
+                    record_end(work, error, completed == true);
+                    work.retry();
+                }
+                None => self.ignore_unheld(&resource, token),
+            },
+            Some(Ok(Response::Restart)) => {
+                self.ledger.record_restart();
+                child.restarting.get_or_insert_with(Instant::now);
+            }
             // Its subprocesses may still use the resources, and only the end of the whole command proves otherwise.
             Some(Ok(Response::Died)) => {
                 self.ledger.record_died();
@@ -269,33 +351,10 @@ impl Supervisor {
         }
     }
 
-    fn release(&mut self, resource: &str, token: u64, error: Option<Value>, completed: bool) {
-        let Some(work) = self.ledger.take(resource, token) else {
-            let reason = format!("the command does not hold {resource:.1024} under token {token}");
-            return self.ignore(&reason);
-        };
-
-        let error = error.map(|error| format!("{:.1024}", error.to_string()));
-        if work.is_stopped() {
-            info!(
-                target: "rebalanser::multiplex", event = "resource_stopped",
-                resource, token, error, "stopped"
-            );
-        } else if completed {
-            // The end of a short job can be noticed before its start.
-            work.mark_started();
-            work.mark_completed();
-            info!(
-                target: "rebalanser::multiplex", event = "resource_completed",
-                resource, token, error, "the work completed and will be restarted"
-            );
-        } else {
-            work.mark_failed();
-            warn!(
-                target: "rebalanser::multiplex", event = "resource_failed",
-                resource, token, error, "the work failed and will be restarted"
-            );
-        }
+    fn ignore_unheld(&mut self, resource: &str, token: u64) {
+        self.ignore(&format!(
+            "the command does not hold {resource:.1024} under token {token}"
+        ));
     }
 
     fn ignore(&mut self, reason: &str) {
@@ -309,13 +368,12 @@ impl Supervisor {
             warn!(
                 target: "rebalanser::multiplex", event = "command_line_ignored",
                 reason,
-                "ignored a line from the command; it may write only `stopped` and `progress` \
-                     messages to standard output"
+                "ignored a line from the command; it may write only the protocol's messages to standard output"
             );
         }
     }
 
-    fn log_exit(&self, code: Option<u8>, is_overdue: bool) {
+    fn log_exit(&self, code: Option<u8>, is_overdue: bool, exit: Exit) {
         let resources = self.ledger.len();
         if code == Some(KILLED) && is_overdue {
             self.counters.killed();
@@ -325,6 +383,11 @@ impl Supervisor {
                 target: "rebalanser::multiplex", event = "command_killed",
                 overdue, resources, "the command missed a deadline and was killed"
             );
+        } else if matches!(exit, Exit::Announced) {
+            info!(
+                target: "rebalanser::multiplex", event = "command_restarting",
+                code, resources, "the command exited to release its resources"
+            );
         } else if self.events.is_some() {
             warn!(
                 target: "rebalanser::multiplex", event = "command_failed",
@@ -333,5 +396,32 @@ impl Supervisor {
         } else {
             info!(target: "rebalanser::multiplex", event = "command_exited", code, "the command exited");
         }
+    }
+}
+
+/// Records and logs how the child's work has ended.
+fn record_end(work: &Work, error: Option<Value>, completed: bool) {
+    let resource = work.resource();
+    let token = work.token();
+    let error = error.map(|error| format!("{:.1024}", error.to_string()));
+    if work.is_stopped() {
+        info!(
+            target: "rebalanser::multiplex", event = "resource_stopped",
+            resource, token, error, "stopped"
+        );
+    } else if completed {
+        // The end of a short job can be noticed before its start.
+        work.mark_started();
+        work.mark_completed();
+        info!(
+            target: "rebalanser::multiplex", event = "resource_completed",
+            resource, token, error, "the work completed and will be restarted"
+        );
+    } else {
+        work.mark_failed();
+        warn!(
+            target: "rebalanser::multiplex", event = "resource_failed",
+            resource, token, error, "the work failed and will be restarted"
+        );
     }
 }

@@ -107,6 +107,9 @@ fn readiness(statistics: &Statistics) -> Check {
     };
     let reason = match &statistics.last_error {
         Some(error) => error,
+        None if statistics.starting => {
+            "its command has not read its standard input yet; see the log"
+        }
         // It can read the group, so something else keeps it out.
         None if !statistics.joined && statistics.members > 0 => {
             "another process may be using its name, or it was evicted and is waiting for \

@@ -20,6 +20,7 @@ env -i setsid sleep 300 > /dev/null & echo $! >> "$TEST_DIR/descendants"
 cat "$TEST_DIR/responses" & echo $! > "$TEST_DIR/output"
 exec > /dev/null
 echo $$ >> "$TEST_DIR/children"
+read -r hello
 cat >> "$TEST_DIR/requests"
 exec sleep 300
 "#;
@@ -116,10 +117,37 @@ fn a_resource_is_released_only_by_stopped_with_its_token() {
 }
 
 #[test]
+fn a_resource_whose_work_has_ended_stays_until_the_child_exits() {
+    let group = TestGroup::with_resources(&["a"]);
+    let mut child = ScriptedChild::new(&group);
+    let _ann = child.member(&["--stop-timeout", "60s"]);
+    let first = child.expect("start");
+    child.respond("ended", &first);
+    let second = child.expect("start");
+    assert!(token(&second) > token(&first));
+
+    // The next start is withheld, so the child never sees its token.
+    writeln!(child.responses, r#"{{"type":"restart"}}"#).expect("a FIFO");
+    child.respond("ended", &second);
+    group.wait("the work is due again", || {
+        group.status()["resources"][0]["token"].as_u64() > Some(token(&second))
+    });
+    let _bob = group.member("bob", &[], &SLEEP);
+    group.wait_for_members(2);
+    group.fails(&["drain", "ann", "--wait=500ms"]);
+    assert_eq!(child.expect("stop")["resource"], "a");
+    assert_eq!(group.holds(&["ann", "bob"]), [1, 0]);
+
+    rustix::process::kill_process(group.last_pid("children"), Signal::KILL).expect("a process");
+    group.succeeds(&["drain", "ann", "--wait"]);
+    assert!(!group.logs().contains("command_failed"));
+}
+
+#[test]
 fn a_resource_is_served_only_once_the_child_has_read_its_start() {
     let group = TestGroup::with_resources(&["a"]);
     // The shell reads no further than the end of a line.
-    let script = r#"for gate in first second third; do
+    let script = r#"read -r hello; for gate in first second third; do
         until [ -e "$TEST_DIR/$gate" ]; do sleep 0.1; done
         read -r line
     done"#;
@@ -251,7 +279,8 @@ fn only_the_resource_that_crashes_the_child_keeps_failing() {
 
 #[test]
 fn all_resources_keep_failing_if_the_child_always_crashes() {
-    let cases = ["exit 1", "read -r line", "read -r line; sleep 1.5"].map(|script| {
+    let once = r#"[ -e "$TEST_DIR/read" ] || read -r line; touch "$TEST_DIR/read"; exit 1"#;
+    let cases = [once, "read -r line", "read -r line; sleep 1.5"].map(|script| {
         let group = TestGroup::with_resources(&["a", "b", "c"]);
         (group.shell("ann", &["--multiplex"], script), group)
     });
@@ -287,7 +316,11 @@ fn add_many(group: &TestGroup, count: usize, length: usize) {
 fn a_child_that_does_not_read_is_replaced_while_the_member_keeps_its_lease() {
     let group = TestGroup::new();
     add_many(&group, 1_000, 500);
-    let command = ["sh", "-c", "echo $$ >> $TEST_DIR/children; exec sleep 300"];
+    let command = [
+        "sh",
+        "-c",
+        "echo $$ >> $TEST_DIR/children; read -r hello; exec sleep 300",
+    ];
     let _ann = group.member("ann", &["--multiplex"], &command);
     group.wait("it is replaced", || {
         group.read("children").lines().count() >= 2

@@ -24,6 +24,10 @@ pub(super) struct Ledger {
     unsent_stops: BTreeSet<Key>,
     /// When the child got each start.
     sent: BTreeMap<Key, Instant>,
+    /// The resources that an ended run may still use, with their tokens in `held`. Only the child can release them.
+    retained: BTreeMap<String, u64>,
+    /// The child has read its first line. It gets no start before, so that a stop need not wait for it.
+    has_greeted: bool,
     /// The number of bytes in all batches for this child.
     batched: u64,
     /// The starts that the child acknowledges by reading them, by the position in its input at which they end.
@@ -33,6 +37,8 @@ pub(super) struct Ledger {
     progress_deadline: Option<Duration>,
     /// The child has written `died`, so later starts were withheld from it.
     has_died: bool,
+    /// The child has written `restart`, so later starts are withheld from it.
+    is_restarting: bool,
 }
 
 impl Ledger {
@@ -49,8 +55,11 @@ impl Ledger {
             Event::Start(work) => {
                 let key = (work.resource().to_owned(), work.token());
                 let deadline = work.ends_by();
-                // After a pause of this process, the start may be out of date.
-                if work.is_stopped() {
+                if let Some(token) = self.retained.get_mut(&key.0) {
+                    let ended = (key.0.clone(), std::mem::replace(token, key.1));
+                    self.forget(&ended);
+                } else if work.is_stopped() {
+                    // After a pause of this process, the start may be out of date.
                     return None;
                 }
                 if self.suspects.crashes.contains_key(&key.0) {
@@ -66,7 +75,7 @@ impl Ledger {
             } => {
                 let key = (resource.to_string(), token);
                 if self.unsent_starts.remove(&key) || self.suspects.waiting.remove(&key) {
-                    self.held.remove(&key);
+                    self.withdraw(&key);
                 }
                 let deadline = self.held.get(&key)?.ends_by();
                 self.unsent_stops.insert(key);
@@ -76,8 +85,31 @@ impl Ledger {
         }
     }
 
-    /// The next lines for the child, stops first.
-    pub(super) fn next_batch(&mut self) -> Vec<u8> {
+    /// Gives up a start that the child has not been sent. If the resource is retained, the child must still stop it.
+    fn withdraw(&mut self, key: &Key) {
+        if self.retained.contains_key(&key.0) {
+            self.sent.insert(key.clone(), Instant::now());
+        } else {
+            self.held.remove(key);
+        }
+    }
+
+    fn forget(&mut self, key: &Key) -> Option<Work> {
+        self.sent.remove(key);
+        self.unsent_starts.remove(key);
+        self.unsent_stops.remove(key);
+        self.held.remove(key)
+    }
+
+    /// The next lines for the child, stops first. `may_start` is whether it may be given more work.
+    pub(super) fn next_batch(&mut self, may_start: bool) -> Vec<u8> {
+        if self.batched == 0 {
+            let hello = Request::Hello.line();
+            self.batched = hello.len() as u64;
+            return hello.into_bytes();
+        }
+
+        let may_start = may_start && self.has_greeted && !self.is_restarting;
         let mut batch = Vec::new();
         while batch.len() < BATCH_BYTES {
             let line = if let Some(key) = self.unsent_stops.pop_first() {
@@ -90,9 +122,9 @@ impl Ledger {
                     timeout,
                 }
                 .line()
-            } else if let Some(key) = self.unsent_starts.pop_first() {
+            } else if may_start && let Some(key) = self.unsent_starts.pop_first() {
                 if self.held[&key].is_stopped() {
-                    self.held.remove(&key);
+                    self.withdraw(&key);
                     continue;
                 }
                 self.start_line(key)
@@ -123,11 +155,16 @@ impl Ledger {
 
     /// Acknowledges the starts within the first `bytes` of the child's input.
     pub(super) fn record_read(&mut self, bytes: u64) {
+        self.has_greeted |= bytes >= self.batched;
         let unread = self.unread.split_off(&(bytes + 1));
         let read = std::mem::replace(&mut self.unread, unread);
         for work in read.values().filter_map(|key| self.held.get(key)) {
             work.mark_started();
         }
+    }
+
+    pub(super) const fn has_greeted(&self) -> bool {
+        self.has_greeted
     }
 
     /// A report can cross a `stopped` from another thread of the child, so one for unknown work is not an error.
@@ -149,20 +186,38 @@ impl Ledger {
         self.has_died = true;
     }
 
-    /// Keeps the resources that the child has not yet been given from counting as hanging.
+    pub(super) const fn record_restart(&mut self) {
+        self.is_restarting = true;
+    }
+
+    /// Keeps the resources that wait for the child, or for its exit, from counting as hanging. The time that a child
+    /// needs to start does count, or one that hangs there would keep its resources.
     pub(super) fn extend_waiting(&self) {
-        for key in self.unsent_starts.iter().chain(&self.suspects.waiting) {
-            self.held[key].report_progress();
+        if self.is_restarting {
+            self.held.values().for_each(Work::report_progress);
+        } else if self.has_greeted || self.batched == 0 {
+            for key in self.unsent_starts.iter().chain(&self.suspects.waiting) {
+                self.held[key].report_progress();
+            }
         }
     }
 
     /// Takes back a resource that the child has stopped. `None` if it does not hold the resource under this token.
     pub(super) fn take(&mut self, resource: &str, token: u64) -> Option<Work> {
         let key = (resource.to_owned(), token);
-        self.sent.remove(&key)?;
+        self.sent.get(&key)?;
         self.suspects.crashes.remove(resource);
-        self.unsent_stops.remove(&key);
-        self.held.remove(&key)
+        self.retained.remove(resource);
+        self.forget(&key)
+    }
+
+    /// Like [`Self::take`], for a resource that the child may still use.
+    pub(super) fn retain(&mut self, resource: &str, token: u64) -> Option<&Work> {
+        let key = (resource.to_owned(), token);
+        self.sent.get(&key)?;
+        self.suspects.crashes.remove(resource);
+        self.retained.insert(resource.to_owned(), token);
+        self.held.get(&key)
     }
 
     /// Queues the starts of suspects that are due.
@@ -170,6 +225,38 @@ impl Ledger {
         let last_start = self.sent.values().max().copied();
         self.unsent_starts
             .extend(self.suspects.next_wave(now, last_start));
+    }
+
+    /// Releases the resources of a child that has announced its exit.
+    pub(super) fn release_after_restart(&mut self) {
+        let next = Self::new(self.progress_deadline);
+        let Self {
+            held,
+            sent,
+            mut suspects,
+            ..
+        } = std::mem::replace(self, next);
+
+        let mut crashes = BTreeMap::new();
+        let mut unstarted = Vec::new();
+        for (key, work) in held {
+            if sent.contains_key(&key) {
+                work.mark_interrupted();
+            } else {
+                crashes.extend(suspects.crashes.remove_entry(&key.0));
+                unstarted.push(work);
+            }
+        }
+
+        self.suspects = Suspects::new(crashes);
+        for work in unstarted {
+            self.apply(Event::Start(work));
+        }
+    }
+
+    /// Whether the child was asked to stop something that it still holds.
+    pub(super) fn has_stops(&self) -> bool {
+        self.held.values().any(Work::is_stopped)
     }
 
     /// Releases the resources of a dead child that failed at `crashed`.

@@ -16,6 +16,8 @@ const EXCERPT_CHARS: usize = 200;
 #[derive(Debug, Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum Request<'a> {
+    /// The first line. A child that reads it is ready for work.
+    Hello,
     Start {
         resource: &'a str,
         token: u64,
@@ -51,6 +53,16 @@ pub(super) enum Response {
         #[serde(default)]
         completed: Value,
     },
+    /// The work has ended by itself, but what it has left behind may still use the resource.
+    Ended {
+        resource: String,
+        token: u64,
+        error: Option<Value>,
+        #[serde(default)]
+        completed: Value,
+    },
+    /// The child stops all work and exits, and its resources have not failed.
+    Restart,
     /// The process that read the requests is dead, although others may keep its pipes open.
     Died,
 }
