@@ -33,10 +33,10 @@ async def consume(connection: AbstractConnection, work: rebalanser.AsyncWork) ->
 
 
 async def main() -> None:
-    # The connection is opened before `serve`, so that it belongs to no single queue.
     connection = await aio_pika.connect_robust(os.environ["AMQP_URL"])
     async with connection:
-        await rebalanser.serve(functools.partial(consume, connection))
+        # `consume` leaves nothing running, so a queue can move without a restart of the others.
+        await rebalanser.serve(functools.partial(consume, connection), release_on_return=True)
 
 
 if __name__ == "__main__":

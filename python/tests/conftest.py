@@ -175,8 +175,8 @@ class Group:
     def add(self, *resources: str) -> None:
         self.call("add", *resources).check_returncode()
 
-    def join(self, name: str, command: list[str], *flags: str) -> subprocess.Popen[bytes]:
-        flags = ("--name", name, "--ttl", "5s", "--stop-timeout", "30s", *flags)
+    def join(self, name: str, command: list[str], *flags: str, stop_timeout: str = "30s") -> subprocess.Popen[bytes]:
+        flags = ("--name", name, "--ttl", "5s", "--stop-timeout", stop_timeout, *flags)
         return self.sandbox.spawn(name, [PROGRAM, "run", *self.flags, *flags, "--", *command])
 
 

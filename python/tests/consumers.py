@@ -182,7 +182,7 @@ def test_joins_leaves_and_removals(trial: Trial, program: Path, flags: list[str]
 
     trial.expect_no_loss(queues)
     log = trial.sandbox.log("members")
-    assert not re.findall(".*(?:command_killed|was released, but).*", log)
+    assert not re.findall(".*command_killed.*", log)
     if program == EXAMPLE:
         assert not re.findall("Traceback|.*command_failed.*", log)
         if "--multiplex" in flags:
@@ -201,9 +201,9 @@ def test_a_queue_that_always_fails_does_not_stop_the_others(
     trial.channel.basic_publish("", bad, "not a number")
     trial.publish_until("the queue has failed four times", lambda: trial.sandbox.log("members").count("failed:") >= 4)
 
-    # This covers one postponement with its restart. A queue works if it has handled the latest message.
+    # A queue works if it has handled the latest message.
     samples = []
-    for _ in range(int(100 / INTERVAL_S)):
+    for _ in range(int(60 / INTERVAL_S)):
         target = trial.published + 1
         trial.publish_until("a message is published", lambda target=target: trial.published == target)
         samples += [max(trial.handled(queue)) == target - 1 for queue in healthy]
@@ -212,7 +212,6 @@ def test_a_queue_that_always_fails_does_not_stop_the_others(
     assert share >= 0.98
     trial.expect_no_loss(healthy)
 
-    # The shutdown does not wait for the postponed restart.
     trial.leave("ann")
     assert not re.findall(".*command_killed.*", trial.sandbox.log("members"))
 
@@ -233,9 +232,8 @@ def test_the_example_survives_a_killed_member_and_a_restart_of_the_broker(trial:
     trial.expect_no_loss(QUEUES)
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/rebalanser/rabbitmq.md"])
-def test_the_documented_commands_run_the_example(trial: Trial, page: str) -> None:
-    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
+def test_the_documented_commands_run_the_example(trial: Trial) -> None:
+    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/rebalanser/rabbitmq.md").read_text(), re.DOTALL)
     block = next(block for block in blocks if "rebalanser run" in block)
     assert EXAMPLE.name in block
     # The fixture replaces the lines that install the packages and name the servers.

@@ -17,7 +17,7 @@ THREADS = """
         time.sleep(0.2)
         note("end", work.resource, work.token)
 
-    rebalanser.run(consume)
+    rebalanser.run(consume, release_on_return=True)
 """
 
 ASYNCIO = """
@@ -31,11 +31,9 @@ ASYNCIO = """
         note("end", work.resource, work.token)
 
     async def consume(work):
-        call = asyncio.create_task(asyncio.to_thread(blocking, work))
-        await work.wait()
-        call.cancel()
+        await asyncio.to_thread(blocking, work)
 
-    rebalanser.run(consume)
+    rebalanser.run(consume, release_on_return=True)
 """
 
 EXAMPLE_WORK = """
@@ -73,16 +71,17 @@ def test_only_moving_resources_stop_and_owners_never_overlap(group: Group, sandb
     assert not re.search("command_(line_ignored|killed|failed)", sandbox.log("ann") + sandbox.log("bob"))
 
 
-def test_an_exception_restarts_only_its_own_resource(group: Group, sandbox: Sandbox) -> None:
+@pytest.mark.parametrize("releases", [False, True])
+def test_an_exception_restarts_only_its_own_resource(group: Group, sandbox: Sandbox, releases: bool) -> None:
     group.add("bad", "good")
-    command = sandbox.script("""
+    command = sandbox.script(f"""
         def consume(work):
             note(work.resource, work.resource, work.token)
             if work.resource == "bad":
                 raise ValueError("no such queue")
             work.wait()
 
-        rebalanser.run(consume)
+        rebalanser.run(consume, release_on_return={releases})
     """)
     group.join("ann", command, "--multiplex")
     until(lambda: len({event[2] for event in sandbox.events("bad")}) >= 3 and sandbox.events("good"))
@@ -107,7 +106,7 @@ def test_only_work_that_reports_no_progress_is_restarted(group: Group, sandbox: 
                 if work.resource == "busy":
                     work.report_progress()
 
-        rebalanser.run(consume)
+        rebalanser.run(consume, release_on_return=True)
     """)
     group.join("ann", command, "--multiplex", "--progress-deadline", "3s")
     until(lambda: len({event[2] for event in sandbox.events("hung")}) >= 3)
@@ -127,7 +126,8 @@ def test_a_process_per_resource_takes_its_threads_and_subprocesses_with_it(group
     group.add("a")
     command = sandbox.script("""
         import fcntl
-        rebalanser._single._EXIT_GRACE_S = 0.2
+        rebalanser._worker._CLEANUP_S = 0.2
+        os.environ["REBALANSER_STOP_TIMEOUT_MS"] = "1000"
 
         def hold(name):
             lock = open(name, "w")
@@ -160,17 +160,22 @@ def test_a_process_per_resource_takes_its_threads_and_subprocesses_with_it(group
     assert "command_failed" in sandbox.log("ann")
 
 
-def test_the_workers_in_the_manual_run(group: Group, sandbox: Sandbox) -> None:
+def examples(page: str) -> list[str]:
+    return re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
+
+
+@pytest.mark.parametrize("flags", [[], ["--multiplex"]], ids=["processes", "multiplex"])
+def test_the_workers_in_the_manual_and_the_readme_run(group: Group, sandbox: Sandbox, flags: list[str]) -> None:
     group.add("q1")
-    sources = re.findall(r"```python\n(.*?)```", (ROOT / "docs/rebalanser/python.md").read_text(), re.DOTALL)
-    assert sources
-    for number, source in enumerate(sources):
-        if "TaskGroup" in source and sys.version_info < (3, 11):
-            continue
+    sources = examples("docs/rebalanser/python.md") + examples("README.md")
+    assert all('\nif __name__ == "__main__":\n' in source for source in sources)
+    runnable = [source for source in sources if "psycopg" not in source]
+    assert len(runnable) >= 3
+    for number, source in enumerate(runnable):
         (sandbox.folder / "worker.py").write_text(source)
         name = f"member{number}"
-        member = group.join(name, [sys.executable, "worker.py"], "--multiplex")
+        member = group.join(name, [sys.executable, "worker.py"], *flags)
         until(lambda name=name: "processing q1" in sandbox.log(name))
         member.terminate()
         assert member.wait(TIMEOUT_S) == 0
-        assert not re.search("Traceback|command_(killed|failed)|The work on", sandbox.log(name))
+        assert not re.search("Traceback|command_(killed|failed)|The work|grace period", sandbox.log(name))

@@ -1,4 +1,4 @@
-"""The lines that a worker writes for given requests."""
+"""The lines that a worker writes for given requests, with `release_on_return` or one process per resource."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def start_either(request: pytest.FixtureRequest, start: Start) -> Start:
     def start_either(source: str) -> Worker:
         if request.param == "threads":
             source = source.replace("async def", "def").replace("await ", "")
-        return start(source, "rebalanser.run(consume)")
+        return start(source, "rebalanser.run(consume, release_on_return=True)")
 
     return start_either
 
@@ -125,7 +125,7 @@ def test_a_worker_that_shuts_down_lets_work_finish_and_starts_no_more(start: Sta
             note("stopping")
             gate("end")
 
-        rebalanser.run(consume)
+        rebalanser.run(consume, release_on_return=True)
     """)
     worker.send("start")
     until(sandbox.events)
@@ -137,37 +137,6 @@ def test_a_worker_that_shuts_down_lets_work_finish_and_starts_no_more(start: Sta
     sandbox.open_gate("end")
     assert worker.finish() == [stopped(completed=True)]
     assert len(sandbox.events("start")) == 1
-
-
-@pytest.mark.parametrize(
-    "call", ["asyncio.to_thread(blocking)", "asyncio.get_running_loop().run_in_executor(pool, blocking)"]
-)
-def test_stopped_waits_for_the_thread_of_a_cancelled_call(start: Start, sandbox: Sandbox, call: str) -> None:
-    worker = start(f"""
-        import concurrent.futures
-        pool = concurrent.futures.ThreadPoolExecutor()
-
-        def blocking():
-            note("blocking")
-            gate("end")
-
-        async def consume(work):
-            if work.resource == "a":
-                call = asyncio.ensure_future({call})
-                await work.wait()
-                call.cancel()
-                note("returned")
-
-        rebalanser.run(consume)
-    """)
-    worker.send("start")
-    until(sandbox.events)
-    worker.stop()
-    until(lambda: sandbox.events("returned"))
-    worker.send("start", "b")
-    assert worker.receive() == stopped("b", completed=True)
-    sandbox.open_gate("end")
-    assert worker.finish() == [stopped()]
 
 
 def test_serve_keeps_the_executor_and_the_context_of_the_application(start: Start, sandbox: Sandbox) -> None:
@@ -188,7 +157,7 @@ def test_serve_keeps_the_executor_and_the_context_of_the_application(start: Star
         async def main():
             setting.set(1)
             asyncio.get_running_loop().set_default_executor(concurrent.futures.ThreadPoolExecutor(1, "own"))
-            await rebalanser.serve(functools.partial(consume, 1))
+            await rebalanser.serve(functools.partial(consume, 1), release_on_return=True)
 
         asyncio.run(main())
     """)
@@ -198,9 +167,8 @@ def test_serve_keeps_the_executor_and_the_context_of_the_application(start: Star
     assert sandbox.events() == []
 
 
-@pytest.mark.parametrize("cancel", ["serving.cancel", "lambda: [task.cancel() for task in asyncio.all_tasks()]"])
-def test_cancelling_serve_waits_for_the_work(start: Start, sandbox: Sandbox, cancel: str) -> None:
-    worker = start(f"""
+def test_cancelling_serve_waits_for_the_work(start: Start, sandbox: Sandbox) -> None:
+    worker = start("""
         def blocking(work):
             note("start")
             while not work.is_stopped:
@@ -213,9 +181,9 @@ def test_cancelling_serve_waits_for_the_work(start: Start, sandbox: Sandbox, can
 
         async def main():
             serving = asyncio.current_task()
-            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, {cancel})
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, serving.cancel)
             try:
-                await rebalanser.serve(consume)
+                await rebalanser.serve(consume, release_on_return=True)
             except asyncio.CancelledError:
                 note("cancelled")
 
@@ -237,7 +205,7 @@ def test_a_stop_reaches_work_that_blocks_the_event_loop(start: Start, sandbox: S
             while not work.is_stopped:
                 time.sleep(0.01)
 
-        rebalanser.run(consume)
+        rebalanser.run(consume, release_on_return=True)
     """)
     worker.send("start")
     until(sandbox.events)
@@ -282,7 +250,7 @@ def test_no_progress_follows_stopped(start: Start) -> None:
                 other.report_progress()
             earlier.append(work)
 
-        rebalanser.run(consume)
+        rebalanser.run(consume, release_on_return=True)
     """)
     worker.send("start", progress_ms=10)
     assert [worker.receive(), worker.receive()] == [PROGRESS, stopped(completed=True)]
@@ -314,7 +282,7 @@ def test_other_code_cannot_reach_the_protocol(start_either: Start, sandbox: Sand
 
 
 def test_a_partial_line_from_before_run_does_not_corrupt_a_response(start: Start) -> None:
-    worker = start("print('banner', end='', flush=True)", "rebalanser.run(lambda work: None)")
+    worker = start("print('banner', end='', flush=True)", "rebalanser.run(lambda work: None, release_on_return=True)")
     worker.send("start")
     assert worker.line() == b"banner\n"
     assert worker.receive() == stopped(completed=True)
@@ -352,7 +320,7 @@ def test_multiprocessing_can_run_and_terminate_its_processes(start: Start) -> No
             assert not work.is_stopped
 
         if __name__ == "__main__":
-            rebalanser.run(consume)
+            rebalanser.run(consume, release_on_return=True)
     """)
     worker.send("start")
     assert worker.receive() == stopped(completed=True)
@@ -367,7 +335,9 @@ def test_thousands_of_resources_stop_through_one_full_socket(sandbox: Sandbox, i
     theirs.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
     ours.settimeout(TIMEOUT_S)
     sandbox.environment["REBALANSER_MEMBER"] = "ann"
-    process = sandbox.spawn("worker", sandbox.script(source, "rebalanser.run(consume)"), stdin=theirs, stdout=theirs)
+    process = sandbox.spawn(
+        "worker", sandbox.script(source, "rebalanser.run(consume, release_on_return=True)"), stdin=theirs, stdout=theirs
+    )
     worker = Worker(process, ours.makefile("wb"), ours.makefile("rb"))
     names = [f"q{number}" for number in range(2000)]
     for name in names:
@@ -418,3 +388,23 @@ def test_only_one_process_of_a_per_resource_command_works_at_a_time(start: Start
     """)
     until(lambda: len(sandbox.events()) == 4)
     assert [event[0] for event in sandbox.events()] == ["start", "end"] * 2
+
+
+@pytest.mark.parametrize("method", ["forkserver", "spawn"])
+@pytest.mark.parametrize("variables", [{}, {"REBALANSER_RESOURCE": "a", "REBALANSER_TOKEN": "7"}])
+def test_a_pool_that_imports_the_script_again_fails_and_names_the_remedy(
+    start: Start, sandbox: Sandbox, method: str, variables: dict[str, str]
+) -> None:
+    sandbox.environment.update(variables, REBALANSER_MARK=str(os.getpid()))
+    worker = start(f"""
+        from concurrent.futures import ProcessPoolExecutor
+
+        def consume(work):
+            with ProcessPoolExecutor(1, multiprocessing.get_context({method!r})) as pool:
+                pool.submit(abs, -1).result()
+
+        rebalanser.run(consume)
+    """)
+    worker.send("start")
+    until(lambda: "with token 7 failed" in sandbox.log("worker"))
+    assert 'only under `if __name__ == "__main__":`' in sandbox.log("worker")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import sys
 
@@ -22,13 +23,17 @@ APPLICATION = """
         except BlockingIOError:
             note("overlap", work.resource)
         with lock:
-            await asyncio.create_subprocess_exec("sh", "-c", "exec sleep 100", work.resource, stdout=lock)
+            helper = await asyncio.create_subprocess_exec("sleep", "100", stdout=lock, start_new_session=True)
         note("start", work.resource, os.getpid())
         await work.wait()
+        helper.kill()
+        await helper.wait()
+
+    options = {"release_on_return": not os.path.exists("restarts")}
 
     async def asgi(scope, receive, send):
         await receive()
-        serving = asyncio.create_task(rebalanser.serve(consume))
+        serving = asyncio.create_task(rebalanser.serve(consume, **options))
         await send({"type": "lifespan.startup.complete"})
         note("boot", token=os.getppid())
         await receive()
@@ -38,7 +43,7 @@ APPLICATION = """
         await send({"type": "lifespan.shutdown.complete"})
 
     def wsgi():
-        threading.Thread(target=rebalanser.run, args=(consume,), daemon=True).start()
+        threading.Thread(target=rebalanser.run, args=(consume,), kwargs=options, daemon=True).start()
         note("boot", token=os.getppid())
         return print
 """
@@ -61,7 +66,7 @@ def test_a_web_server_survives_handovers_and_its_dead_worker_is_noticed(
         return all(workers("ann")[resource] != pid for resource in kept)
 
     group.add("a", "b", "c", "d")
-    plain = sandbox.script("import fcntl", APPLICATION, "if __name__ == '__main__': rebalanser.run(consume)")
+    plain = sandbox.script("import fcntl", APPLICATION, "if __name__ == '__main__': rebalanser.run(consume, **options)")
     group.join("ann", [sys.executable, "-m", server, *SERVERS[server]], "--multiplex")
     until(lambda: len(workers("ann")) == 4 and len(sandbox.events("boot")) >= 3)
     [first] = set(workers("ann").values())
@@ -83,6 +88,24 @@ def test_a_web_server_survives_handovers_and_its_dead_worker_is_noticed(
     assert "command_line_ignored" not in sandbox.log("ann")
 
 
+@pytest.mark.parametrize("server", SERVERS)
+def test_without_the_promise_a_web_server_is_restarted_and_the_log_names_the_option(
+    group: Group, sandbox: Sandbox, server: str
+) -> None:
+    group.add("a", "b")
+    sandbox.open_gate("restarts")
+    sandbox.script("import fcntl; os.environ['REBALANSER_STOP_TIMEOUT_MS'] = '1000'", APPLICATION)
+    group.join("ann", [sys.executable, "-m", server, *SERVERS[server]], "--multiplex")
+    until(lambda: len(sandbox.events("start")) == 2)
+
+    group.call("remove", "a").check_returncode()
+    until(lambda: len(sandbox.events("start")) == 3)
+
+    until(lambda: len({master for _, _, master, _ in sandbox.events("boot")}) == 2)
+    assert "release_on_return=True" in sandbox.log("ann")
+    assert not re.search("command_(killed|failed)|resource_failed", sandbox.log("ann"))
+
+
 def test_resources_are_unserved_when_no_process_takes_over(group: Group, sandbox: Sandbox) -> None:
     def is_served() -> bool:
         [resource] = json.loads(group.call("status", "--json").stdout)["resources"]
@@ -91,7 +114,7 @@ def test_resources_are_unserved_when_no_process_takes_over(group: Group, sandbox
     group.add("a")
     command = sandbox.script("""
         if os.fork() == 0:
-            rebalanser.run(lambda work: (note("start", token=os.getpid()), work.wait()))
+            rebalanser.run(lambda work: (note("start", token=os.getpid()), work.wait()), release_on_return=True)
         else:
             time.sleep(100)
     """)
@@ -101,7 +124,7 @@ def test_resources_are_unserved_when_no_process_takes_over(group: Group, sandbox
     until(lambda: not is_served())
 
 
-def test_an_exit_stops_the_work_of_a_daemon_thread_before_it_joins_executors(start: Start) -> None:
+def test_an_exit_stops_the_work_of_a_daemon_thread_before_it_joins_executors(start: Start, sandbox: Sandbox) -> None:
     worker = start("""
         def block(work):
             open("started", "w").close()
@@ -116,8 +139,9 @@ def test_an_exit_stops_the_work_of_a_daemon_thread_before_it_joins_executors(sta
         gate("started")
     """)
     worker.send("start")
-    assert worker.receive() == stopped(completed=True)
+    assert worker.receive() == {"type": "restart"}
     assert worker.process.wait(TIMEOUT_S) == 0
+    assert sandbox.events("cleanup")
 
 
 def test_the_work_of_a_daemon_thread_continues_while_another_thread_keeps_the_process(
@@ -129,7 +153,7 @@ def test_the_work_of_a_daemon_thread_continues_while_another_thread_keeps_the_pr
             note("alone")
             gate("exit")
 
-        threading.Thread(target=rebalanser.run, args=(lambda work: None,), daemon=True).start()
+        threading.Thread(target=lambda: rebalanser.run(lambda work: None, release_on_return=True), daemon=True).start()
         threading.Thread(target=application).start()
         gate("return")
     """)

@@ -12,22 +12,24 @@ use crate::tools::{self, PYTHON_VENV, RABBITMQ, TOOLS};
 pub(crate) const FLIT: &str = "flit_core==4.2.0";
 const PYTEST: &str = "pytest==9.2.0";
 const LINTERS: [&str; 2] = ["ruff==0.17.9", "mypy==2.5.0"];
-/// The tests of the installation build the package with Flit, without a network. Workers are tested on uvloop and
-/// in both web servers.
-const TEST_TOOLS: [&str; 6] = [
+/// The newest Python, which the tests use if `micromamba` can install it.
+const PYTHON: &str = "3.15";
+/// The tests of the installation build the package with Flit, without a network. Workers are tested on uvloop, in
+/// both web servers and with PostgreSQL.
+const TEST_TOOLS: [&str; 7] = [
     PYTEST,
     "pytest-xdist==3.9.0",
     FLIT,
     "uvloop==0.24.0",
     "gunicorn==27.0.1",
     "uvicorn==0.59.1",
+    "psycopg[binary]==3.3.11",
 ];
 /// Only the campaign's suite `consumers` needs these.
-const CONSUMER_TOOLS: [&str; 7] = [
+const CONSUMER_TOOLS: [&str; 6] = [
     "aio-pika==10.2.11",
     "APScheduler==3.11.4",
     "pika==1.5.2",
-    "psycopg[binary]==3.3.11",
     "psycopg-pool==3.3.4",
     "debugpy==1.8.23",
     "PyYAML==6.0.5",
@@ -65,7 +67,9 @@ pub(crate) fn test(totals: &mut TestCounts) -> Result<()> {
         return totals.skip(MISSING);
     }
     run(pip_install().args(["--force-reinstall", "--no-build-isolation", "./python"]))?;
-    let mut pytest = pytest("python");
+    let Some(mut pytest) = pytest_with_postgres("python") else {
+        return totals.skip("needs PostgreSQL");
+    };
     // Most of the time is spent waiting, because a new group delays its work by a TTL.
     pytest.args(["--numprocesses=4", "--dist=worksteal"]);
     if std::env::var_os("ROUNDSMAN_TEST_REBALANSER").is_none() {
@@ -130,7 +134,7 @@ fn pytest(path: &str) -> Command {
 /// Creates the environment if necessary, and returns whether it has these packages.
 pub(crate) fn install(packages: &[&str]) -> bool {
     let create = || {
-        let mut venv = Command::new("python3");
+        let mut venv = Command::new(interpreter());
         works(venv.args(["-m", "venv", "--clear"]).arg(environment()))
     };
     if !works(module("pip").arg("--version")) && !create() {
@@ -142,6 +146,19 @@ pub(crate) fn install(packages: &[&str]) -> bool {
     run(pip_install().args(packages))
         .inspect_err(|error| eprintln!("cannot install the Python tools: {error:#}"))
         .is_ok()
+}
+
+/// [`PYTHON`], or else the system's.
+fn interpreter() -> PathBuf {
+    let newest =
+        tools::conda_environment(&format!("cpython-{PYTHON}"), &[&format!("python={PYTHON}")]);
+    newest.map_or_else(
+        |error| {
+            eprintln!("using the system's Python, because {PYTHON} cannot be installed: {error:#}");
+            "python3".into()
+        },
+        |programs| programs.join("python3"),
+    )
 }
 
 fn environment() -> PathBuf {

@@ -6,7 +6,8 @@
         while not work.wait(1):
             print(work.resource, work.token)
 
-    rebalanser.run(consume)
+    if __name__ == "__main__":
+        rebalanser.run(consume)
 
 Start the script with `rebalanser run --group NAME -- python3 worker.py`. With `--multiplex`, all resources share one
 process.

@@ -25,6 +25,12 @@ class NoMemberError(RuntimeError):
         )
 
 
+def log(text: str) -> None:
+    # A broken standard error must not keep a resource from being released.
+    with contextlib.suppress(Exception):
+        sys.stderr.write(f"{text}\n")
+
+
 class Channel(abc.ABC):
     """One thread receives, and any thread can send."""
 
@@ -40,8 +46,6 @@ class Channel(abc.ABC):
         self._readable.register(self._wake_reader, select.POLLIN)
         #: The input has ended, the output is closed, or `shut_down` was called.
         self.is_shutting_down = False
-        #: The shutdown is for the program to replace this process.
-        self.is_restarting = False
         #: The input has ended, so nothing renews the lease.
         self.is_disconnected = False
         #: The received part of an incomplete request.
@@ -63,9 +67,17 @@ class Channel(abc.ABC):
     def try_take(self) -> bool:
         """Makes this process the one that does the work, unless another process of the command is."""
 
-    @abc.abstractmethod
     def leave(self) -> None:
-        """Declares that all work that this process took has ended in order."""
+        """Declares that nothing uses the work that this process took, and closes the channel."""
+        self.close()
+
+    @abc.abstractmethod
+    def report_waiting(self) -> None:
+        """Keeps the wait for the exit from counting as a hang."""
+
+    @abc.abstractmethod
+    def force_exit(self) -> None:
+        """Ends a process that has outlived its work, and so keeps the resources."""
 
     @abc.abstractmethod
     def receive(self, timeout: float | None) -> list[dict[str, Any]]:

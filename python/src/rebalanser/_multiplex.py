@@ -15,8 +15,6 @@ from ._channel import Channel, NoMemberError
 from ._witness import Witness
 
 _MAX_LINE_BYTES = 64 * 1024
-#: How long the program gets to confirm a restart. Version 0.2.0 never does.
-_CONFIRM_MS = 1000
 
 
 class MultiplexChannel(Channel):
@@ -52,15 +50,16 @@ class MultiplexChannel(Channel):
         return True
 
     def leave(self) -> None:
-        if self.is_restarting:
-            # Unlike an exit, this also restarts a web server in order, and limits the time for cleanup.
-            self.send({"type": "died"})
-            # The program closes the input once it has read all lines. It could notice an exit before them.
-            closed = select.poll()
-            closed.register(self._input, select.POLLIN)
-            closed.poll(_CONFIRM_MS)
         if self._witness is not None:
             self._witness.dismiss()
+        super().leave()
+
+    def report_waiting(self) -> None:
+        """The program knows of the wait from `restart`."""
+
+    def force_exit(self) -> None:
+        # Unlike an exit, this shuts a web server down in order.
+        self.send({"type": "died"})
 
     def close(self) -> None:
         if self._witness is not None:

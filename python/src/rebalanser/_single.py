@@ -13,7 +13,6 @@ import os
 import signal
 import socket
 import sys
-import threading
 from pathlib import Path
 from typing import Any
 
@@ -21,8 +20,6 @@ from ._channel import Channel
 
 #: The program's shortest progress deadline. It does not pass on the actual one.
 _PROGRESS_MS = 2000
-#: The seconds that the application has for its cleanup after the work, during which the resource counts as served.
-_EXIT_GRACE_S = 5.0
 
 
 class SingleChannel(Channel):
@@ -45,7 +42,11 @@ class SingleChannel(Channel):
         if message["type"] == "stopped":
             self.exit_status = int("error" in message)
             self.shut_down()
-        elif self._progress_file:
+        else:
+            self.report_waiting()
+
+    def report_waiting(self) -> None:
+        if self._progress_file:
             with contextlib.suppress(OSError):
                 Path(self._progress_file).touch()
 
@@ -73,10 +74,5 @@ class SingleChannel(Channel):
             self._lock = None
         super().close()
 
-    def leave(self) -> None:
-        # A thread that the work has left behind would keep the process, and so the resource, forever.
-        timer = threading.Timer(_EXIT_GRACE_S, os._exit, [self.exit_status])
-        timer.daemon = True
-        # Python refuses new threads while it exits.
-        with contextlib.suppress(RuntimeError):
-            timer.start()
+    def force_exit(self) -> None:
+        os._exit(self.exit_status)

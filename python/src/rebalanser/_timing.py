@@ -1,19 +1,19 @@
-"""How long the tasks that a function leaves behind get to finish."""
+"""How long the tasks that the work leaves behind get to finish."""
 
 from __future__ import annotations
 
 import os
 
-#: The defaults of `--stop-timeout` and `--stop-budget`. Programs up to 0.3.0 do not pass on the actual values.
+#: The defaults of `--stop-timeout` and `--stop-budget`, for a worker that is started by hand.
 _DEFAULT_STOP_TIMEOUT_S = 10.0
 _DEFAULT_STOP_BUDGET_S = 2.0
-#: The share of the stop timeout, and the least time, that is kept for cancelled tasks to end.
-_CANCEL_SHARE = 0.25
-_MIN_CANCEL_S = 1.0
+#: The share of the stop timeout, and the least time, that is kept for the exit of the process.
+_EXIT_SHARE = 0.25
+_MIN_EXIT_S = 1.0
 
 
-def stop_timeout(default: float = _DEFAULT_STOP_TIMEOUT_S) -> float:
-    return _seconds("REBALANSER_STOP_TIMEOUT_MS", default)
+def stop_timeout() -> float:
+    return _seconds("REBALANSER_STOP_TIMEOUT_MS", _DEFAULT_STOP_TIMEOUT_S)
 
 
 def stop_budget() -> float:
@@ -22,16 +22,12 @@ def stop_budget() -> float:
 
 
 def grace_period(time_left: float | None = None) -> float:
-    """The seconds from a stop to the cancellation. `time_left` is that of the `stop` request, if there is one."""
-    if time_left is None:
-        timeout = stop_timeout()
-    elif time_left <= stop_budget():
-        # The lease is running out, or the stop timeout is this short.
-        timeout = min(time_left, stop_timeout(default=time_left))
-    else:
-        # The request counts only to the end of the current lease, which the member keeps renewing.
-        timeout = stop_timeout(default=time_left)
-    reserve = max(timeout * _CANCEL_SHARE, _MIN_CANCEL_S)
+    """The seconds for which tasks may run after a stop. `time_left` is that of the `stop` request, if there is one."""
+    timeout = stop_timeout()
+    # A request counts only to the end of the current lease, which the member keeps renewing unless it is running out.
+    if time_left is not None and time_left <= stop_budget():
+        timeout = min(time_left, timeout)
+    reserve = max(timeout * _EXIT_SHARE, _MIN_EXIT_S)
     return max(0.0, timeout - reserve)
 
 

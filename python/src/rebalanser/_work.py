@@ -4,36 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import time
-import weakref
 
 from ._job import Job
 
 
 class _BaseWork:
     def __init__(self, job: Job) -> None:
-        self._untracked_job = job
-        job.work = weakref.ref(self)
+        self._job = job
 
     def __repr__(self) -> str:
-        job = self._untracked_job
-        return f"<{type(self).__name__} resource={job.resource!r} token={job.token}>"
-
-    @property
-    def _job(self) -> Job:
-        """Every use of the work goes through here, so that the resource is not released under its user."""
-        self._untracked_job.track_caller()
-        return self._untracked_job
+        return f"<{type(self).__name__} resource={self.resource!r} token={self.token}>"
 
     @property
     def resource(self) -> str:
         """The name of the resource."""
-        self._untracked_job.report_if_released()
         return self._job.resource
 
     @property
     def token(self) -> int:
         """The fencing token, which is larger than that of every earlier start for this resource."""
-        self._untracked_job.report_if_released()
         return self._job.token
 
     @property

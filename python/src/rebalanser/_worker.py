@@ -10,81 +10,93 @@ import inspect
 import os
 import sys
 import threading
+import time
 import traceback
+import weakref
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import thread as thread_pools
 from typing import Any, NoReturn
 
-from ._chains import record_existing_tasks, record_origin
-from ._channel import Channel, NoMemberError
+from ._channel import Channel, NoMemberError, log
 from ._dispatcher import Dispatcher
-from ._executors import track_executor_calls
-from ._job import Job, current_job
+from ._job import Job
 from ._multiplex import MultiplexChannel
 from ._signals import on_sigterm
 from ._single import SingleChannel
-from ._subprocesses import track_subprocesses
-from ._sweeper import Sweeper
-from ._tasks import track_generators, track_tasks
+from ._tasks import wait_for_new_tasks
 from ._timing import stop_timeout
-from ._users import Users
 from ._work import AsyncWork, Work
 
-#: The seconds between attempts to take over from another process of the command.
-_STANDBY_INTERVAL_S = 0.1
+#: The seconds between attempts to take over from another process of the command, and between checks of the exit.
+_POLL_INTERVAL_S = 0.1
 #: The least seconds for which an exiting interpreter waits for the work of a daemon thread.
 _EXIT_WAIT_S = 10.0
+#: The least seconds that the script has for its cleanup after the work.
+_CLEANUP_S = 5.0
 
 _was_called = False
 
 
-def run(function: Callable[[Work], object] | Callable[[AsyncWork], Awaitable[object]]) -> None:
+def run(
+    function: Callable[[Work], object] | Callable[[AsyncWork], Awaitable[object]], *, release_on_return: bool = False
+) -> None:
     """Calls `function` for each resource of this member: a plain function in a thread, a coroutine function in a task.
 
-    When the function has ended, its tasks get most of the stop timeout to finish. Then they are cancelled, and its
-    asyncio subprocesses are killed. Under `rebalanser run`, the resource is released when this process and its
-    descendants are gone.
+    A resource leaves this member only after this process and all its descendants have exited. When one must leave, all
+    work is stopped, and this returns once the functions and their tasks have ended. The script must then exit. With
+    `--multiplex`, the member starts it again for the other resources.
 
-    With `--multiplex`, it is released when those tasks and subprocesses, their calls in executors, the threads that
-    use the work and the coroutines that refer to it have ended. A remaining task that does not refer to the work may be
-    shared, so all work stops and the process is restarted. Standard input is empty, and standard output goes to
-    standard error.
+    With `release_on_return`, the function promises that nothing uses its resource once it has returned or raised. With
+    `--multiplex`, the resource then leaves at once, and the others keep running.
 
-    When the member exits or the process receives SIGTERM, stops all work and returns once it has ended. Exits with a
-    message if the process was not started by `rebalanser run`.
+    Also stops all work when the member exits or the process receives SIGTERM. Exits with a message if the process was
+    not started by `rebalanser run`.
     """
     try:
-        asyncio.run(serve(function))
+        asyncio.run(serve(function, release_on_return=release_on_return))
     except NoMemberError as error:
         sys.exit(f"error: {error}")
 
 
-async def serve(function: Callable[[Work], object] | Callable[[AsyncWork], Awaitable[object]]) -> None:
+async def serve(
+    function: Callable[[Work], object] | Callable[[AsyncWork], Awaitable[object]], *, release_on_return: bool = False
+) -> None:
     """Like `run`, in the running event loop. Cancelling it stops all work, and takes effect when the work has ended.
 
     An existing handler for SIGTERM is kept. Raises `RuntimeError` if the process was not started by `rebalanser run`.
     """
     if not callable(function):
         raise TypeError(f"expected a function that takes the work as its argument, got {function!r}")
-    loop = asyncio.get_running_loop()
-    with contextlib.closing(_open_channel()) as channel, on_sigterm(channel.shut_down):
-        while not channel.try_take():
-            await asyncio.sleep(_STANDBY_INTERVAL_S)
-            if channel.is_shutting_down:
-                return
-        # These stay in place, because a timer of the work can fire after this function has returned.
-        track_tasks(loop)
-        track_executor_calls(loop)
-        track_subprocesses(loop)
-        track_generators()
-        with _stopping_at_exit(channel, loop):
-            await _Worker(function, channel, loop).serve()
+    channel = _open_channel()
+    with on_sigterm(channel.shut_down):
+        if not await _take_work(channel):
+            return
+        with _stopping_at_exit(channel, asyncio.get_running_loop()):
+            await _Worker(function, channel, release_on_return).serve()
     if channel.exit_status:
         sys.exit(channel.exit_status)
 
 
+async def _take_work(channel: Channel) -> bool:
+    """Waits until no other process of the command does the work. Returns false after a shutdown."""
+    with contextlib.ExitStack() as unless_taken:
+        unless_taken.callback(channel.close)
+        while not channel.try_take():
+            await asyncio.sleep(_POLL_INTERVAL_S)
+            if channel.is_shutting_down:
+                return False
+        unless_taken.pop_all()
+    return True
+
+
 def _open_channel() -> Channel:
     global _was_called
+    frames = (frame for frame, _ in traceback.walk_stack(inspect.currentframe()))
+    if any(it.f_code.co_name == "<module>" and it.f_globals.get("__name__") == "__mp_main__" for it in frames):
+        raise RuntimeError(
+            "multiprocessing has imported the script again, which would start a second worker; "
+            'call rebalanser.run or rebalanser.serve only under `if __name__ == "__main__":`'
+        )
     if _was_called:
         raise RuntimeError("a process can call rebalanser.run or rebalanser.serve only once")
     if "REBALANSER_MEMBER" not in os.environ:
@@ -123,41 +135,88 @@ def _stopping_at_exit(channel: Channel, loop: asyncio.AbstractEventLoop) -> Iter
 
 
 class _Worker:
-    def __init__(self, function: Callable[..., Any], channel: Channel, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, function: Callable[..., Any], channel: Channel, release_on_return: bool) -> None:
         self._function = function
         self._is_async = any(map(inspect.iscoroutinefunction, [function, type(function).__call__]))
         self._channel = channel
-        self._loop = loop
-        self._sweeper = Sweeper(loop)
+        self._release_on_return = release_on_return
+        self._loop = asyncio.get_running_loop()
         self._context = contextvars.copy_context()
+        self._earlier_tasks = weakref.WeakSet(asyncio.all_tasks())
         # The loop keeps only weak references to tasks.
         self._tasks: set[asyncio.Task[None]] = set()
+        #: Only the exit of the process releases its resources.
+        self._must_exit = not (release_on_return and channel.is_multiplexed)
+        restarts = self._must_exit and channel.is_multiplexed
+        self._dispatcher = Dispatcher(channel, lambda job: self._in_loop(lambda: self._begin(job)), restarts)
+        self._cancellation: asyncio.CancelledError | None = None
+        self._exit_at = float("inf")
 
     async def serve(self) -> None:
-        dispatcher = Dispatcher(self._channel, lambda job: self._in_loop(lambda: self._begin(job)))
-        ended: asyncio.Future[None] = self._loop.create_future()
+        dispatcher = self._dispatcher
+        await self._dispatch()
+        if not self._release_on_return:
+            await self._wait_for_tasks()
 
-        def dispatch() -> None:
-            dispatcher.run()
-            self._in_loop(lambda: ended.set_result(None))
-
-        self._in_loop(record_existing_tasks)
-        threading.Thread(target=dispatch, name="rebalanser", daemon=True).start()
-        cancellation = None
-        while not ended.done():
-            try:
-                await asyncio.shield(ended)
-            except asyncio.CancelledError as error:
-                cancellation = error
-                self._channel.shut_down()
-        if dispatcher.error is None:
+        if self._must_exit:
+            # The channel stays open, so that no other process of the command takes the work meanwhile.
+            self._exit_at = max(dispatcher.grace_ends, time.monotonic() + _CLEANUP_S)
+        elif dispatcher.error is None:
             self._channel.leave()
-        if cancellation is not None:
-            raise cancellation
+        else:
+            self._channel.close()
+
+        if self._cancellation is not None:
+            raise self._cancellation
         if dispatcher.error is not None:
             raise RuntimeError(
                 "received an invalid request; no other code may read standard input before the worker starts"
             ) from dispatcher.error
+
+    async def _dispatch(self) -> None:
+        """Returns when all work is stopped and all functions have ended."""
+        ended: asyncio.Future[None] = self._loop.create_future()
+
+        def dispatch() -> None:
+            self._dispatcher.run()
+            # This applies if a leftover blocks the event loop.
+            self._exit_at = max(self._dispatcher.grace_ends, time.monotonic()) + _CLEANUP_S
+            self._in_loop(lambda: ended.set_result(None))
+            if self._must_exit:
+                self._enforce_exit()
+
+        threading.Thread(target=dispatch, name="rebalanser", daemon=True).start()
+        while not ended.done():
+            try:
+                await asyncio.shield(ended)
+            except asyncio.CancelledError as error:
+                self._cancellation = error
+                self._channel.shut_down()
+
+    async def _wait_for_tasks(self) -> None:
+        until = self._dispatcher.grace_ends
+        remaining = None
+        while remaining is None:
+            try:
+                remaining = await wait_for_new_tasks(self._earlier_tasks, until)
+            except asyncio.CancelledError as error:
+                self._cancellation = error
+        if remaining:
+            log(
+                f"The grace period is over, but tasks are still running: {', '.join(remaining)}. To hand resources "
+                "over sooner, end them when the work is stopped, or start them with rebalanser.create_shared_task."
+            )
+
+    def _enforce_exit(self) -> None:
+        """Ends the process when its time is up, because a thread that the work has left would keep it forever."""
+        while time.monotonic() < self._exit_at:
+            self._channel.report_waiting()
+            time.sleep(_POLL_INTERVAL_S)
+        log(
+            "The work has ended, but the process has not exited, and is ended now. If it must keep running, as a web "
+            "server must, use --multiplex and pass release_on_return=True."
+        )
+        self._channel.force_exit()
 
     def _in_loop(self, callback: Callable[[], None]) -> None:
         # The application may have closed the loop without waiting for `serve`.
@@ -165,7 +224,6 @@ class _Worker:
             self._loop.call_soon_threadsafe(callback, context=self._context)
 
     def _begin(self, job: Job) -> None:
-        job.loop = self._loop
         try:
             if self._is_async:
                 self._begin_task(job)
@@ -174,30 +232,19 @@ class _Worker:
                 threading.Thread(target=self._context.copy().run, args=(self._call, job), name=name).start()
         except Exception as error:
             job.fail(error)
-            self._finish(job)
-
-    def _finish(self, job: Job) -> None:
-        job.finish()
-        try:
-            self._loop.call_soon_threadsafe(self._sweeper.add, job, context=self._context)
-        except RuntimeError:
-            # A closed loop runs no tasks.
-            if not job.calls and not job.subprocesses and not Users().threads(job):
-                job.release()
+            self._dispatcher.finish(job)
 
     def _call(self, job: Job) -> None:
-        current_job.set(job)
         with self._catching(job):
             if job.begin():
                 _reject_unstarted(self._function(Work(job)))
-        self._finish(job)
+        self._dispatcher.finish(job)
 
     def _begin_task(self, job: Job) -> None:
         stopped: asyncio.Future[None] = self._loop.create_future()
         job.on_stop = lambda: self._in_loop(lambda: stopped.set_result(None))
 
         async def call() -> None:
-            current_job.set(job)
             with self._catching(job):
                 if job.begin():
                     await self._function(AsyncWork(job, stopped))
@@ -205,15 +252,12 @@ class _Worker:
         # A task that is cancelled before its first step never enters `call`.
         def end(task: asyncio.Task[None]) -> None:
             self._tasks.remove(task)
-            job.task = None
             if task.cancelled():
                 job.fail(asyncio.CancelledError())
-            self._finish(job)
+            self._dispatcher.finish(job)
 
         task = self._loop.create_task(call(), name=f"rebalanser {job.resource}")
         self._tasks.add(task)
-        record_origin(task, [self._function])
-        job.task = task
         task.add_done_callback(end)
 
     @contextlib.contextmanager
