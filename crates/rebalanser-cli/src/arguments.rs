@@ -364,6 +364,9 @@ pub(crate) struct Run {
     pub(crate) data: PathBuf,
 
     #[command(flatten)]
+    pub(crate) exposure: Exposure,
+
+    #[command(flatten)]
     pub(crate) http: Http,
 
     /// The command to run for each resource, and its arguments. {resource} is replaced by the resource's name
@@ -399,10 +402,22 @@ pub(crate) struct Serve {
     pub(crate) data: PathBuf,
 
     #[command(flatten)]
+    pub(crate) exposure: Exposure,
+
+    #[command(flatten)]
     pub(crate) http: Http,
 
     #[command(flatten)]
     pub(crate) tls: LogTls,
+}
+
+/// Who may reach a log server that has no TLS.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct Exposure {
+    /// Let a log server without TLS listen on an address other than loopback. Everyone who reaches it can then read
+    /// and change all groups
+    #[arg(long, env = "REBALANSER_INSECURE", value_parser = clap::builder::BoolishValueParser::new())]
+    pub(crate) insecure: bool,
 }
 
 /// Mutual TLS for the embedded log.

@@ -92,6 +92,7 @@ fn served(run: &Run) -> Result<Option<Serve>, Failure> {
             .map(str::to_owned)
             .collect(),
         data: run.data.clone(),
+        exposure: run.exposure,
         http: run.http.clone(),
         tls: LogTls {
             cacert: run.location.cacert.clone(),

@@ -154,6 +154,8 @@ impl Ensemble {
             .command(&server.program)
             .args(&server.arguments)
             .env("NO_COLOR", "1")
+            // Each host is a network namespace of the test.
+            .env("REBALANSER_INSECURE", "true")
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)

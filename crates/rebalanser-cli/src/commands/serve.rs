@@ -1,5 +1,7 @@
 //! Runs one server of the embedded log, restarts it after disk errors, and reports its state.
 
+mod exposure;
+
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -40,8 +42,9 @@ pub(crate) async fn serve(serve: &Serve) -> Result<ExitCode, Failure> {
 
 /// Starts the server and adds it to `monitor`.
 pub(crate) async fn start(serve: &Serve, monitor: &Monitor) -> Result<Server, Failure> {
-    if let Some(tls) = tls(serve) {
-        Member::check_tls(&tls).map_err(Failure::input)?;
+    match tls(serve) {
+        Some(tls) => Member::check_tls(&tls).map_err(Failure::input)?,
+        None => exposure::check(serve).await?,
     }
     let member = open(serve).await.map_err(Failure::other)?;
     let report = Report(Arc::new(Mutex::new(Ok((

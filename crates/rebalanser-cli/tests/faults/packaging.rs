@@ -75,7 +75,9 @@ fn the_default_commands_of_the_container_and_the_unit_serve_a_log() {
         let folder = tempfile::tempdir().unwrap();
         // This makes the data directory relative.
         let arguments = arguments.iter().map(|word| word.trim_start_matches('/'));
-        let mut server = Process::spawn(program().args(arguments).current_dir(&folder));
+        let mut server = program();
+        server.args(arguments).env("REBALANSER_INSECURE", "true");
+        let mut server = Process::spawn(server.current_dir(&folder));
         let mut add = program();
         add.args(["add", "--group", "orders", "one"]);
         wait_until("the server accepts a write", || {

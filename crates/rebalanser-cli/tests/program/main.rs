@@ -4,6 +4,7 @@
 mod declared;
 mod deploy;
 mod drain;
+mod exposure;
 mod isolation;
 mod libpq;
 mod monitoring;

@@ -120,7 +120,7 @@ def each_node_checks_only_its_own_daemon(observer: Node) -> None:
 
 
 def rebalanser_serves_a_log() -> None:
-    run("docker run --detach --name log rebalanser")
+    run("docker run --detach --name log --env REBALANSER_INSECURE=true rebalanser")
     group = "--registry log://127.0.0.1:7440 --group trial"
     eventually(lambda: run(f"docker exec log rebalanser add {group} queue-1"))
     expect("queue-1" in run(f"docker exec log /rebalanser status {group}"), "`rebalanser status` lacks the resource")

@@ -120,7 +120,7 @@ fn an_older_file_from_a_partition_removes_no_target_after_the_newest_files_node_
 /// A cluster of the previous release, whose files have the same text and one target, `old`.
 fn before_upgrade() -> TestCluster {
     let cluster = TestCluster::with_agents(3, vec![target("old", 0)], |_, agent| {
-        (agent.wire, agent.written) = (crate::WIRE - 1, Some(7));
+        (agent.wire, agent.written) = (WIRE - 1, Some(7));
     });
     cluster.after(90)
 }
@@ -136,13 +136,13 @@ fn assert_only_target(cluster: &TestCluster, name: &str) {
 #[test]
 fn the_first_upgraded_node_publishes_what_the_previous_release_has_missed_in_the_file() {
     let mut cluster = before_upgrade();
-    (cluster.file, cluster.hosts[2].wire) = (vec![target("new", 0)], crate::WIRE);
+    (cluster.file, cluster.hosts[2].wire) = (vec![target("new", 0)], WIRE);
     cluster.boot(2);
     cluster.run(3);
     assert_only_target(&cluster, "new");
 
     // As if this node's variables had other values, which is no reason for a revision.
-    (cluster.file, cluster.hosts[1].wire) = (vec![target("other", 0)], crate::WIRE);
+    (cluster.file, cluster.hosts[1].wire) = (vec![target("other", 0)], WIRE);
     cluster.boot(1);
     assert_only_target(&cluster.after(30), "new");
 }
@@ -155,7 +155,7 @@ fn an_upgrade_does_not_undo_a_reload_that_the_node_has_missed() {
     cluster.run(2);
     cluster.partition(0, 2);
     cluster.partition(1, 2);
-    (cluster.file, cluster.hosts[2].wire) = (vec![target("new", 0)], crate::WIRE);
+    (cluster.file, cluster.hosts[2].wire) = (vec![target("new", 0)], WIRE);
     cluster.boot(2);
     cluster.run(30);
     cluster.heal();

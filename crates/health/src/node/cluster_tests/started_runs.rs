@@ -375,7 +375,7 @@ fn a_restart_excuses_a_run_with_an_id_only_when_that_would_usually_have_ended() 
         for hosts in [1, 3] {
             let mut cluster = with_skew(hosts, 0);
             cluster.file = vec![Arc::clone(&patient)];
-            (0..hosts).for_each(|at| cluster.reload(at, model::Cause::Requested));
+            (0..hosts).for_each(|at| cluster.reload(at, Cause::Requested));
             cluster.run(2);
             if let Some(seconds) = usual {
                 run_for(&mut cluster, 1, seconds);
