@@ -97,6 +97,65 @@ def test_an_endless_task_is_awaited_for_the_grace_period_and_then_named(start: S
     assert "still running: send_heartbeats" in sandbox.log("worker")
 
 
+def test_a_shared_task_needs_no_reference(start: Start, sandbox: Sandbox) -> None:
+    worker = start("""
+        import gc, weakref
+
+        async def consume(work):
+            task = weakref.ref(rebalanser.create_shared_task(asyncio.Event().wait()))
+            await asyncio.sleep(0.01)
+            gc.collect()
+            note("alive", task() is not None)
+            await work.wait()
+
+        rebalanser.run(consume)
+    """)
+    worker.send("start")
+    until(sandbox.events)
+    assert sandbox.events()[0][1] == "True"
+
+
+def test_the_other_resources_work_while_a_hanging_one_is_awaited(start: Start, sandbox: Sandbox) -> None:
+    sandbox.environment["REBALANSER_STOP_TIMEOUT_MS"] = "3000"
+    worker = start("""
+        def consume(work):
+            note("start")
+            work.wait()
+            note("stop", work.resource)
+            gate("never")
+
+        rebalanser.run(consume)
+    """)
+    worker.send("start", "hung", progress_ms=10)
+    worker.send("start", "healthy")
+    until(lambda: len(sandbox.events()) == 2)
+    time.sleep(0.1)
+    stopped_at = time.monotonic()
+    worker.stop("hung")
+
+    until(lambda: len(sandbox.events("stop")) == 2)
+    assert time.monotonic() - stopped_at >= 2
+    assert [event[1] for event in sandbox.events("stop")] == ["hung", "healthy"]
+
+
+def test_a_start_that_takes_longer_than_the_progress_deadline_is_no_hang(group: Group, sandbox: Sandbox) -> None:
+    group.add("a", "b")
+    command = sandbox.script("""
+        def consume(work):
+            note("start", work.resource)
+            while not work.wait(0.05):
+                work.report_progress()
+
+        time.sleep(6)
+        rebalanser.run(consume)
+    """)
+    group.join("ann", command, "--multiplex", "--progress-deadline=3s")
+    until(lambda: len(sandbox.events("start")) == 2)
+    group.call("remove", "a").check_returncode()
+    until(lambda: len(sandbox.events("start")) == 3)
+    assert "no progress" not in sandbox.log("ann")
+
+
 @pytest.mark.parametrize("count", [4, 400])
 def test_a_plan_causes_one_restart_without_a_failure(group: Group, sandbox: Sandbox, count: int) -> None:
     group.add(*(f"q{number}" for number in range(count)))
@@ -193,9 +252,13 @@ def test_the_group_says_that_no_member_is_ready(group: Group, sandbox: Sandbox) 
     crashed = group.join("ann", sandbox.script(WAITING), "--multiplex")
     until(lambda: sandbox.events("start"))
     crashed.kill()
-    group.join("bob", sandbox.script("import a_missing_module", WAITING), "--multiplex")
+    broken = group.join("bob", sandbox.script("import a_missing_module", WAITING), "--multiplex")
     until(lambda: "ModuleNotFoundError" in sandbox.log("bob"))
 
     status = json.loads(group.call("status", "--json").stdout)
     assert [warning for warning in status["warnings"] if "no member is ready; see the log of bob" in warning]
     assert not status["resources"][0]["served"]
+
+    broken.kill()
+    broken.wait()
+    assert json.loads(group.call("status", "--json").stdout)["joining"] == []

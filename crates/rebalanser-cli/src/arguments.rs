@@ -416,8 +416,17 @@ pub(crate) struct Serve {
 pub(crate) struct Exposure {
     /// Let a log server without TLS listen on an address other than loopback. Everyone who reaches it can then read
     /// and change all groups
-    #[arg(long, env = "REBALANSER_INSECURE", value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(long, env = "REBALANSER_INSECURE", value_parser = switch)]
     pub(crate) insecure: bool,
+}
+
+/// Parses a switch from a variable. One that is empty counts as unset.
+fn switch(text: &str) -> Result<bool, &'static str> {
+    match &*text.to_ascii_lowercase() {
+        "true" | "1" => Ok(true),
+        "false" | "0" | "" => Ok(false),
+        _ => Err("use true or false"),
+    }
 }
 
 /// Mutual TLS for the embedded log.

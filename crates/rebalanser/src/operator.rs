@@ -115,7 +115,7 @@ impl Group {
     /// Returns the members that send heartbeats but have not joined: their application is
     /// [not ready](Self::with_deferred_join), their name is in use, or they were evicted.
     ///
-    /// This waits for their next heartbeats, for at most 10 s.
+    /// This waits for their next heartbeats, for half their TTL and at most 30 s.
     pub async fn joining(&self) -> Result<BTreeSet<Name>, Error> {
         let mut awaited = self.heartbeats().await?;
         let view = self.view().await?;
@@ -131,12 +131,11 @@ impl Group {
                     return false;
                 };
                 let due = Duration::from_millis(heartbeat.ttl_ms) / 2;
-                // A heartbeat with a long TTL counts until it is proven to have stopped.
-                let is_alive = revision != first || due > WAIT_FOR_ONE;
+                let is_alive = revision != first;
                 if is_alive {
                     alive.insert(*session, heartbeat.name.clone());
                 }
-                !is_alive && begin.elapsed() < due
+                !is_alive && begin.elapsed() < due.min(WAIT_FOR_ANY)
             });
         }
 

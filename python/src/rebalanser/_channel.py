@@ -80,7 +80,7 @@ class Channel(abc.ABC):
         """Ends a process that has outlived its work, and so keeps the resources."""
 
     @abc.abstractmethod
-    def receive(self, timeout: float | None) -> list[dict[str, Any]]:
+    def receive(self, timeout: float) -> list[dict[str, Any]]:
         """Waits for requests. Returns none after the timeout or after `wake`."""
 
     @abc.abstractmethod
@@ -104,9 +104,9 @@ class Channel(abc.ABC):
         for descriptor in descriptors:
             os.close(descriptor)
 
-    def _wait(self, timeout: float | None) -> dict[int, int]:
+    def _wait(self, timeout: float) -> dict[int, int]:
         """Returns the events by descriptor."""
-        ready = dict(self._readable.poll(None if timeout is None else timeout * 1000))
+        ready = dict(self._readable.poll(timeout * 1000))
         if self._wake_reader in ready:
             os.read(self._wake_reader, 4096)
         return ready

@@ -11,6 +11,9 @@ from ._channel import Channel
 from ._job import Job
 from ._timing import grace_period, stop_budget
 
+#: A wait of many days would overflow `poll`.
+_MAX_WAIT_S = 3600.0
+
 
 class Dispatcher:
     """With `restarts`, only the exit of the process releases a resource, so any stop ends all work."""
@@ -26,7 +29,7 @@ class Dispatcher:
         self._has_announced_restart = False
         #: The earliest deadline of the stops that have caused the restart.
         self._deadline: float | None = None
-        #: The monotonic time at which the grace period ends. It is infinite until all work is stopped.
+        #: The monotonic time at which the grace period ends. It is infinite until the process has to end.
         self.grace_ends = float("inf")
         #: The first request that could not be understood.
         self.error: Exception | None = None
@@ -35,7 +38,8 @@ class Dispatcher:
         """Returns when the channel is shutting down and all functions have ended."""
         while True:
             try:
-                for request in self._channel.receive(self._flush_progress()):
+                timeout = min(self._flush_progress(), self._wait_for_hanging())
+                for request in self._channel.receive(min(timeout, _MAX_WAIT_S)):
                     self._apply(request)
             except Exception as error:
                 # The request may have been a stop, so no work may continue.
@@ -53,6 +57,8 @@ class Dispatcher:
         job.stop()
         if not self._restarts:
             job.report_end("stopped")
+        elif job.deadline is not None:
+            self._channel.shut_down()
         elif not self._channel.is_shutting_down:
             job.report_end("ended")
         # The lock keeps `run` from returning, and the channel from being closed, before `wake` has ended.
@@ -77,13 +83,25 @@ class Dispatcher:
 
     def _stop(self, key: tuple[str, int], time_left: float) -> None:
         deadline = time.monotonic() + time_left
+        job = self._jobs.get(key)
         if self._restarts:
             self._deadline = min(deadline, self._deadline or deadline)
             self._limit_grace(grace_period(time_left))
-            self._channel.shut_down()
-        elif (job := self._jobs.get(key)) is not None:
+            if job is None or not job.is_hanging:
+                self._channel.shut_down()
+                return
+        if job is not None:
             job.deadline = deadline
             job.stop()
+
+    def _wait_for_hanging(self) -> float:
+        """Lets the other resources work while a hanging one is awaited. Returns the time until they must stop."""
+        if self._channel.is_shutting_down:
+            return _MAX_WAIT_S
+        left = self.grace_ends - time.monotonic()
+        if left <= 0:
+            self._channel.shut_down()
+        return max(left, 0.0)
 
     def _stop_all(self) -> None:
         time_left = stop_budget() if self._channel.is_disconnected else None
@@ -98,14 +116,13 @@ class Dispatcher:
     def _limit_grace(self, seconds: float) -> None:
         self.grace_ends = min(self.grace_ends, time.monotonic() + seconds)
 
-    def _flush_progress(self) -> float | None:
+    def _flush_progress(self) -> float:
         """Writes the throttled reports if they are due. Returns the time until the next call."""
         if self._flush_interval is None:
-            return None
+            return _MAX_WAIT_S
         now = time.monotonic()
         if now >= self._next_flush:
-            # A wait of many days would overflow `poll`.
-            self._next_flush = now + min(self._flush_interval, 3600)
+            self._next_flush = now + self._flush_interval
             for job in self._running():
                 job.flush_progress()
         return self._next_flush - now

@@ -32,6 +32,7 @@ class Job:
         # `_lock` is held during writes, which must not delay a stop.
         self._stopping = threading.Lock()
         self._has_ended = False
+        self._reported_at = time.monotonic()
         self._next_progress = float("-inf")
         self._has_unsent_progress = False
 
@@ -57,8 +58,15 @@ class Job:
         if self._channel.is_forked:
             raise RuntimeError("a forked process cannot report progress; call report_progress in its parent")
         self._has_unsent_progress = True
-        if time.monotonic() >= self._next_progress:
+        self._reported_at = time.monotonic()
+        if self._reported_at >= self._next_progress:
             self.flush_progress()
+
+    @property
+    def is_hanging(self) -> bool:
+        """Whether it has missed its progress deadline."""
+        interval = self.progress_interval
+        return interval is not None and time.monotonic() - self._reported_at > interval * _REPORTS_PER_DEADLINE
 
     def flush_progress(self) -> None:
         """Writes a report that was throttled. Otherwise, the deadline would count from the report before it."""

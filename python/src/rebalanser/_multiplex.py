@@ -66,7 +66,7 @@ class MultiplexChannel(Channel):
             self._witness.close()
         super().close()
 
-    def receive(self, timeout: float | None) -> list[dict[str, Any]]:
+    def receive(self, timeout: float) -> list[dict[str, Any]]:
         if self._input not in self._wait(timeout):
             return []
         try:

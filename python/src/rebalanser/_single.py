@@ -29,7 +29,7 @@ class SingleChannel(Channel):
         self._progress_file = os.environ.get("REBALANSER_PROGRESS_FILE")
         self._has_started = False
 
-    def receive(self, timeout: float | None) -> list[dict[str, Any]]:
+    def receive(self, timeout: float) -> list[dict[str, Any]]:
         if self._has_started:
             self._wait(timeout)
             return []

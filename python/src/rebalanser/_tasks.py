@@ -13,13 +13,15 @@ _T = TypeVar("_T")
 #: The most tasks that are named.
 _NAMED_MAX = 5
 
-_shared: weakref.WeakSet[asyncio.Task[Any]] = weakref.WeakSet()
+#: The loop keeps only weak references to tasks.
+_shared: set[asyncio.Task[Any]] = set()
 
 
 def create_shared_task(coroutine: Coroutine[Any, Any, _T], *, name: str | None = None) -> asyncio.Task[_T]:
     """Like `asyncio.create_task`, but `serve` does not wait for this task before it returns."""
     task = asyncio.create_task(coroutine, name=name)
     _shared.add(task)
+    task.add_done_callback(_shared.discard)
     return task
 
 

@@ -61,6 +61,7 @@ pub(crate) async fn supervise(
         timeouts,
         logged: (0, Instant::now()),
         settling: None,
+        longest_start: Duration::ZERO,
     };
 
     let mut backoff = MIN_BACKOFF;
@@ -115,11 +116,14 @@ struct Supervisor {
     logged: (u32, Instant),
     /// The two times of [`PLAN_SETTLES`].
     settling: Option<[Instant; 2]>,
+    /// The longest that a child has taken to read its first line.
+    longest_start: Duration,
 }
 
 /// One start of the command.
 struct Child {
     guarded: Guarded,
+    started: Instant,
     /// `None` once it is closed, which requests the child to exit.
     input: Option<OwnedWriteHalf>,
     /// `None` once the child has closed it.
@@ -139,6 +143,7 @@ impl Child {
         let (output, input) = stream.into_split();
         Self {
             guarded,
+            started: Instant::now(),
             input: Some(input),
             output: Some(Responses::new(output)),
             unwritten: Vec::new(),
@@ -172,7 +177,7 @@ impl Supervisor {
         while let Some(events) = &mut self.events {
             tokio::select! {
                 () = &mut timer => return,
-                _ = ticks.tick() => self.ledger.extend_waiting(),
+                _ = ticks.tick() => self.ledger.extend_waiting(false),
                 event = events.next() => match event {
                     Some(event) => drop(self.ledger.apply(event)),
                     None => self.events = None,
@@ -215,7 +220,7 @@ impl Supervisor {
                         self.counters.started();
                         info!(target: "rebalanser::multiplex", event = "command_started", pid, "started");
                     }
-                    Report::Read(bytes) => self.record_read(bytes),
+                    Report::Read(bytes) => self.record_read(&child, bytes),
                     Report::Exited(code) => break code,
                 },
             }
@@ -238,13 +243,14 @@ impl Supervisor {
         exit
     }
 
-    fn record_read(&mut self, bytes: u64) {
+    fn record_read(&mut self, child: &Child, bytes: u64) {
         let had_greeted = self.ledger.has_greeted();
         self.ledger.record_read(bytes);
         if let Some(events) = &self.events
             && self.ledger.has_greeted() != had_greeted
         {
             events.mark_ready();
+            self.longest_start = self.longest_start.max(child.started.elapsed());
         }
     }
 
@@ -256,7 +262,8 @@ impl Supervisor {
         }
 
         self.ledger.admit_suspects(now);
-        self.ledger.extend_waiting();
+        self.ledger
+            .extend_waiting(now > child.started + self.longest_start * 2);
 
         // A child without resources also needs a deadline, in case this process is killed.
         let most_urgent = self.ledger.most_urgent();

@@ -190,12 +190,12 @@ impl Ledger {
         self.is_restarting = true;
     }
 
-    /// Keeps the resources that wait for the child, or for its exit, from counting as hanging. The time that a child
-    /// needs to start does count, or one that hangs there would keep its resources.
-    pub(super) fn extend_waiting(&self) {
+    /// Keeps the resources that wait for the child, or for its exit, from counting as hanging. If `is_late`, that
+    /// excludes the wait for its first read, or a child that hangs at its start would keep its resources.
+    pub(super) fn extend_waiting(&self, is_late: bool) {
         if self.is_restarting {
             self.held.values().for_each(Work::report_progress);
-        } else if self.has_greeted || self.batched == 0 {
+        } else if self.has_greeted || !is_late {
             for key in self.unsent_starts.iter().chain(&self.suspects.waiting) {
                 self.held[key].report_progress();
             }
