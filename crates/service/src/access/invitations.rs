@@ -17,7 +17,9 @@ use super::tokens::{Tokens, fingerprint, stored};
 use super::{people, sign};
 use crate::change_log;
 use crate::error::Error;
-use crate::items::records::{INVITATIONS, Issuer, PEOPLE, StoredInvitation, USED_LINKS};
+use crate::items::records::{
+    INVITATIONS, Issuer, PEOPLE, PasswordStep, StoredInvitation, USED_LINKS,
+};
 
 /// How long after an invitation's expiry a session that has begun with it may still be valid, unless it is renewed.
 const SESSION_MS: i64 = 60 * 24 * 3_600_000;
@@ -35,7 +37,12 @@ pub(super) fn latest(items: &ApiItems, issued: &Token) -> Option<StoredInvitatio
     // An administrator who is revoked or demoted may have kept the link.
     let is_unchanged = |it: &Issuer| issuer(items, &it.name).as_ref() == Some(it);
     let has_issuer = invitation.issuer.as_ref().is_none_or(is_unchanged);
-    (has_issuer && invitation.state == state(items, issued)).then_some(invitation)
+    // A cut-off node may have issued it for a session that had ended.
+    let is_void = invitation
+        .issued_in
+        .as_ref()
+        .is_some_and(|it| history::has_ended(items, it));
+    (has_issuer && !is_void && invitation.state == state(items, issued)).then_some(invitation)
 }
 
 /// The token `name` from the API, as it is now.
@@ -96,7 +103,7 @@ pub(super) async fn replace(
     handle: &Arc<NodeHandle>,
     issued: &Token,
     (nonce, expiry): (&str, Wall),
-    by: &Token,
+    (by, session): (&Token, Option<SessionId<'_>>),
 ) -> Result<(), Error> {
     withdraw(handle, issued).await?;
 
@@ -105,6 +112,10 @@ pub(super) async fn replace(
     let by = &people::name_of(handle, by);
     let invitation = StoredInvitation {
         issuer: stored_issuer.and_then(|it| issuer(&tokens.items, &it.name)),
+        issued_in: session.map(|it| PasswordStep {
+            at: handle.clock().wall().0,
+            sources: it.sources().map(str::to_owned).collect(),
+        }),
         nonce: nonce.to_owned(),
         expiry: expiry.0,
         state: state(&tokens.items, issued),

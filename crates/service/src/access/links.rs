@@ -17,7 +17,7 @@ use net::text::encode_segment;
 
 use super::named::for_browsers;
 use super::passwords::Permit;
-use super::sessions::{link_id, until_restore};
+use super::sessions::{SessionId, link_id, until_restore};
 use super::tokens::{Tokens, in_effect};
 use super::{constant_time_eq, invitations, passwords, people, sign};
 use crate::error::{Error, ErrorKind};
@@ -90,7 +90,7 @@ pub async fn invite(
     handle: &Arc<NodeHandle>,
     name: &str,
     origin: Option<&str>,
-    by: &Token,
+    (by, session): (&Token, Option<SessionId<'_>>),
 ) -> Result<SignInLink, Error> {
     let tokens = Tokens::of(handle);
     let issued = people::find(&tokens, name)?;
@@ -103,7 +103,7 @@ pub async fn invite(
 
     let token = in_effect(&tokens.items, issued.clone());
     let link = Link::new(handle, Kind::Invitation, token);
-    invitations::replace(handle, &issued, (&link.nonce, link.expiry), by).await?;
+    invitations::replace(handle, &issued, (&link.nonce, link.expiry), (by, session)).await?;
     Ok(link.describe(handle, origin))
 }
 

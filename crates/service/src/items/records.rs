@@ -91,7 +91,7 @@ pub(crate) struct PasswordBasis {
     pub(crate) link: Option<i64>,
     /// The last time that a password was set without the old one, unless that has no basis.
     pub(crate) origin: Option<PasswordStep>,
-    /// The latest changes since then that have led to this password.
+    /// The issue of its invitation, and the latest changes since then that have led to this password.
     #[serde(default)]
     pub(crate) changes: Vec<PasswordStep>,
 }
@@ -103,7 +103,7 @@ impl PasswordBasis {
     }
 }
 
-/// One setting of a password.
+/// One setting of a password, or the issue of an invitation.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct PasswordStep {
     /// In milliseconds since 1970.
@@ -131,6 +131,8 @@ pub(crate) struct StoredInvitation {
     pub(crate) state: String,
     /// The token that has issued it, if that is from the API.
     pub(crate) issuer: Option<Issuer>,
+    /// The session that has issued it, if any, and when.
+    pub(crate) issued_in: Option<PasswordStep>,
 }
 
 /// A token from the API with one version of its role.

@@ -13,10 +13,12 @@ use base::Wall;
 use config::Token;
 
 use crate::access::people::names::invited_as;
+use crate::access::sessions::link_id;
 use crate::access::tokens::{fingerprint, sha256};
 use crate::error::Error;
 use crate::items::records::{
-    ENDED_SESSIONS, PASSWORD_HISTORY, PASSWORDS, PasswordBasis, PasswordStep, StoredPassword,
+    ENDED_SESSIONS, INVITATIONS, PASSWORD_HISTORY, PASSWORDS, PasswordBasis, PasswordStep,
+    StoredPassword,
 };
 use crate::random::fresh_secret;
 
@@ -67,7 +69,7 @@ impl Entry {
 
     /// Whether `items` shows that ended access has set this password, or one that has led to it.
     pub(in crate::access) fn is_void(&self, items: &ApiItems) -> bool {
-        (self.basis.steps()).any(|step| !endings(items, step).is_empty())
+        (self.basis.steps()).any(|step| has_ended(items, step))
     }
 
     /// Whether this later password takes the place of `current`.
@@ -78,6 +80,11 @@ impl Entry {
         let is_unproven = current.basis.seen.is_empty() && current.basis.link.is_none();
         has_seen_it || has_later_link || is_unproven
     }
+}
+
+/// Whether a source of `step` had ended by then.
+pub(in crate::access) fn has_ended(items: &ApiItems, step: &PasswordStep) -> bool {
+    !endings(items, step).is_empty()
 }
 
 /// The records which show that a source of `step` had ended by then.
@@ -91,12 +98,17 @@ fn endings(items: &ApiItems, step: &PasswordStep) -> Vec<Arc<str>> {
     step.sources.iter().flat_map(of_source).collect()
 }
 
-/// The steps of all people's passwords.
+/// The steps of all people's passwords and invitations.
 fn steps(items: &ApiItems) -> impl Iterator<Item = PasswordStep> {
     let passwords = PASSWORD_HISTORY.with_prefix(items, "");
     let passwords = passwords.chain(PASSWORDS.with_prefix(items, ""));
     let bases = passwords.filter_map(|(_, it)| it.basis);
-    bases.flat_map(|it| it.origin.into_iter().chain(it.changes))
+    let invitations = INVITATIONS
+        .with_prefix(items, "")
+        .filter_map(|(_, it)| it.issued_in);
+    bases
+        .flat_map(|it| it.origin.into_iter().chain(it.changes))
+        .chain(invitations)
 }
 
 /// The records of ended sessions without which a void password would take effect.
@@ -104,7 +116,7 @@ pub(in crate::access) fn needed_endings(items: &ApiItems) -> BTreeSet<Arc<str>> 
     steps(items).flat_map(|it| endings(items, &it)).collect()
 }
 
-/// When the session `id` has last set a password.
+/// When the session `id` has last set a password or issued an invitation.
 pub(in crate::access) fn last_use(items: &ApiItems, id: &str) -> Option<Wall> {
     let uses = steps(items).filter(|step| step.sources.iter().any(|it| it == id));
     uses.map(|it| Wall(it.at)).max()
@@ -156,15 +168,21 @@ pub(super) async fn add(
     let earlier = entries(&items, issued);
     let now = handle.clock().wall();
     let at = (earlier.last()).map_or(now.0, |it| now.0.max(it.basis.at + 1));
+    let invitation = INVITATIONS.get(&items, &fingerprint(issued));
+    let invitation = invitation.filter(|it| sources.contains(&link_id(&it.nonce)));
+    let invited = Vec::from_iter(invitation.and_then(|it| it.issued_in));
     let step = PasswordStep { at, sources };
     let (link, origin, changes) = match (authority, current_entry(&items, issued)) {
         (Authority::OldPassword, Some(Entry { mut basis, .. })) => {
             basis.changes.push(step);
-            let excess = basis.changes.len().saturating_sub(PASSWORD_HISTORY.limit);
-            (None, basis.origin, basis.changes.split_off(excess))
+            if basis.changes.len() > PASSWORD_HISTORY.limit {
+                // The first may be the invitation.
+                basis.changes.remove(1);
+            }
+            (None, basis.origin, basis.changes)
         }
-        (Authority::Link(issued), _) => (Some(issued), Some(step), Vec::new()),
-        _ => (None, Some(step), Vec::new()),
+        (Authority::Link(issued), _) => (Some(issued), Some(step), invited),
+        _ => (None, Some(step), invited),
     };
     let surplus = surplus(&earlier, origin.as_ref(), now);
 

@@ -42,7 +42,7 @@ pub(crate) async fn post(
             issue(&app.handle, &token, origin.as_deref())
         }
         Some(name) if own.role == Role::Admin => {
-            invite(&app.handle, &name, origin.as_deref(), &own).await?
+            invite(&app.handle, &name, origin.as_deref(), (&own, None)).await?
         }
         Some(_) => return Err(caller::lacks_role(&own, Role::Admin)),
     };

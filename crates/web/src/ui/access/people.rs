@@ -9,6 +9,7 @@ use service::access::{invitations, links, people};
 
 use super::{shown_once, stored_token};
 use crate::caller;
+use crate::caller::session::Session;
 use crate::extract::Query;
 use crate::ui::common::parts;
 use crate::ui::{Form, Viewer};
@@ -68,7 +69,8 @@ pub(super) async fn invitation(viewer: &Viewer, headers: &HeaderMap, name: &str)
     let origin = caller::origin_of(handle, headers);
     let own = viewer.caller.token.as_ref();
     let own = own.expect("the role admin requires a token");
-    let link = links::invite(&viewer.app.handle, name, origin.as_deref(), own).await;
+    let session = viewer.caller.session.as_ref().map(Session::identity);
+    let link = links::invite(&viewer.app.handle, name, origin.as_deref(), (own, session)).await;
     let SignInLink { url, expires_at } = match link {
         Ok(link) => link,
         Err(error) => return viewer.error(error),

@@ -275,3 +275,26 @@ async fn the_invitation_of_a_former_administrator_grants_no_password() {
         assert!(accepts(&router, ANNA, FIRST).await && !accepts(&router, ANNA, STOLEN).await);
     }
 }
+
+#[tokio::test]
+async fn the_invitation_of_a_session_grants_a_password_only_if_it_precedes_the_sign_out() {
+    for is_signed_out_first in [true, false] {
+        let (handle, router) = node(private);
+        let mut anna = join(&router, ANNA).await;
+        let admin = join(&router, "Ben").await;
+        let (other, other_router) = cut_off(&handle);
+
+        if is_signed_out_first {
+            admin.post("/sign-out", &[]).await;
+        }
+        let copy = at(&other_router, &admin);
+        let shown = copy.post("/access/invite", &[("name", ANNAS_TOKEN)]).await;
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        admin.post("/sign-out", &[]).await;
+        accept(&other_router, &code_in(&shown.text), STOLEN).await;
+        change_password(&mut anna, FIRST, SECOND).await;
+        heal(&handle, &other);
+
+        assert_eq!(accepts(&router, ANNA, SECOND).await, is_signed_out_first);
+    }
+}
