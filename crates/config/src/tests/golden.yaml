@@ -104,7 +104,7 @@ targets:
   - { name: 15-plain, grpc: "a.example:50051" }
   - name: 15-full
     grpc: { address: "a.example:443", service: pay, tls: true, cert_valid_for: 7d, ip: ipv6 }
-  - { name: 16-shell, exec: "check_disk -w 20%" }
+  - { name: 16-shell, exec: { command: "check_disk -w 20%", fail_on_warning: false } }
   - { name: 16-full, exec: { command: [check_load, "-w", "4"], fail_on_warning: true } }
   - { name: 17-plain, push: 1d }
   - name: 17-full

@@ -235,7 +235,7 @@ fn others() -> impl Strategy<Value = Probe> {
             select(vec!["-w", "--host", "${HOST}"]).prop_map(Box::from),
             0..3,
         ),
-        any::<Option<bool>>(),
+        any::<bool>(),
     );
     let exec = exec.prop_map(|(mut command, fail_on_warning)| {
         command.insert(0, "/bin/true".into());

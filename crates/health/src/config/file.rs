@@ -195,7 +195,12 @@ impl ConfigSync {
             }
 
             let last = old.parts.get(part);
-            let since = match last.filter(|last| last.is_same(&now)) {
+            // A file also counts as edited if a new release or variable takes it out of effect.
+            let manifest = self.manifest(part);
+            let is_same = |last: &&PartChecksums| {
+                last.is_same(&now) && (now.is_in(&manifest) || !last.is_in(&manifest))
+            };
+            let since = match last.filter(is_same) {
                 Some(last) => last.since,
                 None => {
                     changed.insert(Arc::clone(part));

@@ -89,12 +89,15 @@ impl Files {
             .filter_map(|it| it.parts.get(part).copied())
             .collect();
 
+        let wire = members.own_wire();
         choose(&ChoiceInput {
             manifest,
             living: &living,
             edits: &edits,
             absent: &self.absent(members, part, now),
             is_majority: members.is_majority(),
+            is_parser_outdated: manifest.parser < wire.into()
+                && members.older_than(wire).is_empty(),
             now,
         })
     }

@@ -124,13 +124,6 @@ impl ConfigSync {
         let manifest = self.manifest(part);
         let own = &mut self.own_file;
         let mine = own.reading.parts.get(part);
-        if **part == *TARGETS
-            && mine.is_some_and(|it| it.reinterprets(&manifest, cx.members().own_wire()))
-            && cx.members().is_majority()
-        {
-            // Until this is written, the node checks with settings that its file does not have.
-            return self.write_part(cx, part, None);
-        }
         let chosen = self.files.chosen(cx.members(), part, &manifest, wall);
         let Some(chosen) = chosen.filter(|it| mine.is_some_and(|mine| mine.is_same(it))) else {
             self.publisher.due.remove(part);

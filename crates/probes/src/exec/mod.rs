@@ -25,9 +25,8 @@ pub struct Exec {
     /// The program and its arguments, which may contain `${…}`. A single string is run by the
     /// shell.
     pub command: Box<[Box<str>]>,
-    /// Whether exit status 1, a Nagios plugin's warning, fails the check, which it does by default.
-    /// An explicit `true` is kept, because it also applies on a member that runs 0.5.0.
-    pub fail_on_warning: Option<bool>,
+    /// Whether exit status 1, a Nagios plugin's warning, fails the check.
+    pub fail_on_warning: bool,
 }
 
 impl std::fmt::Debug for Exec {
@@ -57,7 +56,7 @@ impl ProbeKind for Exec {
             let command = command(decoder, node)?;
             return Some(Self {
                 command,
-                fail_on_warning: None,
+                fail_on_warning: true,
             });
         }
         let mut fields = decoder.fields(term::key("exec"), node)?;
@@ -69,7 +68,7 @@ impl ProbeKind for Exec {
         fields.finish(decoder, &[]);
         Some(Self {
             command: command?,
-            fail_on_warning,
+            fail_on_warning: fail_on_warning.unwrap_or(true),
         })
     }
 
@@ -92,8 +91,8 @@ impl ProbeKind for Exec {
             [only] => put(&mut out, "command", only.as_str()),
             _ => put(&mut out, "command", json!(parts)),
         }
-        if let Some(fails) = self.fail_on_warning {
-            put(&mut out, "fail_on_warning", fails);
+        if !self.fail_on_warning {
+            put(&mut out, "fail_on_warning", false);
         }
         out
     }
@@ -109,18 +108,16 @@ impl ProbeKind for Exec {
         for part in &self.command {
             w.field_bytes(1, part.as_bytes());
         }
-        put_flag(w, 2, self.fail_on_warning == Some(true));
-        put_flag(w, 3, self.fail_on_warning == Some(false));
+        put_flag(w, 2, self.fail_on_warning);
     }
 
     fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
         let mut command = Vec::new();
-        let mut fail_on_warning = None;
+        let mut fail_on_warning = false;
         while let Some((tag, field)) = r.field()? {
             match tag {
                 1 => command.push(field.rest_text()?.into()),
-                2 => fail_on_warning = Some(true),
-                3 => fail_on_warning = Some(false),
+                2 => fail_on_warning = true,
                 _ => {}
             }
         }
@@ -154,7 +151,7 @@ impl ProbeKind for Exec {
         let prepared = run::PreparedExec {
             target: preparer.target.into(),
             command,
-            fail_on_warning: self.fail_on_warning.unwrap_or(true),
+            fail_on_warning: self.fail_on_warning,
         };
         Some((NO_CONNECTION, Box::new(prepared)))
     }

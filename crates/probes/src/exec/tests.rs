@@ -12,7 +12,7 @@ use crate::{Probe, Shared, prepare};
 fn exec(command: &[&str]) -> Probe {
     Probe::Exec(Box::new(Exec {
         command: command.iter().map(|&part| part.into()).collect(),
-        fail_on_warning: None,
+        fail_on_warning: true,
     }))
 }
 
@@ -47,14 +47,14 @@ fn status_0_passes_and_other_statuses_fail_or_are_inconclusive() {
 
 #[test]
 fn a_warning_passes_only_if_the_stored_definition_says_so() {
-    for setting in [None, Some(true), Some(false)] {
+    for setting in [true, false] {
         let probe = Probe::Exec(Box::new(Exec {
             command: ["echo 'DISK WARNING'; exit 1".into()].into(),
             fail_on_warning: setting,
         }));
         let outcome = run(probe, Duration::from_secs(10));
 
-        if setting == Some(false) {
+        if !setting {
             assert_eq!(outcome.result, CheckResult::Passed);
             assert_eq!(outcome.detail.as_deref(), Some("warning; DISK WARNING"));
         } else {

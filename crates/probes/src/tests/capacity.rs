@@ -19,7 +19,7 @@ fn plugin(crew: &Crew, slot: u32, command: &str, timeout: Duration) -> Job {
     crew.shared.allow_programs(true);
     let probe = Probe::Exec(Box::new(Exec {
         command: [command.into()].into(),
-        fail_on_warning: None,
+        fail_on_warning: true,
     }));
     let prepared = Arc::new(prepared(probe, &crew.shared).unwrap());
     Job {

@@ -200,7 +200,7 @@ fn probe(rng: &mut Rng) -> Probe {
         })),
         6 => Probe::Exec(Box::new(Exec {
             command: list(rng, text),
-            fail_on_warning: rng.chance(70).then(|| rng.chance(50)),
+            fail_on_warning: rng.chance(50),
         })),
         7 => Probe::Push(Box::new(Push {
             every: Duration::from_secs(rng.below(9)),

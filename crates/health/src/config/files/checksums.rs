@@ -43,12 +43,6 @@ impl PartChecksums {
     pub(crate) const fn is_in(&self, manifest: &Manifest) -> bool {
         manifest.revision > 0 && (self.written == manifest.written || self.sum == manifest.sum)
     }
-
-    /// Whether an older release has made the revision from the same text, and understood it differently than this
-    /// node, whose wire version is `wire`.
-    pub(crate) fn reinterprets(&self, manifest: &Manifest, wire: u8) -> bool {
-        self.is_in(manifest) && self.sum != manifest.sum && manifest.parser < wire.into()
-    }
 }
 
 /// The checksums of a node's config file, by the names of its parts.

@@ -41,6 +41,8 @@ pub(crate) struct ChoiceInput<'a> {
     pub(crate) absent: &'a [Absent],
     /// More than half of all members are alive, so this is not the minority side of a partition.
     pub(crate) is_majority: bool,
+    /// An older release has made the revision, and may have understood its text differently than the members do.
+    pub(crate) is_parser_outdated: bool,
     pub(crate) now: u64,
 }
 
@@ -72,8 +74,17 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
         return has_won.then_some(most_common);
     }
 
-    if holders > 0 || input.living.contains(&FileState::Unknown) || !input.is_majority {
+    if input.living.contains(&FileState::Unknown) || !input.is_majority {
         return None;
+    }
+    if holders > 0 {
+        let absent = input.absent.iter().map(|it| &it.checksums);
+        let is_current = files
+            .iter()
+            .chain(absent)
+            .any(|file| file.sum == manifest.sum);
+        let holder = files.into_iter().find(|file| file.is_in(manifest));
+        return holder.filter(|_| input.is_parser_outdated && !is_current);
     }
 
     // Only a file that changed after the current revision was made can replace the revision, because older
@@ -148,6 +159,7 @@ mod tests {
             edits: &[],
             absent,
             is_majority,
+            is_parser_outdated: false,
             now: MADE + HOUR,
         };
         choose(&input).map(|file| file.written)
@@ -224,6 +236,7 @@ mod tests {
                 edits: &[],
                 absent: &[],
                 is_majority: true,
+                is_parser_outdated: false,
                 now: MADE + HOUR,
             };
             assert_eq!(choose(&input).map(|file| file.written), expected);

@@ -133,30 +133,43 @@ fn assert_only_target(cluster: &TestCluster, name: &str) {
     }
 }
 
-#[test]
-fn the_first_upgraded_node_publishes_what_the_previous_release_has_missed_in_the_file() {
-    let mut cluster = before_upgrade();
-    (cluster.file, cluster.hosts[2].wire) = (vec![target("new", 0)], WIRE);
-    cluster.boot(2);
-    cluster.run(3);
-    assert_only_target(&cluster, "new");
-
-    // As if this node's variables had other values, which is no reason for a revision.
-    (cluster.file, cluster.hosts[1].wire) = (vec![target("other", 0)], WIRE);
-    cluster.boot(1);
-    assert_only_target(&cluster.after(30), "new");
+/// Restarts a node with this release, for which the text of its file means the target `name`.
+fn upgrade(cluster: &mut TestCluster, at: usize, name: &str) {
+    cluster.file = vec![target(name, 0)];
+    (cluster.hosts[at].file, cluster.hosts[at].wire) = (cluster.file.clone(), WIRE);
+    cluster.boot(at);
+    cluster.run(10);
 }
 
 #[test]
-fn an_upgrade_does_not_undo_a_reload_that_the_node_has_missed() {
+fn a_file_is_read_anew_once_the_last_node_is_upgraded() {
+    for is_edited in [false, true] {
+        let mut cluster = before_upgrade();
+        for at in (0..3).filter(|_| is_edited) {
+            // The previous release sees no difference in this text.
+            cluster.hosts[at].written = Some(8);
+            cluster.reload(at, Cause::Requested);
+        }
+        for at in 0..3 {
+            assert_only_target(&cluster, "old");
+            upgrade(&mut cluster, at, "new");
+        }
+        assert_only_target(&cluster, "new");
+
+        // As if the variables had other values, which is no reason for a revision.
+        (0..3).for_each(|at| upgrade(&mut cluster, at, "other"));
+        assert_only_target(&cluster, "new");
+    }
+}
+
+#[test]
+fn a_new_reading_does_not_undo_a_reload_that_its_node_has_missed() {
     let mut cluster = before_upgrade();
-    cluster.kill(2);
-    cluster.load_file(0, vec![target("reloaded", 0)]);
-    cluster.run(2);
+    upgrade(&mut cluster, 1, "new");
+    upgrade(&mut cluster, 2, "new");
+    cluster.partition(0, 1);
     cluster.partition(0, 2);
-    cluster.partition(1, 2);
-    (cluster.file, cluster.hosts[2].wire) = (vec![target("new", 0)], WIRE);
-    cluster.boot(2);
+    cluster.load_file(0, vec![target("reloaded", 0)]);
     cluster.run(30);
     cluster.heal();
     assert_only_target(&cluster.after(30), "reloaded");

@@ -378,10 +378,13 @@ impl TestCluster {
             Output::Left => agent.has_left = true,
             Output::Refused { .. } => panic!("names are unique here"),
             Output::ReadFile => {
-                let file = model::File {
+                let mut file = model::File {
                     cause: Cause::Wanted,
                     ..agent.file.clone().into()
                 };
+                if let Some((targets, written)) = file.targets.as_mut().zip(agent.written) {
+                    targets.written = written;
+                }
                 self.handle(at, Input::Load(file));
             }
             Output::Section(name, content) => drop(agent.sections.insert(name, content)),
