@@ -1,6 +1,6 @@
 """Workers on PostgreSQL under kills, pauses and a failover. `cargo xtask campaign --only python` runs this file.
 
-Workers append each use of a resource to one file. A use overlaps if a later owner has already used that resource.
+Workers append each use of a resource to one file. A use overlaps if a later process has already used that resource.
 """
 
 from __future__ import annotations
@@ -100,6 +100,9 @@ class Trial:
             self._offset += len(line) + 1
             pid, resource, token, member = line.split()
             owner, previous = Owner(int(token), member, int(pid)), self.owners.get(resource)
+            # What a failed function has left behind runs until its process exits.
+            if previous and owner.pid == previous.pid and owner.token < previous.token:
+                continue
             if owner != previous:
                 assert not previous or owner.token > previous.token, f"{owner} used {resource} after {previous}"
                 self.owners[resource] = owner
