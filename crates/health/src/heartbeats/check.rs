@@ -237,7 +237,10 @@ impl Heartbeats {
         // period, or until the job's first run.
         let is_overdue = !job.overdue(push, now).is_zero() || job.has_overrun(push, now);
         let pause = (push.every / 20).min(DUE_TEST_EVERY);
-        let has_become_late = job.until_late(push, now) == Some(Duration::ZERO);
+        let has_long_run = usual
+            .as_ref()
+            .is_some_and(|it| job.long_runs(*it.end(), now).next().is_some());
+        let has_become_late = has_long_run || job.until_late(push, now) == Some(Duration::ZERO);
         let is_test_due = is_overdue || has_become_late || cx.now.since(self.tested_at) >= pause;
 
         if proof == Proof::Missing

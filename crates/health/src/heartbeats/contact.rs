@@ -72,8 +72,10 @@ impl Heartbeats {
         let now = self.clocks(cx);
         if let Some(usual) = self.usual_duration(cx, name)
             && let Some(job) = self.jobs.get_mut(name)
-            && job.fix_deadlines(*usual.end(), now)
+            && job.long_runs(*usual.end(), now).next().is_some()
         {
+            job.long_runs(*usual.end(), now)
+                .for_each(|it| it.is_firm = true);
             self.store_job(cx, name);
         }
     }

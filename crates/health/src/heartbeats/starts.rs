@@ -32,7 +32,7 @@ pub(super) struct Start {
     /// The extended deadline, if the finish may have been lost.
     extended: Option<Wall>,
     /// The run has had time to finish while it was watched, so a node's fault is no excuse.
-    is_firm: bool,
+    pub(super) is_firm: bool,
 }
 
 impl Start {
@@ -345,21 +345,18 @@ impl Job {
         has_changed
     }
 
-    /// Makes the deadlines of the runs with an ID firm, if they are older than `longest`. Returns whether the
-    /// record changed.
-    pub(super) fn fix_deadlines(&mut self, longest: Duration, now: Now) -> bool {
+    /// The runs with an ID that are older than `longest`, and whose deadlines may still be extended.
+    pub(super) fn long_runs(
+        &mut self,
+        longest: Duration,
+        now: Now,
+    ) -> impl Iterator<Item = &mut Start> {
         let clock = self.clock(now);
-        let mut has_changed = false;
-        for start in self
+        let open = self
             .record
             .starts
             .iter_mut()
-            .filter(|it| it.may_be_extended())
-        {
-            if start.run.is_some() && between(start.at, clock) > longest {
-                (start.is_firm, has_changed) = (true, true);
-            }
-        }
-        has_changed
+            .filter(|it| it.may_be_extended());
+        open.filter(move |it| it.run.is_some() && between(it.at, clock) > longest)
     }
 }

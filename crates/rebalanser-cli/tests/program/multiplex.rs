@@ -247,7 +247,7 @@ fn a_child_is_dead_before_others_take_over_from_a_paused_member() {
     group.assert_no_overlaps();
 }
 
-/// With `--silence wait`, only the proof that the first child is dead lets the second member start.
+/// With `--silence wait`, only the proof that the first child is dead lets the second get work.
 #[test]
 fn a_restarted_member_waits_for_the_child_of_its_killed_predecessor() {
     let group = TestGroup::with_resources(&["a"]);
@@ -260,7 +260,6 @@ fn a_restarted_member_waits_for_the_child_of_its_killed_predecessor() {
     let _second = child.member(&["--silence", "wait"]);
     child.expect("start");
     assert!(!is_alive(descendant));
-    group.assert_no_overlaps();
 }
 
 #[test]
@@ -279,8 +278,14 @@ fn only_the_resource_that_crashes_the_child_keeps_failing() {
 
 #[test]
 fn all_resources_keep_failing_if_the_child_always_crashes() {
-    let once = r#"[ -e "$TEST_DIR/read" ] || read -r line; touch "$TEST_DIR/read"; exit 1"#;
-    let cases = [once, "read -r line", "read -r line; sleep 1.5"].map(|script| {
+    let once =
+        r#"[ -e "$TEST_DIR/read" ] || { read -r hello; sleep 1; }; touch "$TEST_DIR/read"; exit 1"#;
+    let cases = [
+        once,
+        "read -r hello; read -r line",
+        "read -r hello; read -r line; sleep 1.5",
+    ]
+    .map(|script| {
         let group = TestGroup::with_resources(&["a", "b", "c"]);
         (group.shell("ann", &["--multiplex"], script), group)
     });

@@ -386,7 +386,12 @@ fn a_restart_excuses_a_run_with_an_id_only_when_that_would_usually_have_ended() 
             cluster.boot(0);
             cluster.run(20);
             run_for(&mut cluster, 3, 30);
-            expect_after(&mut cluster, 170 - restart, expected);
+            let row = cluster.after(170 - restart).row(0, "job").clone();
+            assert_eq!(
+                (row.state(), row.reason()),
+                expected,
+                "{usual:?}, {restart}, {hosts}"
+            );
         }
     }
 }
