@@ -44,7 +44,7 @@ pub(crate) async fn serve(serve: &Serve) -> Result<ExitCode, Failure> {
 pub(crate) async fn start(serve: &Serve, monitor: &Monitor) -> Result<Server, Failure> {
     match tls(serve) {
         Some(tls) => Member::check_tls(&tls).map_err(Failure::input)?,
-        None => exposure::check(serve).await?,
+        None => exposure::check(serve)?,
     }
     let member = open(serve).await.map_err(Failure::other)?;
     let report = Report(Arc::new(Mutex::new(Ok((

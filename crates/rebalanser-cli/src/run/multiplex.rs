@@ -341,6 +341,7 @@ impl Supervisor {
                 }
                 None => self.ignore_unheld(&resource, token),
             },
+            Some(Ok(Response::Hello)) => {}
             Some(Ok(Response::Restart)) => {
                 self.ledger.record_restart();
                 child.restarting.get_or_insert_with(Instant::now);

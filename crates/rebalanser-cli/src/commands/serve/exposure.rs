@@ -7,15 +7,18 @@ use crate::Failure;
 use crate::arguments::Serve;
 
 /// Fails if a server without TLS would be reachable from other machines, unless that is intended.
-pub(super) async fn check(serve: &Serve) -> Result<(), Failure> {
+pub(super) fn check(serve: &Serve) -> Result<(), Failure> {
     if serve.exposure.insecure {
         return Ok(());
     }
     let listen = &serve.listen;
-    let addresses = tokio::net::lookup_host(listen).await;
-    let mut addresses =
+    let addresses = registry::lookup_host(listen);
+    let addresses =
         addresses.map_err(|error| Failure::other(format!("cannot listen on {listen}: {error}")))?;
-    if addresses.all(|address| address.ip().to_canonical().is_loopback()) {
+    if addresses
+        .into_iter()
+        .all(|address| address.ip().to_canonical().is_loopback())
+    {
         return Ok(());
     }
 

@@ -37,6 +37,8 @@ pub(super) enum Request<'a> {
 #[derive(Debug, Deserialize, PartialEq, Eq)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum Response {
+    /// An echo of the first request.
+    Hello,
     Progress {
         resource: String,
         token: u64,
