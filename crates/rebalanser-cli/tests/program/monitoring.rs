@@ -137,7 +137,7 @@ fn a_command_that_keeps_failing_is_not_served_until_it_moves() {
 }
 
 /// Responds to each `start` with `stopped` and the fields in `$0`.
-const JOB: &str = r#"while read -r line; do
+const JOB: &str = r#"read -r hello; while read -r line; do
     echo "$REBALANSER_MEMBER" >> "$TEST_DIR/runs"
     echo "$line" | sed "s/\"start\"/\"stopped\"$0/"
 done"#;
