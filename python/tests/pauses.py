@@ -38,11 +38,13 @@ class Trial:
         self.settle_s = start_s + 2
         self.group.add(*QUEUES)
         self.members = [self.join(f"old{number}") for number in range(3)]
+        self.group.call("rebalance")
         time.sleep(5 + self.settle_s)
 
     def join(self, name: str) -> object:
         member = self.group.join(name, self.command, "--multiplex", "--rebalance-delay=2m")
         until(lambda: any(event[3] == name for event in self.sandbox.events("ready")))
+        until(lambda: name.encode() in self.group.call("status").stdout)
         time.sleep(0.5)
         return member
 
