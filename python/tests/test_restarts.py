@@ -115,27 +115,40 @@ def test_a_shared_task_needs_no_reference(start: Start, sandbox: Sandbox) -> Non
     assert sandbox.events()[0][1] == "True"
 
 
-def test_the_other_resources_work_while_a_hanging_one_is_awaited(start: Start, sandbox: Sandbox) -> None:
-    sandbox.environment["REBALANSER_STOP_TIMEOUT_MS"] = "3000"
-    worker = start("""
+HANGING = {
+    "thread": """
         def consume(work):
             note("start")
             work.wait()
-            note("stop", work.resource)
-            gate("never")
+            time.sleep(1000 if work.resource == "hung" else 4)
+            note("finished", work.resource)
+    """,
+    "task": """
+        async def consume(work):
+            note("start")
+            await work.wait()
+            await asyncio.sleep(1000 if work.resource == "hung" else 4)
+            note("finished", work.resource)
+    """,
+}
 
-        rebalanser.run(consume)
-    """)
+
+@pytest.mark.parametrize("kind", HANGING)
+def test_a_restart_awaits_the_healthy_functions_but_not_a_hanging_one(
+    start: Start, sandbox: Sandbox, kind: str
+) -> None:
+    # The test would time out if the worker used this time.
+    sandbox.environment["REBALANSER_STOP_TIMEOUT_MS"] = "600000"
+    worker = start(HANGING[kind], 'rebalanser.run(consume); note("cleanup")')
     worker.send("start", "hung", progress_ms=10)
     worker.send("start", "healthy")
     until(lambda: len(sandbox.events()) == 2)
     time.sleep(0.1)
-    stopped_at = time.monotonic()
+
     worker.stop("hung")
 
-    until(lambda: len(sandbox.events("stop")) == 2)
-    assert time.monotonic() - stopped_at >= 2
-    assert [event[1] for event in sandbox.events("stop")] == ["hung", "healthy"]
+    until(lambda: worker.process.poll() is not None)
+    assert [event[:2] for event in sandbox.events()[2:]] == [("finished", "healthy"), ("cleanup", "-")]
 
 
 def test_a_start_that_takes_longer_than_the_progress_deadline_is_no_hang(group: Group, sandbox: Sandbox) -> None:

@@ -13,6 +13,8 @@ from ._timing import grace_period, stop_budget
 
 #: A wait of many days would overflow `poll`.
 _MAX_WAIT_S = 3600.0
+#: The seconds for which a restart waits for a function that has missed its progress deadline.
+_HANG_WAIT_S = 1.0
 
 
 class Dispatcher:
@@ -29,17 +31,19 @@ class Dispatcher:
         self._has_announced_restart = False
         #: The earliest deadline of the stops that have caused the restart.
         self._deadline: float | None = None
+        #: The jobs that were hanging at their stop, and the monotonic time until which each is awaited.
+        self.hanging: dict[Job, float] = {}
         #: The monotonic time at which the grace period ends. It is infinite until the process has to end.
         self.grace_ends = float("inf")
         #: The first request that could not be understood.
         self.error: Exception | None = None
 
     def run(self) -> None:
-        """Returns when the channel is shutting down and all functions have ended."""
+        """Returns when the channel is shutting down and all functions have ended, except hanging ones."""
         while True:
             try:
-                timeout = min(self._flush_progress(), self._wait_for_hanging())
-                for request in self._channel.receive(min(timeout, _MAX_WAIT_S)):
+                longest = _HANG_WAIT_S / 10 if self.hanging else _MAX_WAIT_S
+                for request in self._channel.receive(min(self._flush_progress(), longest)):
                     self._apply(request)
             except Exception as error:
                 # The request may have been a stop, so no work may continue.
@@ -48,8 +52,10 @@ class Dispatcher:
             if self._channel.is_shutting_down:
                 self._stop_all()
                 with self._lock:
+                    now = time.monotonic()
+                    is_done = all(job in self.hanging and now >= self.hanging[job] for job in self._jobs.values())
                     # Another process may continue to read, and must find whole lines.
-                    if not self._jobs and (self.error or not self._channel.partial_line):
+                    if is_done and (self.error or not self._channel.partial_line):
                         return
 
     def finish(self, job: Job) -> None:
@@ -57,8 +63,6 @@ class Dispatcher:
         job.stop()
         if not self._restarts:
             job.report_end("stopped")
-        elif job.deadline is not None:
-            self._channel.shut_down()
         elif not self._channel.is_shutting_down:
             job.report_end("ended")
         # The lock keeps `run` from returning, and the channel from being closed, before `wake` has ended.
@@ -87,21 +91,12 @@ class Dispatcher:
         if self._restarts:
             self._deadline = min(deadline, self._deadline or deadline)
             self._limit_grace(grace_period(time_left))
-            if job is None or not job.is_hanging:
-                self._channel.shut_down()
-                return
-        if job is not None:
+            self._channel.shut_down()
+            if job is not None and job.is_hanging:
+                self.hanging.setdefault(job, time.monotonic() + _HANG_WAIT_S)
+        elif job is not None:
             job.deadline = deadline
             job.stop()
-
-    def _wait_for_hanging(self) -> float:
-        """Lets the other resources work while a hanging one is awaited. Returns the time until they must stop."""
-        if self._channel.is_shutting_down:
-            return _MAX_WAIT_S
-        left = self.grace_ends - time.monotonic()
-        if left <= 0:
-            self._channel.shut_down()
-        return max(left, 0.0)
 
     def _stop_all(self) -> None:
         time_left = stop_budget() if self._channel.is_disconnected else None

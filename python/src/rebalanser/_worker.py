@@ -143,8 +143,8 @@ class _Worker:
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.copy_context()
         self._earlier_tasks = weakref.WeakSet(asyncio.all_tasks())
-        # The loop keeps only weak references to tasks.
-        self._tasks: set[asyncio.Task[None]] = set()
+        #: The thread or task of each job. The loop keeps only weak references to tasks.
+        self._runners: dict[Job, threading.Thread | asyncio.Task[None]] = {}
         #: Only the exit of the process releases its resources.
         self._must_exit = not (release_on_return and channel.is_multiplexed)
         restarts = self._must_exit and channel.is_multiplexed
@@ -195,6 +195,7 @@ class _Worker:
 
     async def _wait_for_tasks(self) -> None:
         until = self._dispatcher.grace_ends
+        self._earlier_tasks.update(it for it in self._hanging() if isinstance(it, asyncio.Task))
         remaining = None
         while remaining is None:
             try:
@@ -211,12 +212,23 @@ class _Worker:
         """Ends the process when its time is up, because a thread that the work has left would keep it forever."""
         while time.monotonic() < self._exit_at:
             self._channel.report_waiting()
+            awaited = {thread for thread in threading.enumerate() if thread.is_alive() and not thread.daemon}
+            if awaited and awaited <= self._hanging():
+                log("A function has missed its progress deadline and does not return, so the process is ended now.")
+                os._exit(0)
             time.sleep(_POLL_INTERVAL_S)
         log(
             "The work has ended, but the process has not exited, and is ended now. If it must keep running, as a web "
             "server must, use --multiplex and pass release_on_return=True."
         )
         self._channel.force_exit()
+
+    def _hanging(self) -> set[threading.Thread | asyncio.Task[None] | None]:
+        return set(map(self._runners.get, self._dispatcher.hanging))
+
+    def _finish(self, job: Job) -> None:
+        self._runners.pop(job, None)
+        self._dispatcher.finish(job)
 
     def _in_loop(self, callback: Callable[[], None]) -> None:
         # The application may have closed the loop without waiting for `serve`.
@@ -229,16 +241,18 @@ class _Worker:
                 self._begin_task(job)
             else:
                 name = f"rebalanser {job.resource}"
-                threading.Thread(target=self._context.copy().run, args=(self._call, job), name=name).start()
+                thread = threading.Thread(target=self._context.copy().run, args=(self._call, job), name=name)
+                self._runners[job] = thread
+                thread.start()
         except Exception as error:
             job.fail(error)
-            self._dispatcher.finish(job)
+            self._finish(job)
 
     def _call(self, job: Job) -> None:
         with self._catching(job):
             if job.begin():
                 _reject_unstarted(self._function(Work(job)))
-        self._dispatcher.finish(job)
+        self._finish(job)
 
     def _begin_task(self, job: Job) -> None:
         stopped: asyncio.Future[None] = self._loop.create_future()
@@ -251,13 +265,12 @@ class _Worker:
 
         # A task that is cancelled before its first step never enters `call`.
         def end(task: asyncio.Task[None]) -> None:
-            self._tasks.remove(task)
             if task.cancelled():
                 job.fail(asyncio.CancelledError())
-            self._dispatcher.finish(job)
+            self._finish(job)
 
         task = self._loop.create_task(call(), name=f"rebalanser {job.resource}")
-        self._tasks.add(task)
+        self._runners[job] = task
         task.add_done_callback(end)
 
     @contextlib.contextmanager
