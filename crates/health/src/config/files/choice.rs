@@ -77,8 +77,11 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
     if input.living.contains(&FileState::Unknown) || !input.is_majority {
         return None;
     }
+
+    let is_recent = |absent: &&Absent| input.now.saturating_sub(absent.since) < ABSENCE_GRACE;
+    let mut recently_absent = input.absent.iter().filter(is_recent);
     if holders > 0 {
-        let absent = input.absent.iter().map(|it| &it.checksums);
+        let absent = recently_absent.map(|it| &it.checksums);
         let is_current = files
             .iter()
             .chain(absent)
@@ -103,11 +106,9 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
     }
 
     let newest_change = files.iter().filter(is_newer).map(|file| file.since).max()?;
-    let may_come_back = |absent: &Absent| {
-        let is_recent = input.now.saturating_sub(absent.since) < ABSENCE_GRACE;
-        absent.checksums.is_in(manifest) && is_recent && absent.since > newest_change
-    };
-    (!input.absent.iter().any(may_come_back)).then_some(most_common)
+    let may_come_back =
+        |absent: &Absent| absent.checksums.is_in(manifest) && absent.since > newest_change;
+    (!recently_absent.any(may_come_back)).then_some(most_common)
 }
 
 /// The most common file content. On a tie, the newest wins.

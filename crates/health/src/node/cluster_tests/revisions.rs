@@ -163,6 +163,19 @@ fn a_file_is_read_anew_once_the_last_node_is_upgraded() {
 }
 
 #[test]
+fn a_file_is_read_anew_once_the_last_old_node_has_been_away_for_ten_minutes() {
+    let mut cluster = before_upgrade();
+    upgrade(&mut cluster, 0, "new");
+    upgrade(&mut cluster, 1, "new");
+
+    cluster.kill(2);
+
+    cluster.run(300);
+    assert_only_target(&cluster, "old");
+    assert_only_target(&cluster.after(360), "new");
+}
+
+#[test]
 fn a_new_reading_does_not_undo_a_reload_that_its_node_has_missed() {
     let mut cluster = before_upgrade();
     upgrade(&mut cluster, 1, "new");
