@@ -12,7 +12,7 @@ use config::Token;
 use serde_json::json;
 
 use super::passwords::history;
-use super::sessions::{self, SessionId, link_id, until_restore};
+use super::sessions::{self, SESSION_MS, SessionId, generation_id, link_id, until_restore};
 use super::tokens::{Tokens, fingerprint, stored};
 use super::{people, sign};
 use crate::change_log;
@@ -20,9 +20,6 @@ use crate::error::Error;
 use crate::items::records::{
     INVITATIONS, Issuer, PEOPLE, PasswordStep, StoredInvitation, USED_LINKS,
 };
-
-/// How long after an invitation's expiry a session that has begun with it may still be valid, unless it is renewed.
-const SESSION_MS: i64 = 60 * 24 * 3_600_000;
 
 /// Changes whenever the holder of `issued` chooses a password, and with each restore.
 fn state(items: &ApiItems, issued: &Token) -> String {
@@ -109,13 +106,21 @@ pub(super) async fn replace(
 
     let tokens = Tokens::of(handle);
     let stored_issuer = tokens.as_issued(by);
+    let issued_in = session.map(|session| {
+        let at = handle.clock().wall().0;
+        let sources = vec![generation_id(by)];
+        let mut step = PasswordStep { at, sources };
+        // The password is in effect again if its change was void or has failed.
+        if history::has_ended(&tokens.items, &step) {
+            step.sources.clear();
+        }
+        step.sources.extend(session.sources().map(str::to_owned));
+        step
+    });
     let by = &people::name_of(handle, by);
     let invitation = StoredInvitation {
         issuer: stored_issuer.and_then(|it| issuer(&tokens.items, &it.name)),
-        issued_in: session.map(|it| PasswordStep {
-            at: handle.clock().wall().0,
-            sources: it.sources().map(str::to_owned).collect(),
-        }),
+        issued_in,
         nonce: nonce.to_owned(),
         expiry: expiry.0,
         state: state(&tokens.items, issued),

@@ -1,7 +1,7 @@
 //! The browser sessions that have ended.
 //!
 //! A session is a signed cookie, so only its end is stored: a sign-out for one session, a cancelled invitation for
-//! any that a cut-off node begins with it, and a restore for all.
+//! any that a cut-off node begins with it, a new password for those of the old one, and a restore for all.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,15 +9,18 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use agent::handle::items::ApiItems;
 use base::Wall;
+use config::Token;
 
 use super::passwords::history;
-use super::tokens::sha256;
+use super::tokens::{fingerprint, sha256};
 use crate::error::Error;
 use crate::items::records::{ENDED_SESSIONS, EndedSession, RESTORES};
 use crate::random::fresh_id;
 
 /// The start of the name of a merged record. No session's ID begins with it.
 const MERGED: &str = "~";
+/// For how long a session may be valid, unless it is renewed.
+pub(super) const SESSION_MS: i64 = 60 * 24 * 3_600_000;
 
 /// Identifies a session, with all its renewals.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +47,11 @@ impl<'a> SessionId<'a> {
 /// The ID of the link with this nonce. It has only hex digits.
 pub(super) fn link_id(nonce: &str) -> String {
     sha256(nonce)[..24].to_owned()
+}
+
+/// The ID that stands for all sessions of `token` under its current password.
+pub(super) fn generation_id(token: &Token) -> String {
+    link_id(&fingerprint(token))
 }
 
 /// The purpose for which to [sign](super::sign) something that a restore must end.
@@ -76,6 +84,18 @@ pub async fn end(
     let last_use = history::last_use(&handle.items(), session.id);
     let at = last_use.map_or(now, |it| now.max(Wall(it.0 + 1)));
     end_since(handle, session, at, expiry).await
+}
+
+/// Voids the invitations that sessions of `token` issue from now on, because its password is about to change.
+pub(super) async fn end_generation(handle: &Arc<NodeHandle>, token: &Token) -> Result<(), Error> {
+    let sessions = SessionId {
+        id: &generation_id(token),
+        holder: &token.name,
+        began: Wall(0),
+        link: None,
+        is_indirect: false,
+    };
+    end(handle, sessions, Wall(handle.clock().wall().0 + SESSION_MS)).await
 }
 
 /// Like [`end`], and voids the passwords that the session has set since `at`.

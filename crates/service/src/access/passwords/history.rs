@@ -13,8 +13,8 @@ use base::Wall;
 use config::Token;
 
 use crate::access::people::names::invited_as;
-use crate::access::sessions::link_id;
-use crate::access::tokens::{fingerprint, sha256};
+use crate::access::sessions::{self, link_id};
+use crate::access::tokens::{fingerprint, in_effect, sha256};
 use crate::error::Error;
 use crate::items::records::{
     ENDED_SESSIONS, INVITATIONS, PASSWORD_HISTORY, PASSWORDS, PasswordBasis, PasswordStep,
@@ -189,6 +189,9 @@ pub(super) async fn add(
     // Only one person has this token, so its other sessions come from an invitation that has ended.
     let is_accepted = link.is_some() && invited_as(&items, &issued.name).is_some();
     let ends_sessions = !earlier.is_empty() || is_accepted;
+    if ends_sessions {
+        sessions::end_generation(handle, &in_effect(&items, issued.clone())).await?;
+    }
     let password = StoredPassword {
         hash,
         token: fingerprint(issued),

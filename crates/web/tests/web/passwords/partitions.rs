@@ -298,3 +298,28 @@ async fn the_invitation_of_a_session_grants_a_password_only_if_it_precedes_the_s
         assert_eq!(accepts(&router, ANNA, SECOND).await, is_signed_out_first);
     }
 }
+
+#[tokio::test]
+async fn the_invitation_of_a_session_grants_a_password_only_if_it_precedes_the_new_password() {
+    for is_changed_first in [true, false] {
+        let (handle, router) = node(private);
+        let mut anna = join(&router, ANNA).await;
+        let mut admin = join(&router, "Ben").await;
+        let (other, other_router) = cut_off(&handle);
+        let copy = at(&other_router, &admin);
+
+        if is_changed_first {
+            change_password(&mut admin, FIRST, SECOND).await;
+        }
+        let shown = copy.post("/access/invite", &[("name", ANNAS_TOKEN)]).await;
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        if !is_changed_first {
+            change_password(&mut admin, FIRST, SECOND).await;
+        }
+        accept(&other_router, &code_in(&shown.text), STOLEN).await;
+        change_password(&mut anna, FIRST, SECOND).await;
+        heal(&handle, &other);
+
+        assert_eq!(accepts(&router, ANNA, SECOND).await, is_changed_first);
+    }
+}
