@@ -7,6 +7,7 @@
 pub mod account;
 mod background;
 pub mod browser;
+mod clock;
 pub mod command_reference;
 pub mod docker;
 pub mod ensemble;
@@ -29,11 +30,12 @@ use std::path::PathBuf;
 use std::process::Command;
 
 pub use background::Background;
+pub use clock::set_clock;
 pub use name_service::enter_foreign_name_service;
 pub use nginx::Nginx;
 pub use postgres::Postgres;
 pub use process::{Graceful, Process, ProcessGroup, children, command, log, run, succeeds};
-pub use releases::released;
+pub use releases::{LAST_RELEASE, released};
 pub use rustix::process::Signal;
 pub use wait::{Wait, until, wait_until};
 

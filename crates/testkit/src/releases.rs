@@ -5,6 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+/// The commit of the only release that must work together with this one.
+pub const LAST_RELEASE: &str = "b0805461";
+
 /// Returns `program` of `package` as it was at `commit`, and builds it under `cache` on first use.
 ///
 /// The build is unoptimized and links the system's OpenSSL. All commits share one target directory,

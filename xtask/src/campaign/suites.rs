@@ -20,13 +20,13 @@ use crate::{check, dist, fuzz, kubernetes, machine, packaged, python, simulation
 
 const UPGRADE: &str = "binary_id(=roundsman::faults) & test(/^upgrade::/)";
 const UPGRADE_REBALANSER: &str = "binary_id(=rebalanser-cli::faults) & test(/^upgrade::/)";
-const UPGRADE_REPORTS: &str = "binary_id(=roundsman::node) & test(/^reports::older::/)";
 const MYSQL: &str = "package(=roundsman-probes) & test(/^mysql::/)";
 const FAULTS: &str = "binary_id(=rebalanser-cli::faults) - test(/^upgrade::/)";
-/// Ignored tests that have a row of their own, or that only take screenshots.
+/// Ignored tests that have a row of their own, or that only take screenshots or record data.
 const ELSEWHERE: &str = "(binary_id(=roundsman::faults) & test(/^(upgrade|soak)::/)) \
     | binary_id(=rebalanser-cli::faults) | package(=rebalanser-rabbitmq) \
     | (binary_id(=rebalanser::group) & test(/^churn::/)) \
+    | test(=stored::a_release_writes_its_data) | test(/^stored::record::/) \
     | (binary_id(=roundsman-web::web) & test(screenshots_of))";
 /// The time for each fuzz target.
 const FUZZ_SECONDS: u64 = 30;
@@ -43,14 +43,13 @@ fn table() -> Vec<(&'static str, Row)> {
     let ignored = |filter| Row::One(Job::Tests(tests(Build::Development, true, filter)));
     let task = |task| Row::One(Job::Task(task));
     let simulations = simulations::filter();
-    let others = format!("not ({ELSEWHERE} | ({UPGRADE_REPORTS}) | ({MYSQL}) | {simulations})");
+    let others = format!("not ({ELSEWHERE} | ({MYSQL}) | {simulations})");
     let others = Row::PerModule(tests(Build::Development, true, &others));
 
     vec![
         ("simulation", simulated(false)),
         ("upgrade/roundsman", ignored(UPGRADE)),
         ("upgrade/rebalanser", ignored(UPGRADE_REBALANSER)),
-        ("upgrade/reports", task(upgrade_reports)),
         ("advisories", task(advisories)),
         ("vendored-tls", task(vendored_tls)),
         ("labs", task(labs)),
@@ -268,13 +267,6 @@ fn is_installed(program: &str) -> bool {
     works(Command::new(program).arg("--version"))
 }
 
-/// Uses the development build, because the packaged program is static and cannot load libfaketime.
-fn upgrade_reports() -> Result<Outcome> {
-    let mut command = development("run");
-    command.args(["-E", UPGRADE_REPORTS, "--run-ignored", "only"]);
-    run_tests(command)
-}
-
 /// The README's first test command. CI runs the same tests, but in another build.
 fn basic() -> Result<Outcome> {
     process::run(&mut cargo(&["xtask", "test"]))?;
@@ -425,7 +417,7 @@ mod tests {
     #[test]
     fn only_selects_whole_names_and_groups() {
         let found = |name: &str| find(&[name.to_owned()]).map(|suites| suites.len());
-        assert_eq!(found("upgrade").unwrap(), 3);
+        assert_eq!(found("upgrade").unwrap(), 2);
         assert_eq!(found("upgrade/roundsman").unwrap(), 1);
         assert!(found("upgr").is_err());
     }

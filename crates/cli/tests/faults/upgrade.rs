@@ -1,7 +1,6 @@
-//! Rolling upgrades from the real binary of each release, and rollbacks to 0.2.0 and later, on the
-//! same data directories.
+//! A rolling upgrade from the real program of the last release, and a rollback, during outages.
 //!
-//! The tests follow the procedure in the cluster guide, and observe only the targets, a webhook and
+//! The test follows the procedure in the manual, and observes only the targets, a webhook and
 //! the API. [`Scenario`] checks that no healthy target is reported as down, and that the targets that
 //! it creates through the API before and during the upgrade survive.
 
@@ -31,55 +30,19 @@ const OPEN_EARLIER: usize = SHORT.targets - 4;
 
 #[test]
 #[ignore = "builds the released program"]
-fn from_7853938_which_has_no_alerts() {
-    let mut upgrade = Upgrade::start("7853938", false);
-    let recorded = upgrade.record_an_outage();
+fn from_the_last_release_and_back() {
+    let mut upgrade = Upgrade::start();
+    upgrade.silence(SILENCED);
+    upgrade.begin_a_lasting_outage(OPEN_EARLIER);
+    let recorded_by_old = upgrade.record_an_outage();
+    upgrade.scenario.fail(SILENCED);
+
     upgrade.replace_all(testkit::roundsman!(), "upgraded");
-    // New config keys can be used only after all nodes are upgraded.
-    for node in &upgrade.scenario.fleet.nodes {
-        node.replace_config(&(node.read_config() + &upgrade.sink));
-        node.signal("HUP");
-    }
-    upgrade.expect_alerts();
-    upgrade.record_an_outage();
-    upgrade.expect_history(&recorded);
-    upgrade.end();
-}
 
-#[test]
-#[ignore = "builds the released program"]
-fn from_bc4e453() {
-    let (upgrade, _) = upgrade_with_alerts("bc4e453");
-    upgrade.end();
-}
+    upgrade.expect_silences();
+    upgrade.expect_history(&recorded_by_old);
+    upgrade.restore(OPEN_EARLIER);
 
-#[test]
-#[ignore = "builds the released program"]
-fn from_f063056() {
-    let (upgrade, _) = upgrade_with_alerts("f063056");
-    upgrade.end();
-}
-
-#[test]
-#[ignore = "builds the released program"]
-fn from_ce347832() {
-    upgrade_and_roll_back("ce347832");
-}
-
-#[test]
-#[ignore = "builds the released program"]
-fn from_c1c009b0() {
-    upgrade_and_roll_back("c1c009b0");
-}
-
-#[test]
-#[ignore = "builds the released program"]
-fn from_242475f3() {
-    upgrade_and_roll_back("242475f3");
-}
-
-fn upgrade_and_roll_back(commit: &str) {
-    let (mut upgrade, recorded_by_old) = upgrade_with_alerts(commit);
     let api_sink = Webhook::default();
     let token = upgrade.create_items(&api_sink);
     upgrade.silence(SILENCED_LATER);
@@ -116,26 +79,11 @@ fn upgrade_and_roll_back(commit: &str) {
     assert_eq!(api_sink.outages(&format!("t{OPEN}")), (1, 1));
 }
 
-fn upgrade_with_alerts(commit: &str) -> (Upgrade, RecordedOutage) {
-    let mut upgrade = Upgrade::start(commit, true);
-    upgrade.expect_alerts();
-    upgrade.silence(SILENCED);
-    upgrade.begin_a_lasting_outage(OPEN_EARLIER);
-    let recorded = upgrade.record_an_outage();
-    upgrade.scenario.fail(SILENCED);
-    upgrade.replace_all(testkit::roundsman!(), "upgraded");
-    upgrade.expect_silences();
-    upgrade.expect_history(&recorded);
-    upgrade.restore(OPEN_EARLIER);
-    (upgrade, recorded)
-}
-
 /// What the API reported about a finished outage.
 struct RecordedOutage {
     target: usize,
     transitions: Vec<[Value; 3]>,
-    /// `None` in a release without uptime history.
-    down_ms: Option<i64>,
+    down_ms: i64,
 }
 
 /// Sorts notifications into expected ones, duplicates and the rest.
@@ -171,47 +119,34 @@ impl Notifications {
 struct Upgrade {
     scenario: Scenario,
     notifications: Notifications,
-    /// The config section that sends alerts to the webhook.
-    sink: String,
-    /// Whether all nodes have the sink.
-    has_alerts: bool,
     /// The released program.
     old: String,
     silence_ids: Vec<Value>,
 }
 
 impl Upgrade {
-    fn start(commit: &str, has_alerts: bool) -> Self {
-        let old = released(commit);
+    /// Starts the released nodes, and waits for the alerts of the targets that always fail.
+    fn start() -> Self {
+        let old = released(testkit::LAST_RELEASE);
         let notifications = Notifications::default();
         let hook = notifications.webhook.listen([127, 0, 0, 1].into());
         let sink = format!("alerts: [{{ name: hook, webhook: 'http://{hook}/' }}]\n");
-        let extra = if has_alerts { sink.as_str() } else { "" };
         let old = old.to_str().expect("the path is UTF-8");
-        let fleet = Fleet::start_with(old, extra, Network::loopback(), SHORT.targets, &[]);
-        Self {
-            scenario: Scenario::observe(&format!("upgrade from {commit}"), fleet, SHORT),
+        let fleet = Fleet::start_with(old, &sink, Network::loopback(), SHORT.targets, &[]);
+        let mut upgrade = Self {
+            scenario: Scenario::observe("upgrade", fleet, SHORT),
             notifications,
-            sink,
-            has_alerts: false,
             old: old.to_owned(),
             silence_ids: Vec::new(),
-        }
-    }
-
-    /// Requires notifications from now on, starting with those for the targets that always fail.
-    fn expect_alerts(&mut self) {
-        self.has_alerts = true;
+        };
         for target in (0..SHORT.targets).filter(|target| always_fails(*target)) {
-            self.notified(target, "down");
+            upgrade.notified(target, "down");
         }
+        upgrade
     }
 
     /// Waits for one notification, and consumes it.
     fn notified(&mut self, target: usize, state: &str) {
-        if !self.has_alerts {
-            return;
-        }
         let expected = format!("hook {state}: t{target} ");
         self.scenario.watch_processes();
         self.scenario.fleet.nodes[0].wait(&format!("the webhook receives `{expected}`"), || {
@@ -293,7 +228,7 @@ impl Upgrade {
     }
 
     /// Returns the path, JSON pointer and value of fields of those items and of these targets'
-    /// outages. Whole responses would differ, because 0.2.0 has fewer fields.
+    /// outages. Whole responses would differ, because a release adds fields.
     fn read_items(&self, outages: [usize; 3]) -> Vec<(String, String, Value)> {
         let mut items = Vec::new();
         let mut read = |path: &str, parent: &str, keys: &[&str]| {
@@ -352,10 +287,12 @@ impl Upgrade {
         let recorded = RecordedOutage {
             target: outage.target,
             transitions: transitions(&get("history")),
-            down_ms: get("uptime?over=24h")["down_ms"].as_i64(),
+            down_ms: get("uptime?over=24h")["down_ms"]
+                .as_i64()
+                .expect("a number"),
         };
         assert_eq!(recorded.transitions.len(), 3, "up, down and up again");
-        assert!(recorded.down_ms.map_or(!self.has_alerts, |ms| ms > 2_000));
+        assert!(recorded.down_ms > 2_000);
         recorded
     }
 
@@ -394,23 +331,23 @@ impl Upgrade {
             transitions(history) == recorded.transitions
         });
         self.scenario.report.none("changed state histories", &lost);
-        if let Some(before) = recorded.down_ms {
-            // The history is stored in tenths of a second.
-            let lost = self.on_each_node(&format!("{target}/uptime?over=24h"), |uptime| {
-                let after = uptime["down_ms"].as_i64();
-                after.is_some_and(|after| (after - before).abs() <= 200)
-            });
-            let what = format!("downtimes other than {before} ms");
-            self.scenario.report.none(&what, &lost);
-            let report = format!("/v1/report?from=2020-01-01&target=t{}", recorded.target);
-            let lost = self.on_each_node(&report, |report| {
-                let after = report["total"]["without_maintenance"]["down_ms"].as_i64();
-                after.is_some_and(|after| (after - before).abs() <= 200)
-            });
-            self.scenario
-                .report
-                .none(&format!("reported {what}"), &lost);
-        }
+
+        let before = recorded.down_ms;
+        // The history is stored in tenths of a second.
+        let lost = self.on_each_node(&format!("{target}/uptime?over=24h"), |uptime| {
+            let after = uptime["down_ms"].as_i64();
+            after.is_some_and(|after| (after - before).abs() <= 200)
+        });
+        let what = format!("downtimes other than {before} ms");
+        self.scenario.report.none(&what, &lost);
+        let report = format!("/v1/report?from=2020-01-01&target=t{}", recorded.target);
+        let lost = self.on_each_node(&report, |report| {
+            let after = report["total"]["without_maintenance"]["down_ms"].as_i64();
+            after.is_some_and(|after| (after - before).abs() <= 200)
+        });
+        self.scenario
+            .report
+            .none(&format!("reported {what}"), &lost);
     }
 
     fn end(mut self) {

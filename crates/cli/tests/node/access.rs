@@ -1,7 +1,7 @@
 //! A node without a configured token: its sign-in link, and replicated tokens.
 
 mod ended;
-mod passwords;
+pub(crate) mod passwords;
 mod visitors;
 
 use std::fs;

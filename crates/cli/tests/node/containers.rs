@@ -201,7 +201,7 @@ fn titles(webhook: &Webhook, event: &str) -> Vec<String> {
 }
 
 /// The recorded container that Docker has restarted once, as it was before and after that.
-fn before_and_after(name: &str) -> [Container; 2] {
+pub(crate) fn before_and_after(name: &str) -> [Container; 2] {
     let mut before = Container::recorded("docker", name).aged(86_400);
     before.details["RestartCount"] = 0.into();
 

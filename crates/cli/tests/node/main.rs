@@ -66,6 +66,7 @@ mod sinks;
 mod status_load;
 mod status_pages;
 mod steps;
+mod stored;
 mod subscribers;
 mod supervised;
 #[path = "../support/mod.rs"]

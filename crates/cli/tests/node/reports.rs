@@ -5,7 +5,6 @@ mod lengths;
 mod mail;
 mod older;
 
-use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Command;
 
@@ -16,26 +15,13 @@ use crate::history::millis;
 use crate::support::assert_has;
 use crate::support::client::list;
 use crate::support::node::Node;
-use crate::support::process::run;
 use crate::support::targets::{Mode, Targets};
 
 /// Starts the node with its wall clock at this time in UTC.
-fn boot_at(node: &mut Node, faketime: &Path, time: &str) {
-    boot_program_at(node, testkit::roundsman!().as_ref(), faketime, time);
-}
-
-fn boot_program_at(node: &mut Node, program: &OsStr, faketime: &Path, time: &str) {
-    // `faketime` would run the node as its child, where signals do not reach it.
-    // It refuses to start if a killed process with the same ID has left its semaphore behind.
-    let script = "rm -f /dev/shm/sem.faketime_sem_$$ /dev/shm/faketime_shm_$$; \
-        exec \"$0\" -m -f +0 printenv LD_PRELOAD";
-    let library = run(Command::new("sh").args(["-c", script]).arg(faketime));
-    let mut command = Command::new(program);
-    command
-        .args(node.command().get_args())
-        .env("LD_PRELOAD", library.success().trim())
-        .env("FAKETIME", format!("@{time}"))
-        .envs([("FAKETIME_DONT_FAKE_MONOTONIC", "1"), ("TZ", "UTC")]);
+pub(crate) fn boot_at(node: &mut Node, faketime: &Path, time: &str) {
+    let mut command = Command::new(testkit::roundsman!());
+    command.args(node.command().get_args());
+    testkit::set_clock(&mut command, faketime, time);
     node.spawn_command(command);
     node.wait_ready();
 }

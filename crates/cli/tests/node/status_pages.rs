@@ -9,10 +9,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
-use crate::cluster::{Cluster, member};
+use crate::cluster::Cluster;
 use crate::support::client::TOKEN;
 use crate::support::node::{IN_OWN_DIRECTORY, Node};
-use crate::support::process::released;
 
 /// The whole response, so that a search covers the headers too.
 struct Reply(String);
@@ -451,37 +450,6 @@ fn an_empty_label_value_cannot_publish_the_targets_without_the_label() {
         let body = json!({ "match": { "customer": value } }).to_string();
         assert_eq!(node.send("PUT", "/v1/status-pages/a", &body).status, 422);
     }
-}
-
-#[test]
-#[ignore = "builds the released program"]
-fn a_released_node_shows_neither_a_named_page_nor_its_notices() {
-    let addresses = [testkit::free_address(), testkit::free_address()];
-    let pages = "status_pages: [{ name: a, targets: [shop], password: s3cret }]";
-    let mut new = member(&[], &[], "new", addresses[0], &addresses, pages);
-    let mut old = member(&[], &[], "old", addresses[1], &addresses, "");
-    let mut command = std::process::Command::new(released("f063056"));
-    new.spawn();
-    command.args(old.command().get_args());
-    old.spawn_as(command, std::process::Stdio::null());
-    new.wait("both nodes are members", || {
-        new.members_in("alive").len() == 2
-    });
-    new.wait("the page is served", || {
-        get(&new, "/status/a", "").status() == 401
-    });
-    for (title, pages) in [
-        ("hidden", &["a"][..]),
-        ("hidden", &["a", "default"]),
-        ("Shown", &["default"]),
-    ] {
-        let notice = json!({ "title": title, "text": "a", "pages": pages });
-        assert_eq!(new.post_json("/v1/notices", &notice).unwrap().status, 201);
-    }
-    old.wait_shows("/status", "Shown");
-    assert_eq!(old.get("/v1/notices")["items"].as_array().unwrap().len(), 1);
-    assert!(!old.text("/status/feed.atom").contains("hidden"));
-    assert_eq!(old.status("/status/a"), Some(404));
 }
 
 #[test]

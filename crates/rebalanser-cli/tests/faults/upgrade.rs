@@ -1,11 +1,11 @@
-//! A rolling upgrade from each released program, and rollbacks to 0.2.0 and later, on the same
-//! data directories. With a rollback, each version's servers start from the other's snapshots.
+//! A rolling upgrade from the program of the last release, and a rollback, on the same data
+//! directories. Each version's servers start from the other's snapshots.
 //!
 //! After every replaced process, both versions remove and add resources. The names are reused, so
 //! the checker also compares the tokens from before a removal with those after it.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -32,72 +32,30 @@ const MEMBERS_FIRST: [[Step; 3]; 2] = [[Member; 3], [Server(2), Server(1), Serve
 
 #[test]
 #[ignore = "builds the released program"]
-fn a_rolling_upgrade_from_bc4e453_with_servers_first_keeps_exclusion_and_service() {
-    upgrade("bc4e453", SERVERS_FIRST.as_flattened(), &[]).unwrap();
+fn a_rolling_upgrade_and_a_rollback_with_servers_first_keep_exclusion_and_service() {
+    upgrade(SERVERS_FIRST.as_flattened()).unwrap();
 }
 
 #[test]
 #[ignore = "builds the released program"]
-fn a_rolling_upgrade_from_bc4e453_with_members_first_keeps_exclusion_and_service() {
-    upgrade("bc4e453", MEMBERS_FIRST.as_flattened(), &[]).unwrap();
+fn a_rolling_upgrade_and_a_rollback_with_members_first_keep_exclusion_and_service() {
+    upgrade(MEMBERS_FIRST.as_flattened()).unwrap();
 }
 
 #[test]
 #[ignore = "builds the released program"]
-fn a_rolling_upgrade_from_f063056_with_servers_first_keeps_exclusion_and_service() {
-    upgrade("f063056", SERVERS_FIRST.as_flattened(), &[]).unwrap();
+fn released_members_work_through_an_upgrade_postgres_failovers_and_a_rollback() {
+    upgrade_on_postgres().unwrap();
 }
 
-#[test]
-#[ignore = "builds the released program"]
-fn a_rolling_upgrade_from_f063056_with_members_first_keeps_exclusion_and_service() {
-    upgrade("f063056", MEMBERS_FIRST.as_flattened(), &[]).unwrap();
-}
-
-#[test]
-#[ignore = "builds the released program"]
-fn a_rolling_upgrade_from_ce347832_and_a_rollback_keep_exclusion_and_service() {
-    // The same order in both directions lets each version's members use the other's servers.
-    let steps = SERVERS_FIRST.as_flattened();
-    upgrade("ce347832", steps, steps).unwrap();
-}
-
-#[test]
-#[ignore = "builds the released program"]
-fn a_rolling_upgrade_from_c1c009b0_and_a_rollback_keep_exclusion_and_service() {
-    let steps = SERVERS_FIRST.as_flattened();
-    upgrade("c1c009b0", steps, steps).unwrap();
-}
-
-#[test]
-#[ignore = "builds the released program"]
-fn a_rolling_upgrade_from_242475f3_and_a_rollback_keep_exclusion_and_service() {
-    let steps = SERVERS_FIRST.as_flattened();
-    upgrade("242475f3", steps, steps).unwrap();
-}
-
-#[test]
-#[ignore = "builds the released program"]
-fn members_of_ce347832_work_through_a_postgres_migration_failovers_and_a_rollback() {
-    upgrade_on_postgres("ce347832").unwrap();
-}
-
-#[test]
-#[ignore = "builds the released program"]
-fn members_of_c1c009b0_work_through_an_upgrade_postgres_failovers_and_a_rollback() {
-    upgrade_on_postgres("c1c009b0").unwrap();
-}
-
-#[test]
-#[ignore = "builds the released program"]
-fn members_of_242475f3_work_through_an_upgrade_postgres_failovers_and_a_rollback() {
-    upgrade_on_postgres("242475f3").unwrap();
+fn last_release() -> PathBuf {
+    let cache = env!("CARGO_TARGET_TMPDIR");
+    testkit::released(cache, testkit::LAST_RELEASE, "rebalanser-cli", "rebalanser")
 }
 
 #[expect(clippy::print_stderr, reason = "the summary of a manual run")]
-fn upgrade_on_postgres(release: &str) -> Result<()> {
-    let cache = env!("CARGO_TARGET_TMPDIR");
-    let old = testkit::released(cache, release, "rebalanser-cli", "rebalanser");
+fn upgrade_on_postgres() -> Result<()> {
+    let old = last_release();
     let new = Path::new(testkit::rebalanser!());
     if !Kind::Postgres.is_installed() || !testkit::enter_network() {
         return Ok(());
@@ -117,10 +75,9 @@ fn upgrade_on_postgres(release: &str) -> Result<()> {
 }
 
 #[expect(clippy::print_stderr, reason = "the summary of a manual run")]
-fn upgrade(release: &str, forward: &[Step], back: &[Step]) -> Result<()> {
+fn upgrade(steps: &[Step]) -> Result<()> {
     // The build may need the network, so it comes first.
-    let cache = env!("CARGO_TARGET_TMPDIR");
-    let old = testkit::released(cache, release, "rebalanser-cli", "rebalanser");
+    let old = last_release();
     let new = Path::new(testkit::rebalanser!());
     ensure!(fs::read(&old)? != fs::read(new)?, "both programs are equal");
     if !Kind::Log.is_installed() || !testkit::enter_network() {
@@ -128,13 +85,9 @@ fn upgrade(release: &str, forward: &[Step], back: &[Step]) -> Result<()> {
     }
     let mut cluster = Cluster::start(Kind::Log, 7, &old)?;
     let mut round = 0;
-    for (steps, program) in [(forward, new), (back, &*old)] {
-        if steps.is_empty() {
-            continue;
-        }
-        if !back.is_empty() {
-            block_on(LocalSet::new().run_until(cause_snapshot(&cluster.ensemble.url)))?;
-        }
+    // The same order in both directions lets each version's members use the other's servers.
+    for program in [new, &*old] {
+        block_on(LocalSet::new().run_until(cause_snapshot(&cluster.ensemble.url)))?;
         for &step in steps {
             let change = format!("the replacement of {step:?} with {}", program.display());
             cluster.note(&change);

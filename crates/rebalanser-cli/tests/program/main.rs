@@ -12,6 +12,7 @@ mod multiplex;
 mod operations;
 mod progress;
 mod slow_disk;
+mod stored;
 #[cfg(feature = "etcd")]
 mod watch;
 

@@ -14,7 +14,7 @@ const ACCOUNT: &str = "/access/account";
 const OFFER: &str = "password-offer";
 
 /// Submits a form of the session in `cookie`.
-pub(super) fn submit(node: &Node, cookie: &str, path: &str, fields: &str) -> Response {
+pub(crate) fn submit(node: &Node, cookie: &str, path: &str, fields: &str) -> Response {
     let page = visit(node, ACCOUNT, cookie).text;
     let (_, rest) = page.split_once("\"form_token\" value=\"").expect("a form");
     let (form_token, _) = rest.split_once('"').expect("a value");
@@ -32,7 +32,7 @@ pub(super) fn change_password(node: &Node, cookie: &str, old: &str, new: &str) -
     submit(node, cookie, ACCOUNT, &fields)
 }
 
-pub(super) fn sign_in(node: &Node, name: &str, password: &str) -> Response {
+pub(crate) fn sign_in(node: &Node, name: &str, password: &str) -> Response {
     let body = format!("username={name}&password={password}");
     request("POST", &node.url("/sign-in"), &[], &body)
 }

@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Instant;
 
-use super::{assert_down, boot_at, boot_program_at, fail_and_recover, lasting, outage, report};
+use super::{assert_down, boot_at, lasting, outage, report};
 use crate::cluster::config;
 use crate::history::{millis, uptime};
+use crate::stored::{Release, unpack};
 use crate::support::node::Node;
-use crate::support::process::{released, run};
+use crate::support::process::run;
 use crate::support::targets::{Mode, Targets};
 
 #[test]
@@ -158,61 +159,6 @@ fn the_history_of_a_zone_from_before_the_ledger_keeps_its_downtime() {
 }
 
 #[test]
-#[ignore = "builds the released programs"]
-fn downtime_survives_an_upgrade_a_rollback_and_another_upgrade() {
-    let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
-        return;
-    };
-    for commit in ["bc4e453", "f063056", "ce347832", "c1c009b0"] {
-        let (old, targets) = (released(commit), Targets::start());
-        let mut node = Node::prepare(&[], &[], &config(&targets, 1));
-        let new_outage = |node: &Node| {
-            let before = millis(node, "t0", "down_ms");
-            fail_and_recover(&targets, node, 1_500);
-            millis(node, "t0", "down_ms") - before
-        };
-        // The history rounds each outage to tenths of a second.
-        let is_near =
-            |found: Option<i64>, expected| found.is_some_and(|it| it.abs_diff(expected) <= 300);
-        let reported = |node: &Node| {
-            lasting(node, "--month 2025-10")[1]["without_maintenance"]["down_ms"].as_i64()
-        };
-        let upgrade = |node: &mut Node, time| {
-            boot_at(node, &faketime, time);
-            // 0.3.0 writes the ledger itself.
-            if commit != "c1c009b0" {
-                node.wait_log("ledger_converted");
-            }
-        };
-
-        boot_program_at(&mut node, old.as_ref(), &faketime, "2025-10-15 10:00:00");
-        let first = new_outage(&node);
-        node.stop();
-
-        upgrade(&mut node, "2025-10-15 11:00:00");
-        assert!(is_near(reported(&node), first), "{commit}: {first} ms");
-        let second = new_outage(&node);
-        node.stop();
-
-        boot_program_at(&mut node, old.as_ref(), &faketime, "2025-10-15 12:00:00");
-        let kept = millis(&node, "t0", "down_ms");
-        // 0.1.0 cannot read the later format of the history.
-        let readable = first + if commit == "bc4e453" { 0 } else { second };
-        assert!(kept >= readable - 300, "{commit}: {kept} of {readable} ms");
-        let all = first + second + new_outage(&node);
-        node.stop();
-
-        upgrade(&mut node, "2025-10-15 13:00:00");
-        node.stop();
-        node.write_config("targets: []");
-        boot_at(&mut node, &faketime, "2027-06-02 12:00:00");
-        let found = reported(&node);
-        assert!(is_near(found, all), "{commit}: {found:?} of {all} ms");
-    }
-}
-
-#[test]
-#[ignore = "builds the released programs"]
 fn uptime_keeps_the_months_that_a_short_retention_removed_from_the_ledger_of_c1c009b0() {
     let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
         return;
@@ -223,25 +169,18 @@ fn uptime_keeps_the_months_that_a_short_retention_removed_from_the_ledger_of_c1c
             uptime["down_ms"].as_i64().expect("a number")
         })
     };
-    // 0.2.0 records the months before this one, and 0.3.0 converts them.
-    for first_with_ledger in [6, 7, 9] {
+    // Each directory has one outage in each month from June to October 2025, and a retention of one month.
+    // 0.2.0 has recorded the months before the first with a ledger, and 0.3.0 has converted them and reported `before`.
+    for (first_with_ledger, before) in [
+        (6, [10_095, 14_495]),
+        (7, [10_000, 14_500]),
+        (9, [10_100, 14_500]),
+    ] {
         let targets = Targets::start();
         let mut node = Node::prepare(&[], &[], &config(&targets, 1));
-        let mut commit = "ce347832";
-        let mut before = [0; 2];
-        for month in 6..=10 {
-            if month == first_with_ledger {
-                commit = "c1c009b0";
-                node.set_identity("name: test, retention_months: 1");
-            }
-            // The last 90 days include the outage in July.
-            let day = if month == 10 { 5 } else { 20 };
-            let time = format!("2025-{month:02}-{day:02} 12:00:00");
-            boot_program_at(&mut node, released(commit).as_ref(), &faketime, &time);
-            fail_and_recover(&targets, &node, 1_500);
-            before = downtimes(&node);
-            node.stop();
-        }
+        node.set_identity("name: test, retention_months: 1");
+        let archive = format!("ledger-since-month-{first_with_ledger}.tar.gz");
+        unpack(&node, &Release::Ledger.file(&archive));
         let july = PathBuf::from(node.path("data/ledger/2025-07"));
         assert!(!july.exists());
 

@@ -1,6 +1,6 @@
 //! Servers with slow disks are killed under load, while they take and send snapshots.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,9 +9,6 @@ use registry::{Change, Compare, Error, Key, Op, Registry, Reply};
 use tokio::task::JoinSet;
 
 use super::servers::Servers;
-
-/// The last release without group commit.
-const RELEASE: &str = "f063056";
 
 /// Counts up in one key, and panics if the log contradicts an earlier response.
 async fn count_up(log: Log, key: Key, is_done: Arc<AtomicBool>) {
@@ -105,14 +102,11 @@ async fn no_acknowledged_write_is_lost_when_leaders_with_slow_disks_crash() {
     survive([(100, new); 3], &rounds).await;
 }
 
-/// The released servers have fast disks, because they cannot carry this load otherwise.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "builds the released program"]
 async fn released_servers_work_with_new_ones_on_slow_disks_and_read_their_data() {
     let cache = env!("CARGO_TARGET_TMPDIR");
-    let build = || testkit::released(cache, RELEASE, "rebalanser-cli", "rebalanser");
-    let old =
-        std::env::var_os("ROUNDSMAN_TEST_RELEASED_REBALANSER").map_or_else(build, PathBuf::from);
+    let old = testkit::released(cache, testkit::LAST_RELEASE, "rebalanser-cli", "rebalanser");
     let (old, new) = (old.as_path(), Path::new(testkit::rebalanser!()));
     let rounds = [
         (0, old, 0),
