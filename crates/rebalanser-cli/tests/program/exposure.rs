@@ -1,4 +1,4 @@
-//! A log server without TLS listens only on loopback, unless it is told otherwise.
+//! A log server without TLS listens only on loopback, unless `--insecure` is set.
 
 use std::process::Command;
 
