@@ -28,7 +28,7 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
                 let contact = truth.contact(request.node, alert.alertname, &alert.name);
                 (truth.runs[request.node].clone() - &contact)
                     | &truth.broken_link(request.node)
-                    | &lost_by_others(truth, alert)
+                    | &lost_by_others(truth, request.node, alert)
                     | &truth.blocked(alert.alertname, &alert.name)
             }
         };
@@ -117,12 +117,15 @@ fn has_just_failed(truth: &Truth<'_>, job: usize, at: Time) -> bool {
     truth.env.original(job).is_job() && truth.record.probes[job].iter().any(is_recent)
 }
 
-/// Returns the times when no running node of those that an alert names has a working link.
-fn lost_by_others(truth: &Truth<'_>, alert: &Alert) -> Spans {
+/// Returns the times when no running node of those that an alert names has a working link, and a working
+/// relay if it needs one to reach `sender`.
+fn lost_by_others(truth: &Truth<'_>, sender: usize, alert: &Alert) -> Spans {
     let named = truth
         .nodes()
         .filter(|it| truth.is_named(it.0, alert.alertname, &alert.name));
-    let works = named.map(|(node, _)| truth.runs[node].clone() - &truth.broken_link(node));
+    let works = named.map(|(node, _)| {
+        truth.runs[node].clone() - &truth.broken_link(node) - &truth.broken_relays(sender, node)
+    });
     works.collect::<Spans>().complement()
 }
 

@@ -329,7 +329,8 @@ fn can_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notificat
         // only if it is connected with the sender, or if there is no partition.
         let can_send = (met.clone() | &truth.united) & &can_send;
         let synced = (met & &Spans::since(opened)).held(SECOND * 10);
-        let informed = Spans::since(synced.first().unwrap_or(NEVER) - SECOND * 10);
+        let informed = Spans::since(synced.first().unwrap_or(NEVER) - SECOND * 10)
+            - &truth.has_forgotten(node, opened);
         truth.reaches(node, incident.sink) & &is_over(node) & &can_send & &informed
     };
 

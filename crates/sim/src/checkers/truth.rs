@@ -158,10 +158,12 @@ impl<'a> Truth<'a> {
                 .boot(at)
                 .is_some_and(|it| !it.is_standalone)
         };
-        let is_dialable = |node: usize| env.access(env.nodes[node].1, at).is_dialable();
         let talk = |a: usize, b: usize| {
-            let can_dial = env.nodes[a].1 == env.nodes[b].1 || is_dialable(a) || is_dialable(b);
-            can_dial && is_peer(a) && is_peer(b) && env.is_open(a, b, at) && env.is_open(b, a, at)
+            self.can_dial(a, b, at)
+                && is_peer(a)
+                && is_peer(b)
+                && env.is_open(a, b, at)
+                && env.is_open(b, a, at)
         };
 
         let mut sides = vec![None; nodes.len()];

@@ -34,6 +34,22 @@ impl Truth<'_> {
             .collect()
     }
 
+    /// Returns the times when `node` cannot know what was written at `at`: it has lost its disk since, and
+    /// has met no other node after that.
+    pub(crate) fn has_forgotten(&self, node: usize, at: Time) -> Spans {
+        let others = self.nodes().filter(|it| it.0 != node);
+        let met: Spans = others.map(|it| self.connected(node, it.0)).collect();
+        let losses = self.env.effects_of(&[Action::Wipe, Action::Restore]);
+        let until_met = |loss: &Effect| {
+            let later = met.clone() & &Spans::since(loss.from);
+            (loss.from, later.first().unwrap_or(NEVER))
+        };
+        losses
+            .filter(|it| it.from > at && it.on.contains(&node))
+            .map(until_met)
+            .collect()
+    }
+
     /// Returns whether data written at `at` must exist at the end of the run. That is required if all members
     /// had time to copy the data before each loss of a disk.
     pub(crate) fn survives(&self, at: Time) -> bool {

@@ -18,6 +18,25 @@ impl Truth<'_> {
         self.spans(Action::Congest, self.env.nodes[node].1) | &self.on_links(&[Action::Cut], node)
     }
 
+    /// Returns the times when two nodes need a relay, and none that runs has a working link.
+    pub(crate) fn broken_relays(&self, a: usize, b: usize) -> Spans {
+        let relays = self.nodes().filter(|it| it.0 != a && it.0 != b);
+        let works = relays.map(|(node, _)| {
+            let is_direct = |_: &_, at| self.can_dial(a, node, at) && self.can_dial(node, b, at);
+            (self.when(None, is_direct) & &self.runs[node]) - &self.broken_link(node)
+        });
+        self.when(None, |_, at| !self.can_dial(a, b, at)) - &works.collect()
+    }
+
+    /// Whether the routers of their sites let one of two nodes connect to the other.
+    pub(super) fn can_dial(&self, a: usize, b: usize, at: Time) -> bool {
+        let sites = [a, b].map(|node| self.env.nodes[node].1);
+        sites[0] == sites[1]
+            || sites
+                .iter()
+                .any(|it| self.env.access(*it, at).is_dialable())
+    }
+
     /// Returns the times when this node's packets can be lost or late.
     pub(crate) fn lossy_link(&self, node: usize) -> Spans {
         let site = self.env.nodes[node].1;

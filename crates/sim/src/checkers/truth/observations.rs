@@ -119,11 +119,12 @@ impl<'a> Truth<'a> {
         };
 
         // If a node's uplink is offline or congested, the node cannot know whether the uplink or the target
-        // caused a timeout. This holds even for a target in the node's own site.
+        // caused a timeout, or the failure of a plugin. This holds even for a target in the node's own site.
         let own_site = env.nodes[node].1;
         let is_ambiguous = !env.original(target).local
             && (env.is(Action::Offline, own_site, at) || env.is(Action::Congest, own_site, at))
             && (path == Path::Unreachable
+                || env.original(target).plugin && is_broken
                 || env
                     .meets(&[Action::Drop, Action::Hang], target, node, at)
                     .is_some());
