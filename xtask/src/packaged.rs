@@ -21,7 +21,7 @@ const SELECTED: [(&str, &str); 4] = [
         "roundsman::node",
         "^(addresses|alerts|backup|cluster|crash|names|quickstart|sinks|tls)::",
     ),
-    ("roundsman::faults", "^(loopback|versions)::"),
+    ("roundsman::faults", "^loopback::"),
     ("roundsman::packaged", "work_as_they_are"),
     ("rebalanser-cli::program", "^(resources_move|operators_see)"),
 ];

@@ -106,7 +106,6 @@ fn is_owner(handle: &NodeHandle, list: &str) -> bool {
             name: Arc::clone(&member.name),
             zone: Arc::clone(&member.zone),
             weight: u32::from(member.weight),
-            supports_zones: member.wire >= health::Locations::WIRE,
             standing: if member.is_draining {
                 Standing::Draining
             } else {

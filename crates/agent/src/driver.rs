@@ -31,7 +31,6 @@ mod shortage;
 mod shutdown;
 mod startup;
 mod urgent;
-mod versions;
 mod writes;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -72,9 +71,6 @@ pub use sections::LocalFile;
 pub use shortage::Capacity;
 pub use startup::Parts;
 pub use urgent::Urgent;
-
-/// The log target of the driver as a whole. Users filter by it, so it must not follow a submodule's path.
-const LOG_TARGET: &str = module_path!();
 
 /// The shortest sleep between scheduled turns. A longer one delays checks; a shorter one costs CPU.
 pub(crate) const TICK: Duration = Duration::from_millis(8);
@@ -145,8 +141,6 @@ pub struct Driver {
     self_check: SelfCheck,
     /// When [`Self::run_periodic_tasks`] is next due.
     next_periodic_tasks_at: Time,
-    /// When a member that is too old may be logged again.
-    next_too_new_log_at: Time,
     /// The latest batch that was passed to the disk.
     last_batch: Batch,
     /// The last batch of the initial load. Startup is complete once it is on disk.
@@ -334,7 +328,6 @@ impl Driver {
     /// Runs the tasks that are due once a second.
     fn run_periodic_tasks(&mut self) {
         self.report_refusals();
-        self.report_too_new();
         self.report_missing_secrets();
         self.report_job_tokens();
         self.report_faults();

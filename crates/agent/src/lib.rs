@@ -5,11 +5,11 @@
 //!
 //! 1. [`driver`] (the event loop) and [`discover`] (target discovery), which the binary starts.
 //! 2. [`handle`]: the state that the driver publishes and the requests that it accepts.
-//! 3. [`storage`], [`telemetry`] and [`compat`].
+//! 3. [`storage`], [`telemetry`] and [`upgrade`].
 
-pub mod compat;
 pub mod discover;
 pub mod driver;
 pub mod handle;
 pub mod storage;
 pub mod telemetry;
+pub mod upgrade;

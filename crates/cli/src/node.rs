@@ -80,7 +80,7 @@ pub(crate) struct RunOptions {
     pub(crate) docker: Daemons,
     /// Whether the containers of all daemons become targets.
     pub(crate) docker_sd: bool,
-    /// The highest wire version to use. Defaults to the highest that this build supports.
+    /// The wire version that a test announces in place of this release's.
     pub(crate) wire: Option<u8>,
     /// A lower limit on the store's origins, for tests.
     pub(crate) origin_limit: Option<usize>,
@@ -122,7 +122,6 @@ impl RunOptions {
                 "default-read",
                 self.opens_reads_by_default.then(|| "open".to_owned()),
             ),
-            ("wire-version", self.wire.map(|it| it.to_string())),
         ];
 
         let flags = (flags.into_iter())
@@ -335,13 +334,13 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     handle.supervisor().stops();
     if ended.is_none() && matches!(handle.liveness(), Liveness::Loading(..)) {
         // Nothing has been checked yet, and the store file is crash-safe.
-        tracing::info!(target: "roundsman_agent::run", event = "node_stopped", "stopped while loading");
+        tracing::info!(event = "node_stopped", "stopped while loading");
         return Ok(());
     }
 
     if ended.is_none() && is_clustered {
         tracing::info!(
-            target: "roundsman_agent::run", event = "node_leaving",
+            event = "node_leaving",
             "handing over targets to other nodes; send a second signal to exit immediately"
         );
         let handover = async {
@@ -369,7 +368,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     }
 
     let _ = tokio::time::timeout_at(responses_due, server).await;
-    tracing::info!(target: "roundsman_agent::run", event = "node_stopped", "stopped");
+    tracing::info!(event = "node_stopped", "stopped");
     ended.unwrap_or(Ok(()))
 }
 

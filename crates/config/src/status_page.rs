@@ -65,8 +65,7 @@ pub struct StatusPage {
     pub title: Arc<str>,
     /// The address at which visitors reach the page, for the links in the feed.
     pub url: Option<Arc<str>>,
-    /// That address as it was written, if it has a login. Nodes compare their files in this form, as release
-    /// 0.4.0 does.
+    /// That address as it was written, if it has a login. Nodes compare their files in this form.
     pub url_with_login: Option<Secret>,
     /// The targets that are public without a label, each with its public name if that differs.
     pub targets: BTreeMap<Arc<str>, Option<Arc<str>>>,
@@ -170,24 +169,14 @@ impl StatusPage {
         entry.map(Option::as_deref)
     }
 
-    /// Whether the page has a setting that release 0.2.0 does not know for a page of its kind.
-    #[must_use]
-    pub fn has_newer_settings(&self) -> bool {
+    /// Whether the default page has a setting that its binary form lacks.
+    pub(crate) fn needs_json(&self) -> bool {
         let is_restricted =
             self.selection.is_some() || self.host.is_some() || self.access != Access::Open;
         self.is_branded()
             || !self.notify.is_empty()
-            || self.name.is_none() && is_restricted
-            || self.has_layout_settings()
-    }
-
-    /// Whether the page has a setting that release 0.3.0 does not know.
-    #[must_use]
-    pub fn has_layout_settings(&self) -> bool {
-        self.subscribe_url.is_some()
-            || self.hides_title
+            || is_restricted
             || self.groups.iter().any(|(name, _)| name.is_empty())
-            || self.strings.has_layout_strings()
     }
 
     /// Stands in for the page with this [`Self::id`] if this node cannot use it. It keeps the page's

@@ -176,9 +176,6 @@ pub(crate) struct Alerts {
     is_stopping: bool,
     /// Contact with a peer is intermittent, so its changes to delivery records may take minutes to arrive.
     pub(crate) has_lossy_peer: bool,
-    /// Some target's `from` setting limits the zones that check it. Nodes that run a release without support
-    /// for zones must then not send alerts.
-    pub(crate) needs_zones: bool,
     /// After a stall or a reconnection, no message starts before this time, so that the writes of peers can
     /// arrive first.
     catch_up_until: Time,

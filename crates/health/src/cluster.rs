@@ -95,6 +95,7 @@ pub(crate) struct Cluster {
     pub(crate) ownership: Ownership,
     pub(crate) slice: Slice,
     pub(crate) outgoing: Outgoing,
+    refusals: wire::Refusals,
     pub(crate) search: Search,
     pub(crate) revision: RevisionState,
     /// The sync progress with each peer. Used only while a node with a new data directory first syncs.
@@ -178,7 +179,8 @@ impl Cluster {
             store,
             ownership: Ownership::new(),
             slice: Slice::default(),
-            outgoing: Outgoing::new(config.wire),
+            outgoing: Outgoing::default(),
+            refusals: wire::Refusals::default(),
             search: Search {
                 expects_peers,
                 join,
@@ -260,10 +262,10 @@ impl Cluster {
         freshness.detect_stall(self, now);
         (self.members.now, self.members.last_packet) = (now, now);
 
-        let (sender, sections) = match unpack(self.outgoing.versions.newest(), bytes) {
+        let (sender, sections) = match unpack(bytes) {
             Ok(packet) => packet,
             Err(PacketError::TooNew(version)) => {
-                self.too_new(from, version);
+                self.refuse_newer(from, version);
                 return;
             }
             Err(PacketError::Malformed) => {
@@ -276,16 +278,11 @@ impl Cluster {
             self.handle_own_packet(&sections);
             return;
         }
-        if !self.accepts_packet(sender, from, &sections) {
+        if self.refuses_older(sender, &sections) || !self.accepts_packet(sender, from, &sections) {
             return;
         }
 
         self.note_contact();
-        self.outgoing.versions.note_supported(from);
-        if self.members.membership.member(sender).is_none() {
-            // A new node is at this address, and may run another release than the previous one.
-            self.outgoing.versions.forget(from);
-        }
         self.members.quorum.record(sender, now);
         self.members.peers.record(now, sender);
 
@@ -298,24 +295,6 @@ impl Cluster {
         }
         self.drain();
         self.outgoing.rewritten = None;
-    }
-
-    fn too_new(&mut self, from: SocketAddr, version: u8) {
-        self.dropped.too_new += 1;
-        // The sender probably uses this wire version because a newer release once ran at this node's address.
-        // If this node is alone, send a join request, which tells the sender this node's wire versions.
-        if self.search.expects_peers && self.members.membership.living() == 1 {
-            self.add_join_address(from);
-        }
-        if self.outgoing.versions.refuse(self.members.now, from) {
-            let ours = self.outgoing.versions.newest();
-            let log_event = LogEvent::TooNew {
-                from,
-                version,
-                ours,
-            };
-            self.effects.push_back(Effect::Log(log_event));
-        }
     }
 
     fn section(
@@ -449,18 +428,6 @@ impl Cluster {
     /// that only one node should do.
     pub(crate) fn is_first(&self) -> bool {
         self.members.is_ready && !self.is_syncing() && self.rank() == 0
-    }
-
-    /// Whether this node is ready and its name sorts first among the live members that support version
-    /// `wire`.
-    pub(crate) fn is_first_since(&self, wire: u8) -> bool {
-        let mut newer = self
-            .members
-            .living_members()
-            .filter(|m| m.meta.wire.1 >= wire);
-        self.members.is_ready
-            && self.outgoing.versions.newest() >= wire
-            && newer.all(|m| m.name >= self.members.name)
     }
 
     fn release_of(&self, node: NodeId) -> Arc<str> {

@@ -31,7 +31,6 @@ mod coverage;
 mod dependencies;
 mod evidence;
 mod lateness;
-mod older;
 mod onset;
 mod overall;
 mod reasons;
@@ -148,8 +147,6 @@ pub(crate) struct Verdicts {
     lateness_baselines: BTreeMap<(NodeId, Duration), Time>,
     /// When [`Self::review_watermarks`] last ran.
     watermarks_reviewed_at: Time,
-    /// The next slot in the scan for targets that members on older releases cannot probe.
-    older_cursor: usize,
     /// Statuses written by this node that are not on disk yet.
     unstored: BTreeMap<Slot, Status>,
     /// Targets for which another node has written a new status that is not on this node's disk yet.
@@ -178,6 +175,14 @@ pub(crate) struct Verdicts {
 }
 
 impl Verdicts {
+    /// Deletes from the store all yields of a node that was removed from the cluster (forgotten).
+    pub(crate) fn delete_yields_of(&self, cx: &mut Context<'_>, node: &str) {
+        for target in self.yields.targets(node) {
+            cx.cluster
+                .write(cx.now, crate::cluster::unable_key(node, target), None);
+        }
+    }
+
     pub(crate) fn poll(&mut self) -> Option<Effect> {
         crate::context::pop(&mut self.effects)
     }

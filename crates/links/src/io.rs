@@ -20,12 +20,7 @@ pub enum Input {
     /// The local node wants to send these bytes to a peer.
     Send(SocketAddr, Way, Vec<u8>),
     /// A datagram for the local node arrived. The router gets only its source, as evidence that UDP works.
-    Heard {
-        /// The source address.
-        from: SocketAddr,
-        /// The sender runs an older release, which supports neither two-way connections nor relays.
-        is_legacy: bool,
-    },
+    Heard(SocketAddr),
     /// A datagram with a [`Message`](crate::Message) from another router arrived from this source address.
     Control(SocketAddr, Vec<u8>),
     /// The connection to this peer for an [`Output::Stream`] could not be opened. Holds the unsent message.

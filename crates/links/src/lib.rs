@@ -95,17 +95,10 @@ impl Router {
         self.now = now;
         match input {
             Input::Send(to, way, bytes) => self.send(to, way, bytes),
-            Input::Heard { from, is_legacy } => self.with_peer(from, |_, peer| {
-                if is_legacy && !peer.is_legacy {
-                    (peer.udp, peer.relay) = Default::default();
-                    (peer.tcp.is_undialable, peer.listener) = (false, None);
-                }
-                peer.is_legacy = is_legacy;
-                peer.udp.on_datagram(now);
-            }),
+            Input::Heard(from) => self.with_peer(from, |_, peer| peer.udp.on_datagram(now)),
             Input::Control(source, bytes) => self.control(source, &bytes),
             Input::StreamFailed(to, bytes) => self.with_peer(to, |router, peer| {
-                if peer.is_legacy {
+                if peer.is_untracked {
                     return router.outputs.push_back(Output::Unreachable(to));
                 }
                 (peer.tcp.is_undialable, peer.used) = (true, now);
@@ -176,7 +169,7 @@ impl Router {
         }
         let fits = known.is_some() || self.peers.len() < PEERS_MAX;
         let mut peer = known.unwrap_or_default();
-        peer.is_legacy |= !fits;
+        peer.is_untracked = !fits;
 
         action(self, &mut peer);
         if let Some(route) = peer.route_to_log(now) {
@@ -201,7 +194,7 @@ impl Router {
         self.with_peer(to, |router, peer| {
             peer.used = router.now;
             let len = bytes.len();
-            let is_routed = !peer.is_legacy && to != router.address;
+            let is_routed = !peer.is_untracked && to != router.address;
             match way {
                 Way::Datagram if peer.udp.is_avoided() && router.divert(to, peer, way, &bytes) => {
                     router.datagram_diverted(peer, len);

@@ -21,8 +21,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 pub(crate) struct Peer {
     /// When this node last sent a message to the peer.
     pub(crate) used: Time,
-    /// Whether the peer's last datagram came from an older release, without two-way connections or relays.
-    pub(crate) is_legacy: bool,
+    /// The table of peers is full, so this state is dropped after one input, and the peer gets no fallback route.
+    pub(crate) is_untracked: bool,
     /// The address that the node answering at this peer's address advertises, if the two addresses differ.
     /// The answering node may be the peer under an alias, such as a join address. It may also be an unrelated
     /// node, if the peer is in another private network that reuses the address. The answering node therefore

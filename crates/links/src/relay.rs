@@ -211,7 +211,7 @@ impl Router {
     }
 }
 
-/// Whether a peer can be asked to relay: its release supports relaying, and it is reachable by UDP.
+/// Whether a peer can be asked to relay: it is reachable by UDP.
 fn is_candidate(peer: &Peer) -> bool {
-    !peer.is_legacy && !peer.udp.has_failed && peer.udp.last_received.is_some()
+    !peer.udp.has_failed && peer.udp.last_received.is_some()
 }

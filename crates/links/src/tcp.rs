@@ -188,7 +188,6 @@ impl Router {
             ping_at: now,
         });
 
-        peer.is_legacy = false;
         self.topology += 1;
         self.retry_udp(connection.peer, peer);
     }
@@ -196,7 +195,7 @@ impl Router {
     pub(crate) fn dial_ended(&mut self, peer: &mut Peer, has_failed: bool) {
         let tcp = &mut peer.tcp;
         self.connections -= usize::from(std::mem::take(&mut tcp.is_dialing));
-        tcp.is_undialable = has_failed && !peer.is_legacy;
+        tcp.is_undialable = has_failed && !peer.is_untracked;
         tcp.backoff = (tcp.backoff * 2).clamp(BACKOFF[0], BACKOFF[1]);
         tcp.dial_at = self.now + tcp.backoff;
     }
@@ -293,7 +292,7 @@ impl Router {
             }
         }
 
-        if is_wanted && !peer.is_legacy {
+        if is_wanted && !peer.is_untracked {
             self.dial(to, peer);
         }
         let is_missing = is_needed && peer.tcp.is_undialable && peer.tcp.healthy().is_none();

@@ -164,8 +164,6 @@ impl Definition {
         self.streak_interval() * u32::from(self.rule.fall.saturating_sub(1))
     }
 
-    /// The first wire version whose nodes know `retry_interval`.
-    pub const RETRY_WIRE: u8 = 8;
     /// The shortest interval: 100 ms.
     pub const INTERVAL_MIN: Duration = Duration::from_millis(100);
     /// The longest interval: one day.
@@ -227,16 +225,6 @@ impl Definition {
             });
         }
         Ok(())
-    }
-
-    /// The first wire version whose nodes can decode this definition.
-    #[must_use]
-    pub fn wire_version(&self) -> u8 {
-        let probe = probe_wire_version(self.probe.tag()).unwrap_or(u8::MAX);
-        let from = self.from.as_ref().map_or(0, Locations::wire_version);
-        let notify = self.notify().first().map_or(0, |_| Alerting::NOTIFY_WIRE);
-        let retry = self.retry_interval.map_or(0, |_| Self::RETRY_WIRE);
-        probe.max(from).max(notify).max(retry)
     }
 
     /// The only node that checks the target, if `from` names one.

@@ -458,7 +458,6 @@ impl Reason {
             Self::Unable => (26, 0),
             Self::Unconfirmed => (27, 0),
             Self::Missed => (28, 0),
-            // 0.2.0 ignores the argument, and so reads a missed heartbeat.
             Self::Unfinished => (28, 1),
             Self::Reported => (29, 0),
             Self::Exit(status) => (30, u32::from(status)),

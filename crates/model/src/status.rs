@@ -103,7 +103,7 @@ pub struct Status {
     /// The end of a maintenance window, a silence or a dependency's outage that the owner has acted on. For a
     /// probe, a check has failed since. A job has until its next run after this time.
     pub resumed: Option<Wall>,
-    /// How the current outage began. Jobs have none, and releases before 0.4.0 do not store it.
+    /// How the current outage began. Jobs have none, and a stored status may lack it.
     pub onset: Option<Onset>,
     /// Set if the target was flapping at its last transition.
     pub flapping: Option<Flapping>,
@@ -122,8 +122,8 @@ impl Status {
         self.state == State::Down || self.is_unconfirmed()
     }
 
-    /// Why the target cannot be checked until the config changes. It is stored as the detail, because 0.2.0
-    /// treats `unknown` with any reason as an outage.
+    /// Why the target cannot be checked until the config changes. It is stored as the detail, because
+    /// `unknown` with a reason is an unconfirmed outage.
     #[must_use]
     pub fn permanent_gap_cause(&self) -> Option<InconclusiveReason> {
         let has_no_verdict = self.state == State::Unknown && self.reason == Reason::None;

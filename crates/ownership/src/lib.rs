@@ -41,8 +41,6 @@ pub struct Member {
     pub weight: u32,
     /// Whether the member accepts work.
     pub standing: Standing,
-    /// Whether the member's software version can check targets that are restricted to zones.
-    pub supports_zones: bool,
 }
 
 /// The names of zones, sorted and without duplicates.
@@ -57,7 +55,6 @@ impl Member {
             zone: "".into(),
             weight: 1,
             standing: Standing::Usable,
-            supports_zones: true,
         }
     }
 
@@ -68,6 +65,6 @@ impl Member {
             Some(node) => *self.name == *node,
             None => zones.binary_search(&self.zone).is_ok(),
         };
-        zones.is_none_or(|zones| self.supports_zones && is_listed(zones))
+        zones.is_none_or(is_listed)
     }
 }

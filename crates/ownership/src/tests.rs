@@ -14,7 +14,6 @@ fn member() -> impl Strategy<Value = Member> + Clone {
             name: format!("n{name}").into(),
             zone: format!("z{zone}").into(),
             weight,
-            supports_zones: true,
             standing: if drains {
                 Standing::Draining
             } else {

@@ -259,7 +259,7 @@ pub(crate) async fn store(
     item: Option<(&Value, &str)>,
 ) -> Result<Answer, Error> {
     let item = item.map(|(settings, by)| ApiItem {
-        content: agent::compat::encode_item(section, settings).into(),
+        content: settings.to_string().into_bytes().into(),
         by: by.into(),
         at: handle.clock().wall(),
     });

@@ -5,7 +5,6 @@
 
 pub mod access;
 pub mod change_log;
-mod compat;
 pub mod edits;
 pub mod error;
 pub mod format;

@@ -91,10 +91,6 @@ fn is_runnable(scenario: &Scenario) -> bool {
             .targets
             .iter()
             .all(|it| is_valid(it) && has_zones(it))
-        && scenario
-            .steps
-            .iter()
-            .all(|it| it.action != crate::scenario::Action::Older || it.edition > 0)
         && !scenario.nodes.is_empty()
         && scenario.end >= Duration::from_secs(1)
 }

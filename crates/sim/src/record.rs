@@ -129,8 +129,6 @@ pub struct Boot {
     pub exit: Exit,
     /// The process ran without a `cluster` section.
     pub is_standalone: bool,
-    /// The process ran an older release that supports neither zones nor fallback routes.
-    pub is_older: bool,
     /// Where the process resumed the event stream: the stream's id and the last restored event's position.
     pub cursor: (u64, u64),
 }

@@ -383,8 +383,7 @@ pub struct Step {
     pub by: Names,
     /// The targets that the action refers to, for example those in a deployed config file.
     pub targets: Names,
-    /// The version of the targets' definitions to deploy or write (see [`Target::edition`]). For
-    /// [`Action::Older`], this is instead the wire protocol version that the node speaks.
+    /// The version of the targets' definitions to deploy or write (see [`Target::edition`]).
     pub edition: u32,
     /// The delay that the step adds. For a step that sets a clock wrong, this is the clock's offset.
     pub delay: Duration,

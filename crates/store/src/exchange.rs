@@ -29,7 +29,7 @@ pub(crate) use receiver::{Direction, Parts};
 use receiver::{Part, Requests};
 use sender::Transfer;
 
-/// The receiver of a sync sends one confirmation per this many messages. Older releases depend on the value.
+/// The receiver of a sync sends one confirmation per this many messages. Both ends must use the same value.
 const CONFIRM_EVERY: u32 = 4;
 /// The lowest part number that marks a probe. A part is one message of a sync, and a probe is an empty part.
 /// A stalled receiver echoes each probe, so that the sender can tell lost parts from slow ones. Older

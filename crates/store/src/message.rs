@@ -39,9 +39,7 @@ mod kind {
     pub(super) const MORE: u8 = 4;
     pub(super) const NEWS: u8 = 5;
     pub(super) const ACK: u8 = 6;
-    /// A part whose marker holds only a piece of the `live` list. Older releases cannot decode
-    /// this kind, so they reject the transfer as incomplete instead of mistaking the piece for the
-    /// whole list.
+    /// A part whose marker holds only a piece of the `live` list.
     pub(super) const PIECE: u8 = 7;
 }
 

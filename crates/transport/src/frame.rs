@@ -128,7 +128,7 @@ pub enum Frame<'a> {
     Hello(SocketAddr),
     /// A message for the node.
     Message(&'a [u8]),
-    /// A hello that older releases read as [`Self::Hello`].
+    /// A hello that a port without a router reads as [`Self::Hello`].
     DuplexHello(DuplexHello),
     /// A message for the router. Valid only on a two-way connection.
     Routed(&'a [u8]),

@@ -4,7 +4,7 @@
 //! kind 1 | session 8 | number 8 | to 8 | message bytes, or the number of the rejected packet 8
 //! ```
 //! All numbers are big-endian. A control datagram has the form of a resend request for packet 0,
-//! followed by its payload, because older releases ignore that without a warning.
+//! followed by its payload.
 
 use crate::seal::SEAL;
 use crate::traffic::reason::Reason;
@@ -21,7 +21,7 @@ pub(crate) const CONTROL_MAX: usize = DATAGRAM_MAX - 8;
 /// The seal context of datagrams, so that a stream frame is not valid as a datagram.
 pub(crate) const CONTEXT: &[u8] = b"d";
 
-/// A session with a router numbers its packets from here, which signals that at no cost.
+/// A session with a router numbers its packets from here, from which 0.5.0 learns that it has one.
 pub(crate) const ROUTED_FROM: u64 = 1 << 62;
 
 const MESSAGE: u8 = 1;

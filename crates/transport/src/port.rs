@@ -164,8 +164,7 @@ impl Port {
         match action {
             Action::Accept => match packet.body {
                 Body::Message(bytes) => {
-                    let is_legacy = packet.header.number < ROUTED_FROM;
-                    route(Input::Heard { from, is_legacy });
+                    route(Input::Heard(from));
                     self.deliver(from, bytes.to_vec())?;
                 }
                 Body::Control(bytes) => route(Input::Control(from, bytes.to_vec())),

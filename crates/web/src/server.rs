@@ -105,7 +105,7 @@ async fn accept(
             },
             Err(error) => {
                 handle.meters().api_refused.add(1);
-                tracing::warn!(target: "roundsman_agent::web::server", event = "api_accept_failed", %error, "cannot accept an API connection");
+                tracing::warn!(event = "api_accept_failed", %error, "cannot accept an API connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -115,7 +115,7 @@ async fn accept(
     let all_ended = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(GRACE, all_ended).await.is_err() {
         tracing::info!(
-            target: "roundsman_agent::web::server", event = "api_connections_aborted",
+            event = "api_connections_aborted",
             "closing API connections that are still open after {GRACE:?}"
         );
     }
@@ -163,10 +163,10 @@ async fn handle_connection(
     match handshake {
         Ok(Ok(stream)) => serve_http(stream, peer, site, handle, permit).await,
         Ok(Err(error)) => {
-            tracing::debug!(target: "roundsman_agent::web::server", event = "api_tls_failed", %error, "TLS handshake with an API client failed")
+            tracing::debug!(event = "api_tls_failed", %error, "TLS handshake with an API client failed")
         }
         Err(_) => tracing::debug!(
-            target: "roundsman_agent::web::server", event = "api_tls_failed",
+            event = "api_tls_failed",
             "TLS handshake with an API client timed out"
         ),
     }
@@ -202,7 +202,7 @@ async fn serve_http<S>(
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(target: "roundsman_agent::web::server", event = "api_connection_failed", %error, "API connection failed");
+        tracing::debug!(event = "api_connection_failed", %error, "API connection failed");
     }
 }
 

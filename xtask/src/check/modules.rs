@@ -23,7 +23,7 @@ const AGENT: [&str; 6] = [
     "handle",
     "telemetry",
     "storage",
-    "compat",
+    "upgrade",
 ];
 /// The names that the root of a crate can have.
 const ROOTS: [&str; 2] = ["lib.rs", "main.rs"];

@@ -115,7 +115,7 @@ impl Driver {
             FaultDelivery::Peer => return true,
             // An older member ignores the warning if it is a sink's sender. It must also find the warning after
             // its own upgrade, or it would raise another.
-            FaultDelivery::Own => !self.has_older_member(),
+            FaultDelivery::Own => crate::upgrade::awaited_member(self.node.view()).is_none(),
             FaultDelivery::Pending => false,
         };
 

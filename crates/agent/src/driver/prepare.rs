@@ -29,8 +29,6 @@ pub(super) struct Defined {
     encoded: Encoded,
     /// In microseconds, which keeps this struct small.
     timeout_micros: u64,
-    /// The wire version that the definition needs.
-    pub(super) wire_version: u8,
     /// It depends on files, the environment or `api.allow_targets`.
     depends_on_environment: bool,
     reads_files: bool,
@@ -331,7 +329,6 @@ impl Defined {
         Self {
             encoded: health::encode_definition(definition).into(),
             timeout_micros: u64::try_from(definition.timeout.as_micros()).unwrap_or(u64::MAX),
-            wire_version: definition.wire_version(),
             depends_on_environment,
             // Targets created through the API are not allowed to read files.
             reads_files: source == Source::File && probes::Probe::of(definition).reads_files(),

@@ -18,7 +18,6 @@ use transport::Keyring;
 
 use super::changes::Load;
 use super::{AutoReload, Driver, LocalFile, Message, api_target_guard, renames};
-use crate::compat;
 use crate::handle::{NodeHandle, Settings};
 
 /// Loads and validates the config at a path, with the command-line options applied.
@@ -107,17 +106,12 @@ impl FileRead {
         }
     }
 
-    /// Why a valid config cannot take effect: a member is too old for it, or its names conflict
-    /// with those in effect. A forced reload overrides only the latter.
+    /// Why a valid config cannot take effect: its names conflict with those in effect.
     fn reason_to_refuse(&self, config: &Config) -> Option<String> {
-        let view = self.handle.view_owned();
-        if let Err(error) = compat::require_config(&view, config) {
-            return Some(error.into());
-        }
         if self.cause == Cause::Forced {
             return None;
         }
-        renames::find_name_conflict(&view, &config.targets)
+        renames::find_name_conflict(&self.handle.view_owned(), &config.targets)
     }
 }
 

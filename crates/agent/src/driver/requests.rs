@@ -27,7 +27,6 @@ impl RequestQueue for Queue {
 pub(super) enum Reply {
     Put(Sender<PutOutcome>),
     Delete(Sender<DeleteOutcome>),
-    Pause(Sender<Result<Answer, config_reader::Message>>),
     Other(Sender<Answer>),
     OwnerStats(Sender<OwnerStatsResult>),
 }
@@ -50,14 +49,9 @@ impl Driver {
             NodeRequest::Item(id, item, reply) => {
                 self.submit(reply, |request| Input::Item(request, id, item))
             }
-            // A pause is refused while a member with an older release would ignore it.
-            NodeRequest::Pause(selectors, pause, reply) => match self.pauses_too_new() {
-                Some(error) => drop(reply.send(Err(error))),
-                None => {
-                    let request = self.register_client(Reply::Pause(reply));
-                    self.feed(Input::Pause(request, selectors, pause));
-                }
-            },
+            NodeRequest::Pause(selectors, pause, reply) => {
+                self.submit(reply, |request| Input::Pause(request, selectors, pause));
+            }
             NodeRequest::Resume(selectors, reply) => {
                 self.submit(reply, |request| Input::Resume(request, selectors));
             }
@@ -124,15 +118,9 @@ impl Driver {
         }
     }
 
-    /// Stores a target from the API or from discovery. Refuses a target that is too new for some
-    /// cluster member, and an API target that does not compile into a probe.
+    /// Stores a target from the API or from discovery. Refuses an API target that does not compile
+    /// into a probe.
     fn put(&mut self, definition: Arc<Definition>, reply: Sender<PutOutcome>) {
-        if let Some(error) = self.targets_too_new([&definition]) {
-            self.log_too_new(&error);
-            let _ = reply.send(PutOutcome::Refused(error.into()));
-            return;
-        }
-
         let is_from_api = found_by(&definition).is_none();
         if is_from_api && let Err(why) = self.compile_from_api(&definition) {
             let _ = reply.send(PutOutcome::Refused(why.to_string()));
@@ -176,7 +164,6 @@ impl Driver {
         match self.waiting_clients.remove(&request) {
             Some(Reply::Put(reply)) => send_outcome(reply, PutOutcome::of(answer)),
             Some(Reply::Delete(reply)) => send_outcome(reply, DeleteOutcome::of(answer)),
-            Some(Reply::Pause(reply)) => drop(reply.send(Ok(answer))),
             Some(Reply::Other(reply)) => drop(reply.send(answer)),
             // A request for statistics never gets here: the node responds with another output.
             Some(Reply::OwnerStats(_)) | None => {}

@@ -21,8 +21,8 @@ use super::sections::Sections;
 use super::self_check::SelfCheck;
 use super::shortage::Shortage;
 use super::{
-    AutoReload, Capacity, Dispatcher, Driver, LOG_TARGET, Loader, LocalFile, Message, Urgent,
-    api_target_guard, changes, origins,
+    AutoReload, Capacity, Dispatcher, Driver, Loader, LocalFile, Message, Urgent, api_target_guard,
+    changes, origins,
 };
 use crate::handle::NodeHandle;
 use crate::handle::running::RestartSettings;
@@ -125,7 +125,6 @@ impl Driver {
             must_read_again: false,
             self_check,
             next_periodic_tasks_at: Time::ZERO,
-            next_too_new_log_at: Time::ZERO,
             last_batch: Batch(0),
             initial_load_batch: Batch(0),
             synced_batch: Batch(0),
@@ -174,7 +173,6 @@ impl Driver {
         self.handle.meters().store_unreadable.set(unreadable);
         if unreadable > 0 {
             tracing::warn!(
-                target: LOG_TARGET,
                 event = "store_records_skipped",
                 records = unreadable,
                 "skipping records in the store file that this version cannot read"

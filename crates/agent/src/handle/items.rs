@@ -80,12 +80,22 @@ impl FromIterator<(ItemId, ApiItem)> for ApiItems {
     }
 }
 
+/// The settings in the stored content of an item. Content that is not JSON becomes null.
+fn decode(section: &str, content: &[u8]) -> Value {
+    let mut settings: Value = serde_json::from_slice(content).unwrap_or_default();
+    // 0.5.0 stores `announce: false` as a newline after the JSON. Without this, a private window would be public.
+    if section == MAINTENANCE && content.ends_with(b"\n") && settings.is_object() {
+        settings["announce"] = false.into();
+    }
+    settings
+}
+
 impl StoredItem {
     fn parse(id: &ItemId, item: &ApiItem) -> Self {
         let settings: Value = if super::changes::is_log(&id.section) {
             String::from_utf8_lossy(&item.content).into()
         } else {
-            crate::compat::decode_item(&id.section, &item.content)
+            decode(&id.section, &item.content)
         };
         let parse = || {
             let node = config::items::node_of(&settings);

@@ -29,7 +29,7 @@ pub enum NodeRequest {
     Pause(
         Vec<health::Selector>,
         Box<health::Pause>,
-        oneshot::Sender<Result<Answer, Message>>,
+        oneshot::Sender<Answer>,
     ),
     /// End the pauses of the selected targets.
     Resume(Vec<health::Selector>, oneshot::Sender<Answer>),

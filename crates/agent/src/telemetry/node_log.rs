@@ -7,9 +7,6 @@ use std::sync::Arc;
 use base::Duration;
 use health::{CheckResult, Event, LogEvent, Private, Push, Reason, View, split_zone};
 
-/// The `target` of these log events. It is released, so it does not follow the module's path.
-const TARGET: &str = "roundsman_agent::telemetry::notices";
-
 /// The detail of `event`, unless it may be a job's output.
 fn loggable_detail<'a>(event: &'a Event, view: &View) -> &'a str {
     let row = view.get(split_zone(&event.target).0);
@@ -57,7 +54,6 @@ pub(crate) fn log(log_event: &LogEvent) {
     match log_event {
         LogEvent::Accused { member, by } => {
             tracing::debug!(
-                target: TARGET,
                 event = "member_unresponsive",
                 member = &**member,
                 by = &**by,
@@ -69,7 +65,6 @@ pub(crate) fn log(log_event: &LogEvent) {
             state,
             incarnation,
         } => tracing::info!(
-            target: TARGET,
             event = "member_state_changed",
             member = &**member,
             state,
@@ -77,14 +72,12 @@ pub(crate) fn log(log_event: &LogEvent) {
             "member changed state"
         ),
         LogEvent::MassLoss { lost, of } => tracing::warn!(
-            target: TARGET,
             event = "partition_suspected",
             lost,
             of,
             "many members became unreachable at once; a network partition is likely"
         ),
         LogEvent::CopiedDisk { name, address } => tracing::warn!(
-            target: TARGET,
             event = "node_id_changed",
             name = &**name,
             %address,
@@ -96,30 +89,32 @@ pub(crate) fn log(log_event: &LogEvent) {
             version,
             ours,
         } => tracing::warn!(
-            target: TARGET,
             event = "wire_version_unsupported",
             %from,
             version,
             ours,
-            "rejecting packets of a newer wire version; upgrade this node, or start the \
-                 other with --wire-version {ours}"
+            "rejecting packets of a newer wire version; upgrade this node"
+        ),
+        LogEvent::TooOld { member, version } => tracing::error!(
+            event = "member_too_old",
+            member = &**member,
+            version,
+            "refusing node '{member}', because its release is older than 0.5.0; upgrade it to 0.5.0 first, \
+                 or stop all nodes and start them with this release"
         ),
         LogEvent::Unread(target) => tracing::warn!(
-            target: TARGET,
             event = "target_unsupported",
             target = &**target,
             "this target was defined by a newer release and is left to other nodes; \
                  upgrade this node"
         ),
         LogEvent::WriteRefused { key, bytes } => tracing::error!(
-            target: TARGET,
             event = "store_write_refused",
             key = &**key,
             bytes,
             "an entry is too large for the store, and was not saved"
         ),
         LogEvent::Renamed(why) => tracing::info!(
-            target: TARGET,
             event = "origin_changed",
             why,
             "this node uses a new writer ID (origin) for store updates"
@@ -129,7 +124,6 @@ pub(crate) fn log(log_event: &LogEvent) {
             by,
             complete: true,
         } => tracing::info!(
-            target: TARGET,
             event = "config_revision_applied",
             revision,
             by = &**by,
@@ -140,7 +134,6 @@ pub(crate) fn log(log_event: &LogEvent) {
             by,
             complete: false,
         } => tracing::warn!(
-            target: TARGET,
             event = "config_revision_incomplete",
             revision,
             by = &**by,
@@ -151,7 +144,6 @@ pub(crate) fn log(log_event: &LogEvent) {
             vote_round,
             of,
         } => tracing::info!(
-            target: TARGET,
             event = "vote_requested",
             name = split_zone(target).0,
             zone = split_zone(target).1,
@@ -165,7 +157,6 @@ pub(crate) fn log(log_event: &LogEvent) {
             to,
             result,
         } => tracing::info!(
-            target: TARGET,
             event = "vote_sent",
             name = split_zone(target).0,
             zone = split_zone(target).1,
@@ -180,7 +171,6 @@ pub(crate) fn log(log_event: &LogEvent) {
             decision,
             votes,
         } => tracing::info!(
-            target: TARGET,
             event = "vote_decided",
             name = split_zone(target).0,
             zone = split_zone(target).1,
@@ -198,7 +188,6 @@ pub(crate) fn log(log_event: &LogEvent) {
             path,
             is_lost: true,
         } => tracing::warn!(
-            target: TARGET,
             event = "node_isolated",
             path = &**path,
             "timeouts on this path are inconclusive: several hosts are silent and none responds, \
@@ -209,7 +198,6 @@ pub(crate) fn log(log_event: &LogEvent) {
             is_lost: false,
         } => {
             tracing::info!(
-                target: TARGET,
                 event = "node_isolation_ended",
                 path = &**path,
                 "the path works again"
@@ -217,7 +205,6 @@ pub(crate) fn log(log_event: &LogEvent) {
         }
         LogEvent::Collapsed { target } => {
             tracing::info!(
-                target: TARGET,
                 event = "statuses_merged",
                 name = split_zone(target).0,
                 zone = split_zone(target).1,
@@ -242,7 +229,6 @@ pub(crate) fn log(log_event: &LogEvent) {
             age,
             except,
         } => tracing::trace!(
-            target: TARGET,
             event = "watermark_advanced",
             interval_ms = interval.as_millis(),
             age_ms = age.as_millis(),
@@ -251,21 +237,18 @@ pub(crate) fn log(log_event: &LogEvent) {
         ),
         LogEvent::Untold { count } => {
             tracing::info!(
-                target: TARGET,
                 event = "vote_logs_suppressed",
                 count,
                 "vote log lines were suppressed by the rate limit"
             );
         }
         LogEvent::Unlisted { name, address } => tracing::info!(
-            target: TARGET,
             event = "member_forgotten",
             member = &**name,
             %address,
             "forgot a dead member that cluster.join no longer resolves to"
         ),
         LogEvent::Apart { at } => tracing::warn!(
-            target: TARGET,
             event = "foreign_cluster",
             %at,
             "a former member's address now belongs to another cluster; the clusters stay \
@@ -278,7 +261,6 @@ pub(crate) fn log(log_event: &LogEvent) {
             by,
             holders,
         } => tracing::warn!(
-            target: TARGET,
             event = "config_not_in_effect",
             part = &**part,
             by = &**by,
@@ -288,7 +270,6 @@ pub(crate) fn log(log_event: &LogEvent) {
         ),
         LogEvent::File { part, .. } => {
             tracing::info!(
-                target: TARGET,
                 event = "config_in_effect",
                 part = &**part,
                 "this node's config file is in effect"
@@ -301,7 +282,6 @@ fn lacking(members: usize, silent: &[Arc<str>], unmet: usize) {
     let first = silent.first().map_or("NAME", |name| name);
     if unmet > 0 {
         tracing::warn!(
-            target: TARGET,
             event = "quorum_unavailable",
             members,
             unmet,
@@ -311,7 +291,6 @@ fn lacking(members: usize, silent: &[Arc<str>], unmet: usize) {
         );
     } else {
         tracing::warn!(
-            target: TARGET,
             event = "quorum_unavailable",
             members,
             silent = silent.join(" "),
@@ -330,7 +309,6 @@ fn moved(is_taken: bool, other: &str, why: &str, count: usize, first: &[Arc<str>
 
     if is_taken {
         tracing::info!(
-            target: TARGET,
             event = "targets_acquired",
             count,
             other,
@@ -340,7 +318,6 @@ fn moved(is_taken: bool, other: &str, why: &str, count: usize, first: &[Arc<str>
         );
     } else {
         tracing::info!(
-            target: TARGET,
             event = "targets_released",
             count,
             other,
@@ -356,7 +333,6 @@ fn watermark_late(owner: &str, interval: Duration, age: Duration, is_late: bool)
     let age_ms = age.as_millis();
     if is_late {
         tracing::warn!(
-            target: TARGET,
             event = "results_stale",
             owner,
             interval_ms,
@@ -365,7 +341,6 @@ fn watermark_late(owner: &str, interval: Duration, age: Duration, is_late: bool)
         );
     } else {
         tracing::info!(
-            target: TARGET,
             event = "results_fresh",
             owner,
             interval_ms,

@@ -58,17 +58,13 @@ pub(crate) struct Run {
     #[arg(long, env = "ROUNDSMAN_DOCKER_SD", hide_env_values = true, value_parser = BoolishValueParser::new())]
     docker_sd: bool,
 
-    /// Highest wire protocol version to use, to allow a rollback to an older release
-    #[arg(long, value_name = "N", hide = true, value_parser = wire_version())]
-    wire_version: Option<u8>,
+    /// Announce the wire version of another release, for tests
+    #[arg(long, value_name = "N", hide = true)]
+    announced_wire: Option<u8>,
 
     /// Lower the store's limit on origins, for tests
     #[arg(long, value_name = "N", hide = true, value_parser = origin_limit())]
     origin_limit: Option<u16>,
-}
-
-fn wire_version() -> impl TypedValueParser<Value = u8> {
-    clap::value_parser!(u8).range(i64::from(health::WIRE_OLDEST)..=i64::from(health::WIRE))
 }
 
 fn origin_limit() -> impl TypedValueParser<Value = u16> {
@@ -89,7 +85,7 @@ pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<
         opens_reads_by_default: run.read.is_open(),
         docker: run.docker.daemons(),
         docker_sd: run.docker_sd,
-        wire: run.wire_version,
+        wire: run.announced_wire,
         origin_limit: run.origin_limit.map(usize::from),
         signals,
         log,

@@ -83,7 +83,7 @@ fn wait_for(
             return Err(RunError::Unresolved { key, name, error });
         }
         if !std::mem::replace(&mut is_logged, true) {
-            tracing::warn!(target: "roundsman_agent::run::address", event = "own_address_unresolved", key, %name, error,
+            tracing::warn!(event = "own_address_unresolved", key, %name, error,
                 "cannot resolve this node's address; startup waits for up to {} s",
                 RESOLVE_TIMEOUT.as_secs()
             );
@@ -110,7 +110,7 @@ pub(super) async fn follow(
             && queue.try_send(Message::Moved(address)).is_ok()
         {
             own.send_modify(|own| own.advertised = address);
-            tracing::info!(target: "roundsman_agent::run::address", event = "advertised_address_changed", from = %advertised, to = %address,
+            tracing::info!(event = "advertised_address_changed", from = %advertised, to = %address,
                 "cluster.advertise resolves to a new address"
             );
         }

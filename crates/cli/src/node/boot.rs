@@ -81,7 +81,7 @@ impl Boot {
         let count = self.config.targets.len();
         let file = self.config.take_file(health::Cause::Requested);
         let driver = self.driver(file, (transport, urgent, own), (store, records))?;
-        tracing::info!(target: "roundsman_agent::run::boot", event = "node_started",
+        tracing::info!(event = "node_started",
             node = &*self.handle.identity().name,
             page = format!("{}/", self.handle.page()),
             targets = count,
@@ -103,7 +103,7 @@ impl Boot {
         let listen = transport.address();
         let advertised = address::advertised(cluster, listen)?;
         transport.advertise(advertised);
-        tracing::info!(target: "roundsman_agent::run::boot", event = "cluster_listening", %listen, %advertised, "listening for other nodes");
+        tracing::info!(event = "cluster_listening", %listen, %advertised, "listening for other nodes");
         let own = OwnAddress { listen, advertised };
         let (moved, current) = watch::channel(own);
         let _runtime = self.runtime.enter();
@@ -126,7 +126,7 @@ impl Boot {
         let liveness = self.handle.liveness_monitor();
         liveness.expect(rest.targets_expected());
         tracing::info!(
-            target: "roundsman_agent::run::boot", event = "config_loading",
+            event = "config_loading",
             page = format!("{}/", self.handle.page()),
             "loading a large config; the web UI shows the progress"
         );
@@ -173,7 +173,7 @@ impl Boot {
         } else {
             if std::path::Path::new("roundsman.yaml").is_file() {
                 tracing::warn!(
-                    target: "roundsman_agent::run::boot", event = "config_not_given",
+                    event = "config_not_given",
                     "this node checks only itself; to use the config in this directory, run \
                      `roundsman run roundsman.yaml` with the same flags"
                 );

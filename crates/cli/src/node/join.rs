@@ -133,7 +133,7 @@ async fn look_up(name: Address, own: OwnAddress) -> Option<(Vec<SocketAddr>, boo
             Some((own.peers_among(found), lists_this_node))
         }
         Err(error) => {
-            tracing::debug!(target: "roundsman_agent::run::join", event = "peer_lookup_failed", address = %name, error, "cannot resolve a node's address");
+            tracing::debug!(event = "peer_lookup_failed", address = %name, error, "cannot resolve a node's address");
             None
         }
     };

@@ -171,20 +171,20 @@ impl Monitor {
             let failures = failures.join(" ");
             if joining.is_alone {
                 tracing::warn!(
-                    target: "roundsman_agent::run::join_failures", event = "join_failed",
+                    event = "join_failed",
                     failures,
                     "cannot join any node in cluster.join; this node runs alone and keeps trying"
                 );
             } else {
                 tracing::warn!(
-                    target: "roundsman_agent::run::join_failures", event = "join_incomplete",
+                    event = "join_incomplete",
                     failures,
                     "cannot join some nodes in cluster.join; if they run, the cluster is split"
                 );
             }
         } else if *joining == Joining::default() && self.logged.take().is_some() {
             tracing::info!(
-                target: "roundsman_agent::run::join_failures", event = "join_recovered",
+                event = "join_recovered",
                 "no address in cluster.join fails any longer"
             );
         }

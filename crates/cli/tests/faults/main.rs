@@ -25,6 +25,5 @@ mod stalls;
 mod support;
 mod upgrade;
 mod uplink;
-mod versions;
 mod wear;
 mod writer;

@@ -536,25 +536,18 @@ fn a_forgotten_node_is_gone_everywhere_and_may_come_back() {
 }
 
 #[test]
-fn a_probe_that_an_older_member_cannot_decode_is_rejected_or_reported() {
-    const PLAIN: &str = "targets: [{ name: a, tcp: '127.0.0.1:1' }]";
-    const NEWER: &str = "targets: [{ name: w, websocket: 'ws://127.0.0.1:1/' }]";
+fn a_member_that_is_too_old_is_refused_with_advice_until_it_is_upgraded() {
     let addresses = [free_address(), free_address()];
-    let flags = ["--wire-version", "3"];
+    let flags = ["--announced-wire", "7"];
     let mut old = member(&[], &flags, "old", addresses[1], &addresses[..1], "");
-
-    // The target exists before the older node joins.
-    let new = start(0, &addresses[..1], NEWER);
+    let new = start(0, &addresses[..1], "");
     new.wait_ready();
     old.spawn();
-    new.wait_log("member_too_old");
+    new.wait_log("upgrade it to 0.5.0 first, or stop all nodes");
+    new.wait("it counts as dead", || new.members_in("dead").len() == 1);
 
-    let problem = new.put("x", r#"{"websocket":"ws://127.0.0.1:1/"}"#);
-    assert!(
-        problem.status >= 400 && problem.text.contains("node 'old'"),
-        "{problem:?}"
-    );
-    new.create("y", r#"{"tcp":"127.0.0.1:1"}"#);
-    new.cli(&["reload"]).assert_error(1, "node 'old'");
-    new.reload(PLAIN);
+    old.kill();
+    let mut upgraded = member(&[], &[], "old", addresses[1], &addresses[..1], "");
+    upgraded.spawn();
+    new.wait("both are alive", || new.members_in("alive").len() == 2);
 }

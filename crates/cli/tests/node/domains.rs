@@ -4,12 +4,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
-use testkit::free_address;
 use testkit::http::{self, Server};
 use testkit::webhook::Webhook;
 
 use crate::alerts::HEARD;
-use crate::cluster::{Cluster, member};
+use crate::cluster::Cluster;
 use crate::support::node::Node;
 use crate::support::process::roundsman;
 
@@ -221,51 +220,6 @@ fn an_unpaid_renewal_keeps_the_warning_until_the_registrar_confirms_it() {
     node.restart();
     assert!(wait_message(&node, &webhook, 2).contains("was renewed"));
     assert_eq!(webhook.messages().len(), 2);
-}
-
-#[test]
-fn a_member_with_wire_version_4_blocks_only_the_new_settings() {
-    let registry = Registry::start();
-    let addresses = [free_address(), free_address()];
-    let flags = ["--wire-version", "4"];
-    let mut old = member(&[], &flags, "old", addresses[1], &addresses, "");
-    let mut new = member(&[], &[], "new", addresses[0], &addresses, "");
-    old.spawn();
-    new.spawn();
-    new.wait_ready();
-    new.wait("both are alive", || new.members_in("alive").len() == 2);
-    for target in [
-        json!({ "domain": { "name": "a.example", "server": registry.server.url } }),
-        json!({ "icmp": { "address": "127.0.0.1", "ttl": 3 } }),
-    ] {
-        let problem = new.put("x", &target.to_string());
-        let is_refused = problem.status >= 400 && problem.text.contains("node 'old'");
-        assert!(is_refused, "{problem:?}");
-    }
-    let websocket = json!({ "websocket": format!("ws://{}/", registry.server.address) });
-    new.create("w", &websocket.to_string());
-    new.create("p", r#"{"icmp":"127.0.0.1"}"#);
-    new.cli(&["pause", "w"]).success();
-}
-
-#[test]
-fn a_manual_date_needs_wire_version_6() {
-    let addresses = [free_address(), free_address()];
-    let mut old = member(
-        &[],
-        &["--wire-version", "5"],
-        "old",
-        addresses[1],
-        &addresses,
-        "",
-    );
-    let mut new = member(&[], &[], "new", addresses[0], &addresses, "");
-    old.spawn();
-    new.spawn();
-    new.wait_ready();
-    new.wait("both are alive", || new.members_in("alive").len() == 2);
-    let problem = new.put("x", r#"{"domain":{"name":"a.de","expires":"2099-01-01"}}"#);
-    assert!(problem.text.contains("node 'old'"), "{problem:?}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use serde_json::json;
 use testkit::account::peak_kib;
 
-use crate::cluster::{member, pair};
+use crate::cluster::pair;
 use crate::support::assert_has;
 use crate::support::client::TOKEN;
 use crate::support::node::Node;
@@ -189,27 +189,4 @@ fn an_upload_takes_little_memory_and_leaves_no_file() {
     node.wait("the upload begins", || has_upload(&node));
     node.kill_and_restart();
     assert!(!has_upload(&node));
-}
-
-#[test]
-fn nothing_is_saved_while_a_member_cannot_read_the_ticks() {
-    let addresses = [testkit::free_address(), testkit::free_address()];
-    let older = ["--wire-version", "6"];
-    let mut old = member(&[], &older, "old", addresses[1], &addresses, "");
-    let mut new = member(&[], &[], "new", addresses[0], &addresses, "");
-    old.spawn();
-    new.spawn();
-    new.wait_ready();
-    new.wait("both are alive", || new.members_in("alive").len() == 2);
-
-    let config = "alerting: { slack: { webhook-url: 'http://127.0.0.1:1/' } }\n\
-        external-endpoints: [{ name: a, token: a, alerts: [{ type: slack }] }, { name: b, token: b }]";
-    new.cli(&[
-        "import",
-        "gatus",
-        &new.write("gatus.yaml", config),
-        "--apply",
-    ])
-    .assert_error(1, "upgrade all nodes");
-    assert!(new.targets().is_empty());
 }

@@ -14,7 +14,6 @@ mod changes;
 mod client;
 mod closed_reads;
 mod cluster;
-mod compat;
 mod containers;
 mod crash;
 mod diff;

@@ -138,30 +138,6 @@ fn only_nodes_of_its_zones_read_a_discovery_source() {
 }
 
 #[test]
-fn from_is_rejected_or_reported_while_an_older_member_exists() {
-    let (a, b) = (free_address(), free_address());
-    let new = join(
-        "new",
-        (a, a),
-        &[],
-        "targets: [{ name: t, tcp: '127.0.0.1:1', from: old }]",
-    );
-    new.wait_ready();
-    let mut old = join("old", (b, a), &["--wire-version", "3"], "");
-    let message = "'from' of target 't' is not supported by node 'old'";
-    new.wait_log(message);
-    assert_eq!(new.get("/v1/targets/t")["reason"], "no_live_node");
-
-    let put = || new.put("t2", r#"{"tcp":"127.0.0.1:1","from":"new"}"#);
-    assert!(put().text.contains("'from' of target 't2'"));
-    old.kill();
-    new.wait("it is dead", || has_member(&new, "old", "dead"));
-    assert!(put().text.contains("roundsman forget old"));
-    assert_eq!(new.post("/v1/members/old/forget"), Some(202));
-    new.wait("the target is accepted", || put().status == 201);
-}
-
-#[test]
 fn a_maintenance_window_covers_the_checks_of_every_zone() {
     let config = "defaults: { interval: 500ms, from: { each: all } }
 maintenance: [{ name: always, cron: '* * * * *', for: 2h, match: { target: db } }]

@@ -29,7 +29,7 @@ pub(crate) fn add_default(
     written: Written,
 ) {
     // A comparison does not read files, so only `written` shows that the page has them.
-    if !page.has_newer_settings() && written.iter().all(|it| it.0 == "logo_file") {
+    if !page.needs_json() && written.iter().all(|it| it.0 == "logo_file") {
         shared
             .sections
             .insert(STATUS_PAGE.into(), vec![page.item()]);

@@ -1,8 +1,8 @@
 //! The form in which the pages of a config file reach other nodes.
 //!
 //! A page is replicated like a sink, so a literal password is withheld. Its other variables are expanded and
-//! its files are read first, so other nodes need neither. The default page keeps the binary form of release
-//! 0.2.0 unless it has newer settings, which that release must report instead of ignoring them.
+//! its files are read first, so other nodes need neither. The default page has a binary form
+//! unless it needs more settings than that holds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -114,7 +114,7 @@ impl StatusPage {
         ]
     }
 
-    /// The binary form, which has only the settings of release 0.2.0.
+    /// The binary form, which has only the basic settings.
     pub(crate) fn item(&self) -> Item {
         let mut w = Writer::new();
         w.field_bytes(1, self.title.as_bytes());

@@ -141,19 +141,6 @@ impl Strings {
         own.map_or(Text::GetUpdates.default_text(), |it| &**it)
     }
 
-    /// Whether a string that release 0.3.0 lacks is replaced.
-    pub(super) fn has_layout_strings(&self) -> bool {
-        let newer = [
-            Text::Impact,
-            Text::GetUpdates,
-            Text::Subscribe,
-            Text::FeedHint,
-            Text::Copy,
-            Text::Copied,
-        ];
-        newer.iter().any(|text| self.0.contains_key(text))
-    }
-
     /// The page's text with these values, whose names have no braces.
     #[must_use]
     pub fn fill(&self, text: Text, values: &[(&str, &str)]) -> String {

@@ -28,7 +28,7 @@ fn another_node_needs_neither_the_logo_file_nor_the_variables() {
     assert_eq!(resolved, Ok(Resolved::Page(page)));
 }
 
-/// Release 0.4.0 would otherwise report that the same file is not in effect.
+/// Another node would otherwise report that the same file is not in effect.
 #[test]
 fn the_login_of_a_url_is_replicated_but_is_in_no_link() {
     for keys in ["title: A", "footer: B"] {

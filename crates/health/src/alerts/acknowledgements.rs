@@ -145,15 +145,6 @@ fn is_same_incident(scope: &Scope, acknowledged_at: Wall, alert: &OpenAlert) -> 
     alert.earliest_start <= latest_allowed_start
 }
 
-/// Whether `record` is about a gap but lacks `is_gap`, because an older release wrote it.
-///
-/// Such a gap is never acknowledged at a sink. After a rollback, the older release would reuse the
-/// gap's key if the target then went down, and an acknowledged key wakes nobody. A record with
-/// `is_gap` is safe, because it is stored with a second, unused key for that case.
-fn is_unmarked_gap(alert: &OpenAlert, record: &DeliveryRecord) -> bool {
-    alert.id.kind == AlertKind::Gap && !record.is_gap
-}
-
 /// The acknowledgements, sorted by their effect.
 #[derive(Default)]
 struct Review {
@@ -242,11 +233,8 @@ impl Alerts {
         }
 
         let may_acknowledge_at_sink = |(id, record): (&Arc<str>, &DeliveryRecord)| {
-            let Some(alert) = self.alert_of(id, record.kind, wall) else {
-                return false;
-            };
-            // After a rollback, acknowledging an older release's gap could hide a later outage.
-            !is_unmarked_gap(&alert, record) && acknowledgements.suppress(&alert)
+            let alert = self.alert_of(id, record.kind, wall);
+            alert.is_some_and(|it| acknowledgements.suppress(&it))
         };
         for &group in delivery.members_by_group.keys() {
             if !delivery.member_records(group).all(may_acknowledge_at_sink) {

@@ -29,7 +29,6 @@
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
-use ownership::Member;
 
 use super::cursor::Cursor;
 use super::delivery::{Alert, Delivery};
@@ -39,9 +38,7 @@ use super::retry::Retries;
 use super::sender::{Failure, SINK_FAILING_KEY, SINK_REJECTED_KEY, SINK_THROTTLED_KEY};
 use super::silences::{Query, Suppression};
 use super::sorting::{Selection, Sorting, SortingTurn};
-use super::{
-    Act, Alerts, DeliveryRecord, Hours, SLICE_EVERY, Sink, UsableSinks, after, node_of_fault,
-};
+use super::{Act, Alerts, DeliveryRecord, Hours, SLICE_EVERY, Sink, after, node_of_fault};
 use crate::defect::Defect;
 use crate::timing::{BACKLOG, LOSSY_MAX, POLL_EVERY, SETTLE};
 
@@ -91,7 +88,7 @@ impl Alerts {
     }
 
     /// Updates the stored failures, which decide which node sends. Expires the oldest, and stores
-    /// one for a node that should not send, because its release is too old or its link is lossy.
+    /// one for this node if its link is lossy.
     fn update_sender_choice(
         &mut self,
         sink: &Sink,
@@ -100,7 +97,6 @@ impl Alerts {
         wall: Wall,
     ) {
         self.expire_oldest_failure(sink, delivery, now);
-        self.exclude_older_releases(sink, delivery, now, wall);
         self.defer_to_peers(sink, delivery, now, wall);
     }
 
@@ -432,53 +428,6 @@ impl Alerts {
         let own_failure = delivery.failures.get(&self.me);
         own_failure.is_some_and(|failure| failure.is_sink_considered_working)
             && self.bad_links.is_lossy(sink)
-    }
-
-    /// Keeps nodes that run older releases from sending to the sink. Such a node would send false
-    /// recoveries for targets that cannot be checked (gaps), or that only some zones check.
-    ///
-    /// Every release lets another node send after a failure, so this stores a [`Failure`] in the
-    /// name of each older node.
-    fn exclude_older_releases(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        now: Time,
-        wall: Wall,
-    ) {
-        let is_too_old = |member: &Member, published: &UsableSinks| {
-            let lacks_gaps = !published.supports_gaps;
-            let lacks_zones = self.needs_zones && !member.supports_zones;
-            lacks_gaps || lacks_zones
-        };
-        // A standalone node has no list of members.
-        let members = self.members.as_deref().unwrap_or_default();
-        let older: Vec<Arc<str>> = members
-            .iter()
-            .filter(|(member, published)| is_too_old(member, published))
-            .map(|(member, _)| Arc::clone(&member.name))
-            .collect();
-
-        // One writer is enough.
-        let first_up_to_date = delivery.senders.iter().find(|node| !older.contains(node));
-        if first_up_to_date != Some(&self.me) {
-            return;
-        }
-
-        for node in older {
-            if delivery.failures.get(&node).is_none() {
-                let since = delivery.failing_since().unwrap_or(wall);
-                let why =
-                    format!("node '{node}' runs a release that would omit alerts; upgrade it");
-                self.set_failure(
-                    sink,
-                    delivery,
-                    now,
-                    node,
-                    Failure::of_node(wall, since, &why),
-                );
-            }
-        }
     }
 
     /// Whether this node is the one that currently sends to the sink.

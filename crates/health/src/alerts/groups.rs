@@ -334,7 +334,7 @@ impl Groups {
             let record = &mut alert.record;
             record.group = key;
             record.ring = ring;
-            record.is_acknowledged = inherits_acknowledgement(record, group);
+            record.is_acknowledged = false;
         }
     }
 
@@ -397,16 +397,6 @@ fn awaits_confirmation(record: &DeliveryRecord, subject: &Subject) -> bool {
     subject
         .incident(Kind::Outage)
         .is_some_and(|outage| outage.level < CERTAIN && record.level < CERTAIN)
-}
-
-/// Whether the record of a target that joins `group` must be marked as acknowledged from the start,
-/// which causes it to be stored with a second, unused key for older releases.
-///
-/// Only a gap needs that. After a rollback, an older release would reuse the gap's key if the
-/// target then went down, and an acknowledged key wakes nobody. With a second, unused key, it uses
-/// that one instead. Any other record is marked only when its own acknowledgement is delivered.
-const fn inherits_acknowledgement(joiner: &DeliveryRecord, group: &Group) -> bool {
-    joiner.is_gap && group.is_acknowledged
 }
 
 /// Forgets the end of each gap whose recovery has been delivered, or whose target has another

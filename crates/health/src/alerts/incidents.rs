@@ -392,9 +392,6 @@ impl Incidents {
         self.alerts
             .set_revision_pending(cx.cluster.revision.is_pending);
 
-        // If any target is restricted to zones, a node on a release without zones must not send.
-        self.alerts.needs_zones = cx.targets.has_zones();
-
         self.alerts.turn(cx.now, wall, &|| is_any_failing(cx));
     }
 

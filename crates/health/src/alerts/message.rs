@@ -265,7 +265,7 @@ fn how_it_ended(subject: &Subject) -> End {
 /// Whether the recovery of `record` is the last of its group, the incidents that were first sent in one message.
 fn closes_group(delivery: &Delivery, record: &DeliveryRecord) -> bool {
     match delivery.open_kinds.get(&record.group).copied().flatten() {
-        // A group from an older release may mix outages and warnings. The recovery of its last outage closes
+        // A stored group may mix outages and warnings. The recovery of its last outage closes
         // such a group, even if the warnings have not ended.
         Some(open_kind) => record.kind == Kind::Outage && open_kind != Kind::Outage,
         None => !delivery.awaits_recovery(record.group),

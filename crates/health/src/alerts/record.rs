@@ -10,32 +10,28 @@
 //!   ends, the target gets a *recheck*: one more check, and a key of its own if that fails.
 //! - A *gap* is a time in which no node can check a target. It is sent as an unconfirmed outage,
 //!   with a level below [`CERTAIN`].
-//!
-//! Releases up to 0.4.0, called *older releases* here, know neither rings nor flags. They must
-//! still be able to read these values during an upgrade, and after a rollback.
 
 use std::iter::Peekable;
 
+use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
-use base::{Wall, hash64};
 
 use super::uncertain_delivery::UncertainDelivery;
 use super::{CERTAIN, Incident, Kind, Subject};
 
-/// The tag of a record. Releases up to 0.4.0 skip all other fields.
+/// The tag of a record.
 const RECORD_TAG: u64 = 1;
 /// The tag of the ring and the flags of the preceding record.
 const RING_TAG: u64 = 2;
-/// The tag of an empty field that marks the preceding record as a
-/// [rollback record](DeliveryRecord::rollback_record).
-const ROLLBACK_RECORD_TAG: u64 = 3;
+/// The tag of an empty field that marks the preceding record as a copy with an unused key. 0.5.0 stores
+/// such copies, which are not alerts.
+const COPY_TAG: u64 = 3;
 
 /// The stored numbers that say whether an alert was delivered.
 mod delivered {
     pub(super) const NO: u64 = 0;
     pub(super) const YES: u64 = 1;
-    /// Delivered, according to a record that was restored from a backup. Release 0.1.0 reads this
-    /// as not delivered, and resends the alert at once.
+    /// Delivered, according to a record that was restored from a backup.
     pub(super) const BEFORE_RESTORE: u64 = 2;
 }
 
@@ -157,12 +153,12 @@ impl DeliveryRecord {
         self.is_about(subject, incident) && !has_left_gap && !self.has_outlasted_sharing(subject)
     }
 
-    /// Whether this record is about a gap although `is_gap` is not set, because an older release
-    /// wrote it. That is so if its alert was unconfirmed, and began before the target's outage did.
+    /// Whether this record is about a gap although `is_gap` is not set, because it was stored
+    /// without flags. That is so if its alert was unconfirmed, and began before the target's outage did.
     fn is_unmarked_gap(&self, subject: &Subject) -> bool {
-        // Such a release stores no ring, which `decode` replaces with this value.
-        let is_from_older_release = self.kind == Kind::Outage && self.ring == Ring::Own(self.began);
-        is_from_older_release
+        // Such a record has no ring, which `decode` replaces with this value.
+        let lacks_flags = self.kind == Kind::Outage && self.ring == Ring::Own(self.began);
+        lacks_flags
             && self.level < CERTAIN
             && subject
                 .outage_start(self.began, self.level)
@@ -209,34 +205,14 @@ impl DeliveryRecord {
         latest_start <= subject.outage_start(self.began, self.level)
     }
 
-    /// Encodes the records of one target or node as one value of the store. An acknowledged gap is
-    /// followed by a [rollback record](Self::rollback_record) for older releases.
+    /// Encodes the records of one target or node as one value of the store.
     pub(crate) fn encode_all(all: &[Self]) -> Vec<u8> {
         let mut w = Writer::new();
         for record in all {
             w.field(RECORD_TAG, |w| record.encode(w));
             w.field(RING_TAG, |w| record.encode_ring_and_flags(w));
-
-            if let Some(rollback_record) = record.rollback_record() {
-                w.field(RECORD_TAG, |w| rollback_record.encode(w));
-                w.field_bytes(ROLLBACK_RECORD_TAG, &[]);
-            }
         }
         w.finish()
-    }
-
-    /// For an acknowledged gap, a second record with an unused key, which only older releases read.
-    ///
-    /// They send the outage after a gap with the key of the latest record. If that key were
-    /// acknowledged at the pager, the outage would wake nobody after a rollback. This record is 1
-    /// ms later, so they use its key instead. If no outage follows, a pager ignores the recovery of
-    /// the unused key.
-    fn rollback_record(&self) -> Option<Self> {
-        (self.is_gap && self.is_acknowledged).then(|| Self {
-            sent_at: Wall(self.sent_at.0.saturating_add(1)),
-            group: hash64(&self.group.to_le_bytes()).max(1),
-            ..self.clone()
-        })
     }
 
     /// Writes the record's main values, in a fixed order. [`Self::encode_ring_and_flags`] writes
@@ -346,7 +322,7 @@ impl DeliveryRecord {
             reached_is_for_recovery,
             reached,
             uncertain_delivery,
-            // These three are defaults for records from older releases, which do not store them.
+            // These three are defaults for a record that is stored without them.
             // `Ring::Own` means that the pager has already rung, so it does not ring again.
             ring: Ring::Own(began),
             is_gap: false,
@@ -355,14 +331,14 @@ impl DeliveryRecord {
     }
 
     /// Decodes the records of one value, which is a list of tagged fields. Skips those that are
-    /// damaged, unknown or a [rollback record](Self::rollback_record).
+    /// damaged, unknown or marked with [`COPY_TAG`].
     fn decode_value(value: &[u8]) -> impl Iterator<Item = Self> {
         let mut fields = tagged_fields(value).peekable();
         std::iter::from_fn(move || Self::decode_next(&mut fields))
     }
 
     /// Takes the next record from `fields`. Skips damaged records, unknown kinds of incident, and
-    /// rollback records, which are copies that only older releases read.
+    /// copies.
     fn decode_next<'a>(
         fields: &mut Peekable<impl Iterator<Item = (u64, Reader<'a>)>>,
     ) -> Option<Self> {
@@ -372,10 +348,10 @@ impl DeliveryRecord {
                 continue;
             };
 
-            // The next field may mark the record as a rollback record, or hold the record's ring
+            // The next field may mark the record as a copy, or hold the record's ring
             // and flags.
-            match fields.next_if(|(tag, _)| *tag == ROLLBACK_RECORD_TAG || *tag == RING_TAG) {
-                Some((ROLLBACK_RECORD_TAG, _)) => continue,
+            match fields.next_if(|(tag, _)| *tag == COPY_TAG || *tag == RING_TAG) {
+                Some((COPY_TAG, _)) => continue,
                 Some((_, ring_field)) => record.set_ring_and_flags(ring_field),
                 None => {}
             }
@@ -489,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_of_release_0_4_0_is_read_as_one_that_has_rung() {
+    fn a_record_without_a_ring_is_read_as_one_that_has_rung() {
         let value = DeliveryRecord::encode_all(&[RECORD]);
         let (tag, mut field) = Reader::new(&value).field().unwrap().unwrap();
         let mut old = Writer::new();
@@ -503,27 +479,13 @@ mod tests {
     }
 
     #[test]
-    fn an_older_release_finds_an_unused_key_for_the_outage_after_an_acknowledged_gap() {
-        let gap = DeliveryRecord {
-            is_delivered: true,
-            is_gap: true,
-            is_acknowledged: true,
-            ..RECORD
-        };
-        let value = DeliveryRecord::encode_all(std::slice::from_ref(&gap));
-
-        let mut old = Writer::new();
-        let mut fields = Reader::new(&value);
-        while let Some((tag, mut field)) = fields.field().unwrap() {
-            if tag == 1 {
-                old.field_bytes(tag, field.raw(field.left()).unwrap());
-            }
-        }
-        let read = DeliveryRecord::decode_all([&*old.finish()]);
-
-        let latest = read.iter().max_by_key(|record| record.sent_at).unwrap();
-        assert!(latest.is_delivered && latest.group != gap.group);
-        assert!(read.iter().any(|record| record.group == gap.group));
+    fn the_copy_that_the_last_release_stores_is_no_alert() {
+        let mut w = Writer::new();
+        w.raw(&DeliveryRecord::encode_all(&[RECORD]));
+        let copy = DeliveryRecord { group: 8, ..RECORD };
+        w.field(RECORD_TAG, |w| copy.encode(w));
+        w.field_bytes(3, &[]);
+        assert_eq!(DeliveryRecord::decode_all([&*w.finish()]), [RECORD]);
     }
 
     #[test]

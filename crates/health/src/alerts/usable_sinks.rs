@@ -3,7 +3,7 @@
 //!
 //! During an upgrade or a config rollout, some nodes may not know a sink yet. They are not chosen
 //! to send to it. An entry is valid only while the process that wrote it runs, because the node may
-//! restart with an older release that would never remove the entry.
+//! restart with another config.
 //!
 //! The entry identifies that process by its *incarnation*, a counter of the membership protocol
 //! that only the node itself raises.
@@ -21,6 +21,7 @@ const INCARNATIONS_PER_BOOT: u64 = 1_000;
 mod tag {
     pub(super) const INCARNATION: u64 = 1;
     pub(super) const SINK: u64 = 2;
+    /// Always 1. Without it, 0.5.0 keeps the node from sending.
     pub(super) const SUPPORTS_GAPS: u64 = 3;
 }
 
@@ -31,19 +32,12 @@ pub(crate) struct UsableSinks {
     incarnation: u64,
     /// The hashes of the sinks' names.
     sinks: BTreeSet<u64>,
-    /// The node's release can alert on gaps (times in which no node can check a target). An older release
-    /// would see the delivery record of a gap, find no outage, and send a false recovery.
-    pub(crate) supports_gaps: bool,
 }
 
 impl UsableSinks {
     pub(crate) fn new<'a>(incarnation: u64, sinks: impl Iterator<Item = &'a str>) -> Self {
         let sinks = sinks.map(|name| hash64(name.as_bytes())).collect();
-        Self {
-            incarnation,
-            sinks,
-            supports_gaps: true,
-        }
+        Self { incarnation, sinks }
     }
 
     /// Whether the node's running process, whose incarnation number is `incarnation`, wrote this entry.
@@ -57,7 +51,7 @@ impl UsableSinks {
     pub(crate) fn is_current(&self, wanted: &Self) -> bool {
         let is_fresh = self.incarnation <= wanted.incarnation
             && wanted.incarnation - self.incarnation < INCARNATIONS_PER_BOOT / 2;
-        is_fresh && self.sinks == wanted.sinks && self.supports_gaps
+        is_fresh && self.sinks == wanted.sinks
     }
 
     pub(crate) fn has_sink(&self, sink: &str) -> bool {
@@ -70,7 +64,7 @@ impl UsableSinks {
         for sink in &self.sinks {
             w.field_number(tag::SINK, *sink);
         }
-        w.field_number(tag::SUPPORTS_GAPS, self.supports_gaps.into());
+        w.field_number(tag::SUPPORTS_GAPS, 1);
         w.finish()
     }
 
@@ -84,7 +78,6 @@ impl UsableSinks {
                 tag::SINK => {
                     usable.sinks.insert(field.number()?);
                 }
-                tag::SUPPORTS_GAPS => usable.supports_gaps = field.number()? > 0,
                 _ => {}
             }
         }

@@ -32,8 +32,7 @@ pub struct ClusterConfig {
     pub seed: u64,
     /// A random id, used if the disk holds none.
     pub fresh_id: NodeId,
-    /// The newest wire version to use: [`super::WIRE`], unless a downgrade is being prepared. At
-    /// least [`super::WIRE_OLDEST`].
+    /// The wire version that the node announces: [`super::WIRE`], unless a test imitates another release.
     pub wire: u8,
     /// The wall clock at boot in milliseconds, used as the initial incarnation in the membership protocol.
     pub wall_ms: u64,

@@ -119,7 +119,14 @@ pub enum LogEvent {
         /// The size of the key and the value.
         bytes: usize,
     },
-    /// A peer keeps sending packets in a wire version that this node does not support.
+    /// The packets of a member are refused, because its release is too old.
+    TooOld {
+        /// The member's name.
+        member: Arc<str>,
+        /// The member's wire version.
+        version: u8,
+    },
+    /// A peer sends packets in a format that this node does not support.
     TooNew {
         /// The peer's address.
         from: SocketAddr,

@@ -345,23 +345,6 @@ impl Cluster {
         }
         self.update_live_address(member, matches!(state, State::Alive | State::Suspect));
 
-        // Several node ids may have used this name. Record the wire versions only for the id that has it now.
-        if change.holder == Some(member.id) {
-            let members = self.members.membership.known();
-            let peers = &self.members.peers;
-            let membership = &self.members.membership;
-            let is_live_there = |other: NodeId| {
-                let other = membership.member(other);
-                other.is_some_and(|other| {
-                    other.address == member.address && peers.living(&other.name) == Some(other.id)
-                })
-            };
-            let at = (member.address, member.id);
-            self.outgoing
-                .versions
-                .learn(at, member.meta.wire, members, is_live_there);
-        }
-
         if change.holder_changed || change.holder == Some(member.id) {
             self.update_holder(Arc::clone(&member.name), change.holder);
         }
@@ -442,7 +425,6 @@ impl Cluster {
             name,
             zone: Arc::clone(&member.meta.zone),
             weight: u32::from(member.meta.weight),
-            supports_zones: super::zones::zone_of(member).is_some(),
             standing: match member.meta.standing {
                 Standing::Usable if self.search.start_together.is_none() => {
                     ownership::Standing::Usable

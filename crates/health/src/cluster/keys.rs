@@ -9,7 +9,7 @@
 //! | `m`, section | the manifest of another section of the config file |
 //! | `d`, hash, index | a chunk of a section's content |
 //! | `i`, update id, notice id | an update of a status page notice |
-//! | `I`, update id, notice id | the same for a notice with named pages, which older releases must not show |
+//! | `I`, update id, notice id | the same for a notice with named pages |
 //! | `c`, node id | the checksums of that node's config file, as it last read it |
 //! | `u`, node, 0, name | empty: that node cannot probe this target |
 //! | `o`, node id | that node's unretired origins, and its last status write under each earlier origin |
@@ -42,7 +42,7 @@ pub(crate) fn status_key(name: &str) -> Vec<u8> {
     [b"s", name.as_bytes()].concat()
 }
 
-/// The key of the targets' manifest is `m` followed by this name, for compatibility with the first release.
+/// The key of the targets' manifest is `m` followed by this name.
 pub(crate) const TARGETS_KEY: &str = "file";
 
 pub(crate) fn manifest_key(part: &str) -> Vec<u8> {
@@ -79,8 +79,7 @@ pub(crate) struct NodeOrigins {
     pub(crate) found: Vec<Version>,
     /// The node ids that the node's data directory had before.
     pub(crate) former: Vec<NodeId>,
-    /// The node's software version; empty for versions before 0.2.0. Each process rewrites the entry, so the
-    /// value is also correct after a downgrade.
+    /// The node's release; empty if the stored entry has none. Each process rewrites the entry.
     pub(crate) release: Arc<str>,
 }
 
@@ -152,7 +151,7 @@ mod tests {
         let found: Vec<Version> = origins.iter().map(version).collect();
         let former = vec![NodeId(1 << 63), NodeId(2)];
         let node_origins = NodeOrigins {
-            release: "0.2.0".into(),
+            release: "0.6.0".into(),
             origins,
             found,
             former,

@@ -138,10 +138,10 @@ impl Members {
         self.membership.me().meta.wire.1
     }
 
-    /// Live members whose newest wire version is below `wire`.
-    pub(crate) fn older_than(&self, wire: u8) -> Vec<Arc<str>> {
-        let older = self.living_members().filter(|m| m.meta.wire.1 < wire);
-        older.map(|m| Arc::clone(&m.name)).collect()
+    /// Whether no live member has an older wire version than this node.
+    pub(crate) fn are_live_upgraded(&self) -> bool {
+        self.living_members()
+            .all(|it| it.meta.wire.1 >= self.own_wire())
     }
 
     pub(crate) fn living_members(&self) -> impl Iterator<Item = &Member> {

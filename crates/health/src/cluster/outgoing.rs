@@ -7,15 +7,13 @@ use std::sync::Arc;
 use base::{NodeId, Slot, Way};
 
 use super::packet::{PAYLOAD_MAX, pack};
-use super::wire::PeerVersions;
 use super::{Cluster, Section, Streak};
 
 /// The packets that wait to be sent.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     /// The nodes that send notifications, and those that would replace them.
     pub(crate) senders: BTreeSet<Arc<str>>,
-    pub(super) versions: PeerVersions,
     outbox: BTreeMap<SocketAddr, Vec<u8>>,
     sends: VecDeque<(SocketAddr, Way, Vec<u8>)>,
     /// The source address of the datagram that is being handled, and the address that its sender advertises.
@@ -25,19 +23,6 @@ pub(crate) struct Outgoing {
     pub(super) former: BTreeMap<Arc<str>, SocketAddr>,
 }
 
-impl Outgoing {
-    pub(super) fn new(wire: u8) -> Self {
-        Self {
-            senders: BTreeSet::new(),
-            versions: PeerVersions::new(wire),
-            outbox: BTreeMap::new(),
-            sends: VecDeque::new(),
-            rewritten: None,
-            former: BTreeMap::new(),
-        }
-    }
-}
-
 impl Cluster {
     /// The next packet to send; drain until `None`, after the effects.
     pub(crate) fn send(&mut self) -> Option<(SocketAddr, Way, Vec<u8>)> {
@@ -45,8 +30,7 @@ impl Cluster {
             return Some(first);
         }
         let (to, sections) = self.outgoing.outbox.pop_first()?;
-        let wire = self.outgoing.versions.to(to);
-        Some((to, Way::Datagram, pack(wire, self.members.me, &sections)))
+        Some((to, Way::Datagram, pack(self.members.me, &sections)))
     }
 
     /// Sends a section to a node, if its address is known.
@@ -72,16 +56,14 @@ impl Cluster {
     }
 
     pub(super) fn put(&mut self, to: SocketAddr, way: Way, section: &Section) {
-        let bytes = section.encode_for(self.outgoing.versions.to(to));
-        self.put_encoded(to, way, bytes);
+        self.put_encoded(to, way, section.encode());
     }
 
     pub(super) fn put_encoded(&mut self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
-        let wire = self.outgoing.versions.to(to);
         if way == Way::Stream {
             self.outgoing
                 .sends
-                .push_back((to, way, pack(wire, self.members.me, &bytes)));
+                .push_back((to, way, pack(self.members.me, &bytes)));
             return;
         }
         // Sections for one peer are collected, so that they share a datagram.
@@ -90,7 +72,7 @@ impl Cluster {
             let full = std::mem::take(waiting);
             self.outgoing
                 .sends
-                .push_back((to, way, pack(wire, self.members.me, &full)));
+                .push_back((to, way, pack(self.members.me, &full)));
         }
         self.outgoing.outbox.entry(to).or_default().extend(bytes);
     }

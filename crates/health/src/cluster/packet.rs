@@ -1,8 +1,8 @@
 //! The packet format between nodes: one packet holds several sections.
 //!
 //! A packet is a version byte, the sender's id and tagged sections. The `membership` and `store` crates
-//! encode the contents of their own sections. Unknown sections are skipped, and a newer version is rejected
-//! (`wire.rs` negotiates versions). The transport authenticates packets. No decoded length can exceed the
+//! encode the contents of their own sections. Unknown sections are skipped, and a newer version is rejected.
+//! The transport authenticates packets. No decoded length can exceed the
 //! input's size.
 
 use std::net::SocketAddr;
@@ -13,18 +13,22 @@ use base::{Duration, NodeId, Origin, Version, Wall};
 use model::{CheckResult, InconclusiveReason, Onset, Reason};
 
 use super::view::Basis;
-use super::wire::{GROUPED, WIRE_OLDEST, get_groups, put_groups};
+use crate::timing::micros;
 
+/// The version of the packet format. 0.5.0 also sends 1 and 2, which differ only in their watermarks.
+pub(crate) const FORMAT: u8 = 3;
 /// The maximum size of a datagram in bytes, not counting what `transport` adds to authenticate it.
 pub(crate) const DATAGRAM_MAX: usize = 1_300;
 /// The size of the version byte and the sender's id.
 const HEADER_LEN: usize = 9;
+/// The section tag of ungrouped watermarks, which 0.5.0 sends to a peer whose version it does not know yet.
+const UNGROUPED: u64 = 8;
 /// The section tag of watermarks that are grouped by owner, so that the owner is encoded only once.
 const GROUPS: u64 = 16;
 /// The section tag of history messages.
 const HISTORY: u64 = 17;
 /// The section tag of watermarks that allow pending verdicts ([`Basis::Progress`]). They are encoded like
-/// [`GROUPS`]. Older releases skip this section.
+/// [`GROUPS`].
 const PROGRESS: u64 = 18;
 /// A watermark can exclude up to this many targets. An owner that would have to exclude more sends none.
 pub(crate) const EXCEPTIONS_MAX: usize = 32;
@@ -99,7 +103,7 @@ pub(crate) struct VoteRequest {
 pub(crate) struct VoteReply {
     pub(crate) vote_round: u64,
     pub(crate) result: CheckResult,
-    /// The number of cluster members that the voter knows, including itself; 0 from older releases.
+    /// The number of cluster members that the voter knows, including itself.
     pub(crate) members: u16,
 }
 
@@ -112,9 +116,9 @@ pub(crate) struct Streak {
     pub(crate) failures: u16,
     pub(crate) successes: u16,
     pub(crate) window: u64,
-    /// A check is running, so its result is not in the counters yet. Older releases ignore this.
+    /// A check is running, so its result is not in the counters yet.
     pub(crate) is_checking: bool,
-    /// When the failures began, so that a new owner need not estimate it. Older releases ignore this too.
+    /// When the failures began, so that a new owner need not estimate it.
     pub(crate) onset: Option<Onset>,
 }
 
@@ -157,19 +161,6 @@ impl From<DecodeError> for PacketError {
 }
 
 impl Section {
-    /// Encodes the section for this wire version.
-    pub(crate) fn encode_for(&self, wire: u8) -> Vec<u8> {
-        match self {
-            Self::Watermarks(watermarks) if wire >= GROUPED && !is_progress(watermarks) => {
-                let mut w = Writer::new();
-                w.field(GROUPS, |w| put_groups(w, watermarks));
-                w.finish()
-            }
-            _ => self.encode(),
-        }
-    }
-
-    /// Encodes the section in the format that all wire versions accept.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
         match self {
@@ -204,11 +195,7 @@ impl Section {
             Self::Watermarks(watermarks) if is_progress(watermarks) => {
                 w.field(PROGRESS, |w| put_groups(w, watermarks));
             }
-            Self::Watermarks(watermarks) => w.field(8, |w| {
-                watermarks
-                    .iter()
-                    .for_each(|watermark| put_watermark(w, watermark))
-            }),
+            Self::Watermarks(watermarks) => w.field(GROUPS, |w| put_groups(w, watermarks)),
             Self::StatsRequest(stats_request) => w.field(9, |w| {
                 w.raw(&stats_request.number.to_le_bytes());
                 w.bytes(stats_request.target.as_bytes());
@@ -233,10 +220,10 @@ fn is_progress(watermarks: &[Watermark]) -> bool {
     watermarks.iter().any(|it| it.basis == Basis::Progress)
 }
 
-/// A packet of this version with these encoded sections.
-pub(crate) fn pack(wire: u8, sender: NodeId, sections: &[u8]) -> Vec<u8> {
+/// A packet with these encoded sections.
+pub(crate) fn pack(sender: NodeId, sections: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_LEN + sections.len());
-    bytes.push(wire);
+    bytes.push(FORMAT);
     bytes.extend_from_slice(&sender.0.to_le_bytes());
     bytes.extend_from_slice(sections);
     bytes
@@ -245,23 +232,20 @@ pub(crate) fn pack(wire: u8, sender: NodeId, sections: &[u8]) -> Vec<u8> {
 /// How many bytes of sections fit into a datagram.
 pub(crate) const PAYLOAD_MAX: usize = DATAGRAM_MAX - HEADER_LEN;
 
-/// Decodes the sender and sections of a packet; `newest` is the newest version to accept.
-pub(crate) fn unpack(newest: u8, bytes: &[u8]) -> Result<(NodeId, Vec<Section>), PacketError> {
+/// Decodes the sender and sections of a packet.
+pub(crate) fn unpack(bytes: &[u8]) -> Result<(NodeId, Vec<Section>), PacketError> {
     let (version, rest) = bytes.split_first().ok_or(PacketError::Malformed)?;
-    if *version > newest {
+    if *version > FORMAT {
         return Err(PacketError::TooNew(*version));
     }
-    if *version < WIRE_OLDEST {
+    if *version == 0 {
         return Err(PacketError::Malformed);
     }
     let mut r = Reader::new(rest);
     let sender = NodeId(fixed(&mut r)?);
     let mut sections = Vec::new();
     while let Some((tag, field)) = r.field()? {
-        // A node limited to an older wire version skips grouped watermarks, as an older release would.
-        if tag != GROUPS || newest >= GROUPED {
-            sections.extend(section(tag, field)?);
-        }
+        sections.extend(section(tag, field)?);
     }
     Ok((sender, sections))
 }
@@ -282,7 +266,7 @@ pub fn contents(packet: &[u8]) -> impl Iterator<Item = (&'static str, usize)> {
             3..=6 => "votes",
             7 => "streaks",
             9 | 10 => "accounts",
-            8 | GROUPS | PROGRESS => "marks",
+            UNGROUPED | GROUPS | PROGRESS => "marks",
             HISTORY => "history",
             _ => "other",
         };
@@ -307,7 +291,7 @@ fn section(tag: u64, mut r: Reader<'_>) -> Result<Option<Section>, PacketError> 
         4 => Section::VoteReply(VoteReply {
             vote_round: r.number()?,
             result: get_result(&mut r)?,
-            members: if r.is_empty() { 0 } else { r.small("members")? },
+            members: r.small("members")?,
         }),
         5 => Section::Ping,
         6 => Section::Pong,
@@ -320,7 +304,7 @@ fn section(tag: u64, mut r: Reader<'_>) -> Result<Option<Section>, PacketError> 
             is_checking: !r.is_empty() && r.number()? == 1,
             onset: get_onset(&mut r)?,
         }),
-        8 => {
+        UNGROUPED => {
             let mut watermarks = Vec::new();
             while !r.is_empty() {
                 watermarks.push(get_watermark(&mut r)?);
@@ -377,18 +361,61 @@ fn get_result(r: &mut Reader<'_>) -> Result<CheckResult, DecodeError> {
     })
 }
 
-pub(crate) fn put_watermark(w: &mut Writer, watermark: &Watermark) {
-    w.raw(&watermark.owner.0.to_le_bytes());
-    w.number(crate::timing::micros(watermark.interval) / 1_000);
-    // Round up, so that relaying never makes a watermark look younger.
-    w.number(crate::timing::micros(watermark.age).div_ceil(1_000));
-    w.raw(&watermark.sum.to_le_bytes());
-    w.raw(&watermark.version.origin.0.to_le_bytes());
-    w.number(watermark.version.seq);
-    w.number(watermark.except.len() as u64);
-    for hash in &watermark.except {
-        w.raw(&hash.to_le_bytes());
+/// Encodes watermarks in groups that share an owner and a version.
+fn put_groups(w: &mut Writer, watermarks: &[Watermark]) {
+    let is_one = |a: &Watermark, b: &Watermark| (a.owner, a.version) == (b.owner, b.version);
+    for group in watermarks.chunk_by(is_one) {
+        let Watermark { owner, version, .. } = &group[0];
+        w.raw(&owner.0.to_le_bytes());
+        w.raw(&version.origin.0.to_le_bytes());
+        w.number(version.seq);
+        w.number(group.len() as u64);
+        for watermark in group {
+            w.number(micros(watermark.interval) / 1_000);
+            // Round up, so that relaying never makes a watermark look younger.
+            w.number(micros(watermark.age).div_ceil(1_000));
+            w.raw(&watermark.sum.to_le_bytes());
+            w.number(watermark.except.len() as u64);
+            for hash in &watermark.except {
+                w.raw(&hash.to_le_bytes());
+            }
+        }
     }
+}
+
+/// The inverse of [`put_groups`]. A false count cannot cause an allocation beyond the size of the input.
+fn get_groups(r: &mut Reader<'_>, basis: Basis) -> Result<Vec<Watermark>, DecodeError> {
+    let mut watermarks = Vec::new();
+    while !r.is_empty() {
+        let owner = NodeId(fixed(r)?);
+        let origin = Origin(fixed(r)?);
+        let version = Version {
+            origin,
+            seq: r.number()?,
+        };
+
+        for _ in 0..r.number()? {
+            let interval = Duration::from_millis(r.number()?);
+            let age = Duration::from_millis(r.number()?.min(AGE_MAX_MS));
+            let sum = fixed(r)?;
+            let count = r.number()?;
+            if count > EXCEPTIONS_MAX as u64 {
+                return Err(DecodeError::TooLong);
+            }
+            let except = (0..count).map(|_| fixed(r)).collect::<Result<_, _>>()?;
+            watermarks.push(Watermark {
+                owner,
+                interval,
+                basis,
+                age,
+                sum,
+                version,
+                except,
+            });
+        }
+    }
+
+    Ok(watermarks)
 }
 
 /// Splits watermarks into sections that each fit a datagram, including their exceptions.
@@ -398,10 +425,9 @@ pub(crate) fn watermarks_in_sections(mut watermarks: Vec<Watermark>) -> Vec<Sect
     let mut left = 0;
     for watermark in watermarks {
         let mut w = Writer::new();
-        put_watermark(&mut w, &watermark);
-        // `put_watermark` measures the ungrouped encoding. Add one byte, because the encoding that groups
-        // watermarks by owner can be one byte longer per watermark.
-        let size = w.finish().len() + 1;
+        // A group of its own is the most that a watermark needs.
+        put_groups(&mut w, std::slice::from_ref(&watermark));
+        let size = w.finish().len();
         let previous = sections.last().and_then(|it| it.last());
         if size > left || previous.is_some_and(|it| it.basis != watermark.basis) {
             sections.push(Vec::new());
@@ -456,11 +482,10 @@ fn get_watermark(r: &mut Reader<'_>) -> Result<Watermark, DecodeError> {
 }
 
 /// The age of a decoded watermark is clamped to this many milliseconds (30 days).
-pub(super) const AGE_MAX_MS: u64 = 30 * 24 * 3_600_000;
+const AGE_MAX_MS: u64 = 30 * 24 * 3_600_000;
 
 #[cfg(test)]
 mod tests {
-    use super::super::wire::WIRE;
     use super::*;
 
     fn watermark(exceptions: u64) -> Watermark {
@@ -481,9 +506,9 @@ mod tests {
             let sections = watermarks_in_sections(vec![watermark(exceptions); 100]);
             let mut count = 0;
             for section in sections {
-                let packet = pack(WIRE, NodeId(2), &section.encode_for(WIRE));
+                let packet = pack(NodeId(2), &section.encode());
                 assert!(packet.len() <= DATAGRAM_MAX, "{}", packet.len());
-                let (_, back) = unpack(WIRE, &packet).unwrap();
+                let (_, back) = unpack(&packet).unwrap();
                 assert_eq!(back, std::slice::from_ref(&section));
                 let Section::Watermarks(watermarks) = section else {
                     panic!("{section:?}");
@@ -496,6 +521,44 @@ mod tests {
     }
 
     #[test]
+    fn the_ungrouped_watermarks_of_the_last_release_are_read() {
+        let expected = watermark(2);
+        let mut w = Writer::new();
+        w.field(UNGROUPED, |w| {
+            w.raw(&1_u64.to_le_bytes());
+            w.number(86_400_000);
+            w.number(86_400_000);
+            w.raw(&3_u64.to_le_bytes());
+            w.raw(&expected.version.origin.0.to_le_bytes());
+            w.number(expected.version.seq);
+            w.number(2);
+            w.raw(&[0_u64, 1].map(u64::to_le_bytes).concat());
+        });
+        let mut packet = pack(NodeId(9), &w.finish());
+        packet[0] = 1;
+        let sections = vec![Section::Watermarks(vec![expected])];
+        assert_eq!(unpack(&packet), Ok((NodeId(9), sections)));
+    }
+
+    #[test]
+    fn truncated_watermark_groups_are_rejected() {
+        let whole = Section::Watermarks(vec![watermark(1), watermark(2)]).encode();
+        let packet = pack(NodeId(9), &whole);
+        for len in HEADER_LEN + 1..packet.len() {
+            assert!(unpack(&packet[..len]).is_err(), "{len} bytes");
+        }
+        let mut w = Writer::new();
+        w.field(GROUPS, |w| {
+            w.raw(&[7; 16]);
+            w.number(3);
+            w.number(1);
+            w.number(u64::MAX);
+        });
+        let claims = pack(NodeId(9), &w.finish());
+        assert_eq!(unpack(&claims), Err(PacketError::Malformed));
+    }
+
+    #[test]
     fn section_sizes_add_up_to_the_packet_length_without_the_header() {
         let sections = [
             Section::Membership(vec![1; 200]),
@@ -503,8 +566,8 @@ mod tests {
             Section::Store(vec![2; 5]),
             Section::Watermarks(vec![watermark(2)]),
         ];
-        let bytes: Vec<u8> = sections.iter().flat_map(|s| s.encode_for(WIRE)).collect();
-        let packet = pack(WIRE, NodeId(2), &bytes);
+        let bytes: Vec<u8> = sections.iter().flat_map(|s| s.encode()).collect();
+        let packet = pack(NodeId(2), &bytes);
         let kinds: Vec<(&str, usize)> = contents(&packet).collect();
         let names: Vec<&str> = kinds.iter().map(|(kind, _)| *kind).collect();
         assert_eq!(names, ["membership", "votes", "store", "marks"]);

@@ -9,13 +9,12 @@ use base::{Duration, NodeId, Time};
 use membership::{Incarnation, Member, Membership, State};
 
 use super::first_sync::FirstSync;
-use super::zones::zone_of;
 
 /// The member list as it is stored on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Known {
     pub(crate) me: NodeId,
-    /// The name and address under which this node last ran; `None` if an older release wrote the list.
+    /// The name and address under which this node last ran; `None` if the stored list lacks them.
     pub(crate) home: Option<StoredMember>,
     pub(crate) others: BTreeMap<NodeId, StoredMember>,
     /// Ids that this data directory had before its node changed name or address.
@@ -124,7 +123,7 @@ impl Known {
                         zone,
                     });
                 }
-                // Tag 4 also sets `first_sync`, because older releases do not write its own tags, 7 and 8.
+                // Tag 4 also sets `first_sync`, because a stored list may lack its own tags, 7 and 8.
                 4 => (known.never_had_peers, known.first_sync) = (true, FirstSync::NoContact),
                 7 => known.first_sync = FirstSync::NoContact,
                 8 => known.first_sync = FirstSync::Running,
@@ -525,7 +524,7 @@ impl Peers {
             };
             let name = Arc::clone(&member.name);
             let address = member.address;
-            let zone = zone_of(member).cloned();
+            let zone = Some(Arc::clone(&member.meta.zone));
             list.insert(
                 member.id,
                 StoredMember {

@@ -24,7 +24,6 @@ pub fn is_urgent(packet: &[u8]) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Responder {
     me: NodeId,
-    wire: u8,
     membership: membership::Responder,
 }
 
@@ -35,7 +34,7 @@ impl Responder {
         if !(BUSY..STUCK).contains(&busy_for) {
             return None;
         }
-        let (sender, sections) = unpack(self.wire, packet).ok()?;
+        let (sender, sections) = unpack(packet).ok()?;
         let acks = sections.iter().filter_map(|section| match section {
             Section::Membership(bytes) => self.membership.respond(bytes),
             _ => None,
@@ -43,8 +42,7 @@ impl Responder {
         let acks: Vec<u8> = acks
             .flat_map(|ack| Section::Membership(ack).encode())
             .collect();
-        // `packet[0]` is the wire version that the sender used, so the sender can read a response in it.
-        (sender != self.me && !acks.is_empty()).then(|| pack(packet[0], self.me, &acks))
+        (sender != self.me && !acks.is_empty()).then(|| pack(self.me, &acks))
     }
 }
 
@@ -52,7 +50,6 @@ impl Cluster {
     pub(crate) fn responder(&self) -> Option<Responder> {
         Some(Responder {
             me: self.members.me,
-            wire: self.outgoing.versions.newest(),
             membership: self.members.membership.responder()?,
         })
     }

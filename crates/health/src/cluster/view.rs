@@ -36,7 +36,7 @@ pub struct MemberView {
     pub owned: u32,
     /// The newest version of the wire protocol that the member understands.
     pub wire: u8,
-    /// The release that the member runs; empty if unknown, as for releases before 0.2.0.
+    /// The release that the member runs; empty if unknown.
     pub release: Arc<str>,
     /// Whether all cluster-wide sections of this member's config file are in effect. `None` if the file is
     /// unknown or has no such sections.
@@ -197,7 +197,7 @@ pub struct ClusterView {
     pub(crate) seen: Arc<store::Vector>,
     /// The version of this node's last store write, which its API responses report.
     pub(crate) version: Version,
-    /// This node's event counter. Standalone nodes of older releases used it for write versions.
+    /// This node's event counter. A client may hold a write version that was taken from it.
     pub(crate) own: Version,
 }
 
@@ -208,7 +208,7 @@ pub struct Vote {
     pub node: Arc<str>,
     /// Whether the voter's check passed; `None` if the voter abstained or did not respond.
     pub passed: Option<bool>,
-    /// Why the voter's check failed; [`Reason::None`] if it did not, or if an older release wrote the vote.
+    /// Why the voter's check failed; [`Reason::None`] if it did not, or if the stored vote has no reason.
     pub reason: Reason,
 }
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use base::NodeId;
 use base::zone::sole_node;
-use membership::{Member, State};
-use model::{Locations, Zones};
+use membership::State;
+use model::Zones;
 
 use super::{Members, Quorum};
 use crate::defect::Defect;
@@ -17,22 +17,21 @@ use crate::defect::Defect;
 /// members have all left stays in the table, empty, until they are forgotten.
 pub(crate) type ZoneTable = BTreeMap<Arc<str>, Vec<NodeId>>;
 
-/// A member's zone; `None` if the member runs a release without the `from` (zones) setting of targets.
-pub(super) fn zone_of(member: &Member) -> Option<&Arc<str>> {
-    (member.meta.wire.1 >= Locations::WIRE).then_some(&member.meta.zone)
-}
-
 impl Members {
     /// Rebuilds the [`ZoneTable`] from the members that count for the quorum of the whole cluster.
     pub(super) fn count_zones(&mut self, counted: impl Iterator<Item = NodeId>) {
         let left = self.membership.members().filter(|m| m.state == State::Left);
         // Keep the zone of a member that left, unless the member has rejoined, perhaps in another zone.
         let left = left.filter(|member| self.peers.living(&member.name).is_none());
-        let left = left.filter_map(zone_of).chain(self.peers.departed_zones());
+        let left = left
+            .map(|it| &it.meta.zone)
+            .chain(self.peers.departed_zones());
         self.zones = left.map(|zone| (Arc::clone(zone), Vec::new())).collect();
         for id in counted {
             let member = self.membership.member(id);
-            if let Some(zone) = member.map_or_else(|| self.peers.former_zone(id), zone_of) {
+            if let Some(zone) =
+                member.map_or_else(|| self.peers.former_zone(id), |it| Some(&it.meta.zone))
+            {
                 self.zones.entry(Arc::clone(zone)).or_default().push(id);
             }
         }
@@ -57,10 +56,10 @@ impl Members {
 
     /// Whether this node may check a target that is restricted to `zones`. `None` means no restriction.
     pub(crate) fn is_eligible(&self, zones: Option<&Zones>) -> bool {
-        let mine = zone_of(self.membership.me());
+        let mine = &self.membership.me().meta.zone;
         zones.is_none_or(|zones| match sole_node(zones) {
             Some(node) => *self.name == *node,
-            None => mine.is_some_and(|mine| zones.contains(mine)),
+            None => zones.contains(mine),
         })
     }
 

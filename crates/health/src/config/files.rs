@@ -29,7 +29,7 @@ impl Files {
     pub(crate) fn state(&self) -> RevisionState {
         let revisions = &self.revisions;
         let manifest = self.revisions.manifest();
-        let is_first = |announced: &Manifest| manifest.revision == 0 && announced.past.is_empty();
+        let is_first = |announced: &Manifest| manifest.revision == 0 && !announced.has_predecessor;
         RevisionState {
             cluster_id: manifest.root.id,
             cluster_size: manifest.root.size,
@@ -89,15 +89,14 @@ impl Files {
             .filter_map(|it| it.parts.get(part).copied())
             .collect();
 
-        let wire = members.own_wire();
         choose(&ChoiceInput {
             manifest,
             living: &living,
             edits: &edits,
             absent: &self.absent(members, part, now),
             is_majority: members.is_majority(),
-            is_parser_outdated: manifest.parser < wire.into()
-                && members.older_than(wire).is_empty(),
+            is_parser_outdated: manifest.parser < members.own_wire().into()
+                && members.are_live_upgraded(),
             now,
         })
     }

@@ -120,12 +120,12 @@ impl ConfigSync {
 
         let manifest = self.files.revisions.manifest();
         let mut next = manifest.clone();
-        // Keep the highest revision number, because older releases ignore the cluster id and pick by number.
+        // Keep the highest revision number, because a stored manifest without a cluster id is ranked by number.
         next.revision = next.revision.max(last);
         if next.root.id == 0 && next.revision == 0 {
             (next.root.id, next.root.since) = (cx.members().me.0 | 1, wall);
         } else if next.root.id == 0 {
-            // An older release wrote this manifest without a cluster id. Derive the id from the content, so
+            // This manifest was stored without a cluster id. Derive the id from the content, so
             // that both sides of a partition get the same id.
             next.root.id = (next.revision.rotate_left(32) ^ next.sum) | 1;
         }

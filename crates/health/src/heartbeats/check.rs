@@ -314,7 +314,7 @@ impl Heartbeats {
         };
         let is_shown = job.down_since.is_some_and(|at| shown_at(at) <= cx.now);
 
-        // If a successful run follows a failed run, voters on older releases see only the success and vote
+        // If a successful run follows a failed run, a voter that has missed the failure sees only the success, and votes
         // that the target is up. After two lost votes, stop reporting the failed run.
         let is_outvoted = verdicts.times_outvoted(slot) > 1;
         if job.record.pending_failure().is_some() && (is_shown || is_outvoted) {

@@ -1,7 +1,7 @@
 //! The replicated state of a job.
 //!
 //! Any node may record a heartbeat, and the target's owner adds its check results, so concurrent writes are
-//! normal. [`Record::merge`] combines them in any order. Older releases use only the encoded fields 1 to 4.
+//! normal. [`Record::merge`] combines them in any order.
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Wall};
@@ -215,8 +215,6 @@ impl Record {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        // Older releases read only the last timestamp. If the job has never reported, those releases mistake
-        // the timestamp for a successful run, but they compute the same deadline as this release.
         for at in &self.stamps {
             w.field(1, |w| w.signed(at.0));
         }

@@ -1,7 +1,7 @@
 //! The runs that a job has started and not finished.
 //!
-//! They are part of the record of the previous heartbeat, and do not change its rank. A 0.2.0 node therefore
-//! sees no new heartbeat, and any heartbeat that it receives finishes them. Their times are on the job's
+//! They are part of the record of the previous heartbeat, and do not change its rank.
+//! Their times are on the job's
 //! logical clock ([`Job::clock`]). A record also names the runs that have finished last, so that a merge can tell
 //! a finished run from one whose start the other writer had not seen. If that stays open, the run has finished.
 

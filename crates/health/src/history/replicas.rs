@@ -32,19 +32,16 @@ impl<'a> Replicas<'a> {
             .flat_map(|cluster_view| cluster_view.members.iter());
         let live = all_members
             .filter(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
-        let members = live
-            .filter(|member| member.wire >= Locations::WIRE)
-            .map(|member| Member {
-                name: Arc::clone(&member.name),
-                zone: Arc::clone(&member.zone),
-                weight: u32::from(member.weight),
-                supports_zones: true,
-                standing: if member.is_draining {
-                    Standing::Draining
-                } else {
-                    Standing::Usable
-                },
-            });
+        let members = live.map(|member| Member {
+            name: Arc::clone(&member.name),
+            zone: Arc::clone(&member.zone),
+            weight: u32::from(member.weight),
+            standing: if member.is_draining {
+                Standing::Draining
+            } else {
+                Standing::Usable
+            },
+        });
 
         Self {
             view,

@@ -140,8 +140,6 @@ fn put_flapping(w: &mut Writer, flapping: &Flapping) {
     w.signed(flapping.floor.0);
     w.signed(flapping.changed_at.0);
     w.number(u64::try_from(flapping.downtime.as_millis()).unwrap_or(u64::MAX));
-    // Release 0.4.0 expects the length of the longest outage. With zero, it uses our threshold of two minutes.
-    w.number(0);
 }
 
 fn get_flapping(mut r: Reader<'_>) -> Result<Flapping, DecodeError> {
@@ -167,7 +165,7 @@ pub(crate) fn encode_status(status: &Status, counters: &Counters) -> Vec<u8> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SavedStreak {
     pub(crate) counters: Counters,
-    /// The time of the write. Older releases stored neither this nor the onset.
+    /// The time of the write, if the record has one.
     pub(crate) at: Option<Wall>,
     pub(crate) onset: Option<Onset>,
 }

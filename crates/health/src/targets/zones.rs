@@ -58,11 +58,6 @@ fn advance(cursor: &mut Option<Slot>, next: Option<Slot>, slice: &mut Slice) -> 
 }
 
 impl Targets {
-    /// Whether any target is restricted to zones with the `from` setting.
-    pub(crate) fn has_zones(&self) -> bool {
-        !self.zones.named.is_empty()
-    }
-
     pub(crate) fn live_zones(&self) -> BTreeSet<Arc<str>> {
         self.zones.live.clone().unwrap_or_default()
     }
@@ -130,8 +125,8 @@ impl Targets {
         if before != Some(self.all_zones(cluster.members())) {
             self.zones.next_to_define = Some(Slot(0));
         }
-        let eligible = cluster.ownership.members().filter(|it| it.supports_zones);
-        let live = eligible.flat_map(|it| [Arc::clone(&it.zone), own_zone(&it.name)]);
+        let members = cluster.ownership.members();
+        let live = members.flat_map(|it| [Arc::clone(&it.zone), own_zone(&it.name)]);
         let live = Some(live.collect());
         if cluster.members().is_ready() && self.zones.live != live {
             (self.zones.live, self.zones.next_to_override) = (live, Some(Slot(0)));

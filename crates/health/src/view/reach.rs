@@ -49,8 +49,7 @@ impl View {
             };
         };
 
-        // In older releases, a standalone node used its event counter (`own`) as the version of a write.
-        // Accept such versions too.
+        // A client may hold a version that was taken from the event counter of a standalone node (`own`).
         if cluster_view.own.origin == write.origin && write.seq <= cluster_view.own.seq {
             return Reach::Shown;
         }

@@ -195,8 +195,7 @@ const fn tag_of_asset(asset: Asset) -> u64 {
     }
 }
 
-/// The tag of the name that follows an expiry. The assets need different tags, because 0.4.0 copies a
-/// domain's name to the target's next warning.
+/// The tag of the name that follows an expiry. Each asset has its own.
 const fn tag_of_name(asset: Asset) -> u64 {
     match asset {
         Asset::Domain => 100,

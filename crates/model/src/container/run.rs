@@ -84,7 +84,7 @@ pub struct Lookup {
 /// A run that a check has seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Run {
-    /// Empty if an older release has seen the run, as is `name`.
+    /// Empty if the run was taken from a status, as is `name`.
     pub(super) id: String,
     pub(super) name: String,
     pub(super) role: Role,

@@ -100,7 +100,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Continues from the status of a target that has no stored watch, as after an upgrade from 0.4.0.
+    /// Continues from the status of a target that has no stored watch.
     #[must_use]
     pub fn of_status(status: &Status) -> Self {
         let end = match status.state {

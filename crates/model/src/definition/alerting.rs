@@ -12,8 +12,8 @@ use super::codec::{get_span, put_span};
 pub struct Alerting {
     /// Warn if the latency exceeds this. Default: never.
     pub latency: Option<Duration>,
-    /// Warn if the certificate expires within this time. Zero means `off`, because older releases
-    /// also never warn with it. For the default, see [`crate::Asset::default_warning_period`].
+    /// Warn if the certificate expires within this time. Zero means `off`.
+    /// For the default, see [`crate::Asset::default_warning_period`].
     pub cert_valid_for: Option<Duration>,
     /// Warn if the domain expires within this time. Default 30 days.
     pub domain_valid_for: Option<Duration>,
@@ -30,8 +30,6 @@ impl Alerting {
     pub const DEPENDS_MAX: usize = 16;
     /// The maximum number of sinks that a target names.
     pub const NOTIFY_MAX: usize = 100;
-    /// The first wire version whose nodes know [`Self::notify`].
-    pub const NOTIFY_WIRE: u8 = 7;
 
     pub(super) fn put(&self, w: &mut Writer) {
         if let Some(latency) = self.latency {

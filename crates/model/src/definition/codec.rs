@@ -68,7 +68,7 @@ pub fn encode_dated(definition: &Definition, at: Wall) -> Vec<u8> {
     w.finish()
 }
 
-/// Reads the time that [`encode_dated`] has added; `None` for a definition from an older release.
+/// Reads the time that [`encode_dated`] has added; `None` if the stored definition has none.
 #[must_use]
 pub fn date_in(bytes: &[u8]) -> Option<Wall> {
     let (_, mut field) = fields_in(bytes).find(|(tag, _)| *tag == WRITTEN_AT)?;
@@ -230,8 +230,7 @@ fn fields_in(bytes: &[u8]) -> impl Iterator<Item = (u64, Reader<'_>)> {
 }
 
 const FROM: u64 = 41;
-/// If a target is limited to some zones (`from`), its probe is nested under this tag. An older node would
-/// ignore the zones. The nesting hides the probe from such a node, so it never checks or votes on the target.
+/// If a target is limited to some zones (`from`), its probe is nested under this tag.
 const RESTRICTED_PROBE: u64 = 42;
 const TITLE: u64 = 44;
 const RETRY_INTERVAL: u64 = 45;

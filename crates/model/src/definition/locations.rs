@@ -51,10 +51,6 @@ impl DownIf {
 impl Locations {
     /// The maximum number of zones in one list.
     pub const ZONES_MAX: usize = 64;
-    /// The first wire version whose nodes can check targets with `from`.
-    pub const WIRE: u8 = 4;
-    /// The first wire version whose nodes know [`Self::on_node`].
-    pub const NODE_WIRE: u8 = 7;
 
     /// Only this node checks the target. A standalone node checks it whatever its own name is, because a
     /// container gets a new host name whenever it is recreated.
@@ -70,12 +66,6 @@ impl Locations {
             Self::Only(zones) => sole_node(zones),
             Self::Each(..) => None,
         }
-    }
-
-    /// The first wire version whose nodes can apply this setting.
-    #[must_use]
-    pub fn wire_version(&self) -> u8 {
-        self.node().map_or(Self::WIRE, |_| Self::NODE_WIRE)
     }
 
     /// Sorts names and removes duplicates.

@@ -204,7 +204,6 @@ impl Layout {
 
 pub(crate) fn log_fallback(sink: &str, why: &str) {
     tracing::error!(
-        target: "roundsman_notify::content",
         event = "template_failed",
         sink,
         why,

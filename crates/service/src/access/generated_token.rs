@@ -50,7 +50,7 @@ fn load_or_create(data_dir: &Path) -> Secret {
         Err(error) => Err(error),
     };
     if let Err(error) = result {
-        tracing::warn!(target: "roundsman_agent::run::token", event = "token_file_unusable", path = %path.display(), %error,
+        tracing::warn!(event = "token_file_unusable", path = %path.display(), %error,
             "cannot use the token file, so the CLI has no token; repair or delete the file, and restart the node"
         );
     }
@@ -136,7 +136,7 @@ async fn watch_write_access(handle: Arc<NodeHandle>, data_dir: PathBuf) {
             let is_certain =
                 !tokens.settings.allows_generated_token() || last_access.elapsed() >= WARN_AFTER;
             if is_certain && logged.as_ref() != Some(&warning) {
-                tracing::warn!(target: "roundsman_agent::run::token", event = "no_admin_credential", why, "{warning}");
+                tracing::warn!(event = "no_admin_credential", why, "{warning}");
                 logged = Some(warning);
             }
         } else {
@@ -200,7 +200,7 @@ async fn announce(handle: &NodeHandle, is_on_terminal: bool) {
     wait(READY_WITHIN, || generated().is_some()).await;
     let Some(token) = generated() else {
         return tracing::info!(
-            target: "roundsman_agent::run::token", event = "generated_token_disabled",
+            event = "generated_token_disabled",
             remedy = handle.config_source().instructions(true),
             "the generated token is disabled, because a member has an API token in its config or runs an \
              older release; configure the cluster's credentials on this node too"
@@ -209,7 +209,7 @@ async fn announce(handle: &NodeHandle, is_on_terminal: bool) {
 
     if !is_on_terminal || are_configured() {
         return tracing::info!(
-            target: "roundsman_agent::run::token", event = "sign_in_hint",
+            event = "sign_in_hint",
             "to sign in, run `roundsman sign-in` on this machine"
         );
     }
@@ -223,7 +223,7 @@ async fn announce(handle: &NodeHandle, is_on_terminal: bool) {
     let url = links::issue(handle, &token, None).url;
     // The message is named so that it comes last, and the link has a line of its own.
     tracing::info!(
-        target: "roundsman_agent::run::token", event = "sign_in_link",
+        event = "sign_in_link",
         message = %format_args!(
             "open this link within an hour to sign in, or get a new one with `roundsman sign-in`:\n\n    {url}\n"
         )

@@ -1,4 +1,4 @@
-//! Sign-in keys, which releases up to 0.4.0 issued in place of passwords.
+//! Sign-in keys, which people may still hold in place of passwords. None are issued.
 //!
 //! A key is `NAME.NONCE.TAG`, signed with the token like a session. Nothing is stored, so any node accepts it,
 //! until the token is revoked or its password is changed. Only the sign-in page accepts it.

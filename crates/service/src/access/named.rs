@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use config::{Role, Token};
 use config_reader::{Secret, message};
@@ -12,7 +11,6 @@ use super::credentials::allow_owner;
 use super::tokens::{Tokens, decode, encode, fingerprint, in_effect, stored};
 use super::{invitations, passwords, people};
 use crate::change_log;
-use crate::compat;
 use crate::error::Error;
 use crate::format::time;
 use crate::items::records::{INVITATIONS, Mark, PEOPLE, REVOKED, TOKENS};
@@ -65,10 +63,10 @@ pub(crate) async fn insert(
 ) -> Result<Secret, Error> {
     let value = fresh_secret();
     TOKENS
-        .put(handle, name, encode(name, role, person, &value), by)
+        .put(handle, name, encode(role, person, &value), by)
         .await?;
     let role = role.name();
-    tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_created", name, role, by, "token created");
+    tracing::info!(event = "token_created", name, role, by, "token created");
     let created = [None, Some(serde_json::json!({ "role": role }))];
     change_log::event(handle, (change_log::TOKENS, name, person), created, by).await;
     Ok(value)
@@ -90,9 +88,7 @@ pub async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
     }
     let _lock = CREATING.lock().await;
     // A node that has not synced would overwrite the cluster's token, and so end its sessions.
-    let may_create =
-        handle.is_ready() && compat::require(handle, Feature::Items, "this token").is_ok();
-    if may_create && allow_owner(handle) && owner(handle).is_none() {
+    if handle.is_ready() && allow_owner(handle) && owner(handle).is_none() {
         // Nobody learns the value. After a failure, the generated token is still a way in.
         drop(insert(handle, OWNER, Role::Admin, None, &token.name).await);
     }
@@ -110,7 +106,7 @@ pub async fn revoke(handle: &Arc<NodeHandle>, name: &str, by: &str) -> Result<()
     // The revocation must not depend on this.
     drop(invitations::withdraw_issued_by(handle, name).await);
     if TOKENS.delete(handle, name).await? {
-        tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_revoked", name, by, "token revoked");
+        tracing::info!(event = "token_revoked", name, by, "token revoked");
         let revoked = [Some(serde_json::Value::Null), None];
         let subject = (change_log::TOKENS, name, person.as_deref());
         change_log::event(handle, subject, revoked, by).await;

@@ -11,7 +11,6 @@ pub mod hasher;
 pub(super) mod history;
 pub mod sign_in;
 
-use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use base::Wall;
 use config::Token;
@@ -22,7 +21,6 @@ use super::people;
 use super::sessions::SessionId;
 use super::tokens::{Tokens, in_effect};
 use crate::change_log;
-use crate::compat;
 use crate::error::{Error, ErrorKind};
 use crate::state::Service;
 use attempts::{Attempts, QueueFull, Source};
@@ -166,7 +164,6 @@ fn holder(handle: &NodeHandle, token: &Token) -> Result<Token, Error> {
         return Err(Error::new(ErrorKind::Forbidden, detail));
     };
 
-    compat::require(handle, Feature::Passwords, "a password")?;
     Ok(issued)
 }
 

@@ -186,11 +186,10 @@ pub(super) fn sha256(value: &str) -> String {
     data_encoding::HEXLOWER.encode(hash.as_ref())
 }
 
-pub(super) fn encode(name: &str, role: Role, person: Option<&str>, value: &Secret) -> StoredToken {
+pub(super) fn encode(role: Role, person: Option<&str>, value: &Secret) -> StoredToken {
     StoredToken {
         role: role.name().to_owned(),
         sha256: sha256(value.expose()),
-        declared: name == OWNER,
         person: person.map(String::from),
     }
 }

@@ -162,7 +162,7 @@ pub async fn undo(handle: &NodeHandle, alerts: &BTreeSet<AlertId>, by: &str) -> 
     let mut ended = Vec::new();
     for silence in stored(handle, alerts) {
         let id = &*silence.id;
-        tracing::info!(target: "roundsman_agent::web::api::silences", event = "silence_ended", id, by, "silence ended");
+        tracing::info!(event = "silence_ended", id, by, "silence ended");
         ended.push(Silence {
             until: now,
             updated: now,

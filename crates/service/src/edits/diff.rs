@@ -7,7 +7,6 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use agent::compat;
 use agent::handle::running::Running;
 use agent::handle::{NodeHandle, found_by};
 use api::{Change, ConfigDiff};
@@ -83,9 +82,6 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     let config = &new.config;
     let view = handle.view_owned();
     let mut errors = Vec::new();
-    let mut refusal = compat::require_config(&view, config)
-        .err()
-        .map(String::from);
     if is_for_another_member(&running, &view, config) {
         report.0.notes.push(format!(
             "the file belongs to node '{}', so only the cluster-wide sections were compared",
@@ -96,10 +92,10 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
         report.local_sections(handle, &running, config);
         // A command-line option may override the file's address.
         if running.fixed.listen.is_some() {
-            refusal = config.cluster.check_key().err().or(refusal);
+            let refusal = config.cluster.check_key().err();
+            errors.extend(refusal.map(|why| ConfigError::new(&*files[0].0, Position::START, why)));
         }
     }
-    errors.extend(refusal.map(|why| ConfigError::new(&*files[0].0, Position::START, why)));
     report.0.errors = errors.iter().map(located).collect();
 
     for section in [ALERTS, MAINTENANCE, DISCOVER, STATUS_PAGES] {

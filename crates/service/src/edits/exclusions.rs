@@ -1,16 +1,15 @@
 //! Marks an outage as "do not count", and counts it again.
 
-use agent::compat::Feature;
 use api::Incident;
 use config_reader::{message, term};
 use serde_json::{Value, json};
 
 use super::Editor;
+use crate::change_log;
 use crate::error::{Error, ErrorKind};
 use crate::incidents::exclusions::{downtime, stored};
 use crate::incidents::notes::key;
 use crate::items::records::{EXCLUSIONS, Exclusion};
-use crate::{change_log, compat};
 
 /// In characters.
 const REASON_MAX: usize = 200;
@@ -40,7 +39,6 @@ impl Editor {
                     .with_advice("correct or pause the target first"),
             ));
         }
-        compat::require(handle, Feature::Exclusions, "excluding an outage")?;
 
         self.delete_expired().await?;
         let items = handle.items_owned();

@@ -37,7 +37,12 @@ pub async fn generate(service: &Service, secrets: bool, by: &str) -> String {
         export(&handle, secrets)
     });
     let text = text.await.expect("an export does not panic");
-    tracing::info!(target: "roundsman_agent::web::api::export", event = "config_exported", secrets, by, "config exported through the API");
+    tracing::info!(
+        event = "config_exported",
+        secrets,
+        by,
+        "config exported through the API"
+    );
     text
 }
 

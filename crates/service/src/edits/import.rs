@@ -19,7 +19,6 @@ mod windows;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use api::{ImportItem, ImportRequest};
 use base::Duration;
@@ -33,7 +32,6 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 
 use super::{Author, Editor};
-use crate::compat;
 use crate::error::{Error, ErrorKind};
 use crate::items::{ItemKind, PAGE, Section};
 use crate::state::Service;
@@ -76,15 +74,6 @@ pub async fn import(
         return Err(Error::new(ErrorKind::TooLarge, detail));
     }
 
-    // A part of the import would leave pages that a repeat after the upgrade cannot complete.
-    if request.items.iter().any(names_sinks) {
-        compat::require(
-            &service.handle,
-            Feature::Routing,
-            "an import with notifications",
-        )?;
-    }
-
     let service = Arc::clone(service);
     // The task goes on if the client disconnects, which would otherwise leave targets without their sinks.
     // It has a thread of its own, because it parses and compares thousands of targets between its waits.
@@ -109,11 +98,6 @@ pub async fn import(
             message!("the import was interrupted").with_advice("repeat it"),
         )
     })
-}
-
-fn names_sinks(item: &ImportItem) -> bool {
-    let ticks = item.settings.0.get("notify").and_then(Value::as_array);
-    item.section == TARGETS && ticks.is_some_and(|it| !it.is_empty())
 }
 
 /// An import in progress.
@@ -245,7 +229,6 @@ impl Run {
             let limit = ApiItem::CONTENT_MAX >> 10;
             return Err(format!("the settings are too large (limit: {limit} KiB)").into());
         }
-        compat::require_item(&self.handle, *section, name, settings)?;
 
         if let Some(editor) = &self.editor {
             editor.put_item(*section, name, settings.clone()).await?;

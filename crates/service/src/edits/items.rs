@@ -9,7 +9,6 @@ use serde_json::Value;
 use super::effects::{self, Filters};
 use super::{Editor, pages, settings, sinks, titles, windows};
 use crate::change_log;
-use crate::compat;
 use crate::error::{Error, ErrorKind};
 use crate::items::{ItemKind, Section, store};
 
@@ -42,7 +41,6 @@ impl Editor {
         let handle = self.handle();
         let by = self.by();
         section.reject_from_file(handle, name)?;
-        compat::require_item(handle, section, name, &settings)?;
 
         let Admitted {
             mut settings,
@@ -64,7 +62,7 @@ impl Editor {
         let answer = store(handle, section.key, name, Some((&settings, by))).await?;
 
         tracing::info!(
-            target: "roundsman_agent::web::api::items", event = "item_defined",
+            event = "item_defined",
             section = section.key,
             name,
             by,
@@ -145,7 +143,7 @@ impl Editor {
         }
 
         tracing::info!(
-            target: "roundsman_agent::web::api::items", event = "item_removed",
+            event = "item_removed",
             section = section.key,
             name,
             by,

@@ -83,7 +83,6 @@ fn conclude(
         | Answer::FromFile
         | Answer::Full => {
             tracing::info!(
-                target: "roundsman_agent::web::api::writes",
                 event = "membership_request",
                 name,
                 what = change.name(),

@@ -285,7 +285,7 @@ pub async fn post(
         Answer::Full => Err(too_many_open()),
         _ => {
             tracing::info!(
-                target: "roundsman_agent::web::api::notices", event = "notice_posted",
+                event = "notice_posted",
                 id = &*id,
                 state,
                 by = &*by,
@@ -304,7 +304,7 @@ pub async fn remove(handle: &NodeHandle, id: &str, by: &str) -> Result<(), Error
     if handle.call(request).await? == Answer::NotFound {
         return Err(not_found(id));
     }
-    tracing::info!(target: "roundsman_agent::web::api::notices", event = "notice_deleted", id, by, "notice deleted");
+    tracing::info!(event = "notice_deleted", id, by, "notice deleted");
     log(handle, [old.as_ref(), None], by).await;
     Ok(())
 }

@@ -11,7 +11,6 @@ use health::redact::HIDDEN;
 use serde_json::{Value, json};
 
 use super::{Author, Editor};
-use crate::compat;
 use crate::error::Error;
 use crate::items::{NAMED_PAGES, SINKS, store};
 use crate::published::{Place, listing};
@@ -27,10 +26,9 @@ pub fn restore_password(handle: &NodeHandle, (section, name): (&str, &str), sett
     }
 }
 
-/// Refuses a page that would take the address of another page or of the web UI, or that a member cannot serve.
+/// Refuses a page that would take the address of another page or of the web UI.
 pub(super) fn admit(handle: &NodeHandle, author: &Author, page: &StatusPage) -> Result<(), Error> {
     reject_own_host(author, page)?;
-    compat::require_page(handle, page)?;
     if let Some(error) = check_sinks(handle, page).into_iter().find_map(Result::err) {
         return Err(Error::refused(vec![error]));
     }
@@ -133,7 +131,7 @@ pub(super) async fn drop_entries(editor: &Editor, target: &str) -> Result<(), Er
         it.settings["targets"] = page.to_json().get("targets").cloned().unwrap_or(json!([]));
         store(handle, it.section, &it.name, Some((&it.settings, by))).await?;
         tracing::info!(
-            target: "roundsman_agent::web::api::published", event = "item_defined",
+            event = "item_defined",
             section = it.section,
             name = &*it.name,
             by,

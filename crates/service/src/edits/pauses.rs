@@ -76,7 +76,7 @@ pub async fn pause(
 
     let request = |reply| NodeRequest::Pause(selectors.clone(), pause, reply);
     let answer = handle.call(request).await?;
-    let Answer::Replaced(version) = answer.map_err(Error::conflict)? else {
+    let Answer::Replaced(version) = answer else {
         let all = Pauses::MAX;
         let by_label = Pauses::BY_LABEL_MAX;
         return Err(Error::new(
@@ -89,7 +89,7 @@ pub async fn pause(
     let targets = describe(&selectors);
     let until = until.map(rfc3339);
     tracing::info!(
-        target: "roundsman_agent::web::api::pauses", event = "targets_paused",
+        event = "targets_paused",
         targets,
         until,
         by,
@@ -175,7 +175,12 @@ impl Editor {
         };
 
         let targets = describe(selectors);
-        tracing::info!(target: "roundsman_agent::web::api::pauses", event = "targets_resumed", targets, by = self.by(), "targets resumed");
+        tracing::info!(
+            event = "targets_resumed",
+            targets,
+            by = self.by(),
+            "targets resumed"
+        );
 
         let mut result = outcome(handle, selectors, version).await;
         let view = handle.view_owned();

@@ -3,7 +3,6 @@
 //! They are one replicated item with the keys `read` and `url`. `agent::handle::access` combines it with
 //! the config file.
 
-use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use agent::handle::access::NAME;
 use config::public_paths::base_url;
@@ -12,7 +11,6 @@ use serde_json::{Map, Value};
 use url::{Host, Url};
 
 use super::pages;
-use crate::compat;
 use crate::error::Error;
 use crate::items::SETTINGS;
 
@@ -71,10 +69,6 @@ pub(super) fn admit(handle: &NodeHandle, settings: &Value) -> Result<Value, Erro
         }
     }
 
-    let is_new = |(key, value): (&String, &Value)| before.get(key) != Some(value);
-    if after.iter().any(is_new) {
-        compat::require(handle, Feature::AccessSettings, "this setting")?;
-    }
     Ok(after.into())
 }
 

@@ -198,7 +198,7 @@ pub(super) async fn store_all(
     silences.iter().try_for_each(check_size)?;
     for silence in &silences {
         tracing::info!(
-            target: "roundsman_agent::web::api::silences", event = "silence_set",
+            event = "silence_set",
             id = &*silence.id,
             by = &*silence.by,
             why = &*silence.why,
@@ -347,6 +347,6 @@ pub async fn expire(handle: &NodeHandle, id: &str, by: &str) -> Result<(), Error
         ..Silence::clone(&silence)
     };
     save(handle, vec![ended]).await?;
-    tracing::info!(target: "roundsman_agent::web::api::silences", event = "silence_ended", id, by, "silence ended");
+    tracing::info!(event = "silence_ended", id, by, "silence ended");
     Ok(())
 }

@@ -134,7 +134,7 @@ impl Editor {
             PutOutcome::Refused(why) => return Err(Error::refused(vec![why])),
         };
 
-        tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_defined", target = name, %version, by, "target defined through the API");
+        tracing::info!(event = "target_defined", target = name, %version, by, "target defined through the API");
         let old = old.as_deref().map(|old| (old, TargetVersion::of(old)));
         change_log::target(handle, old, Some(&definition), by).await;
         Ok(Defined { is_new, version })
@@ -214,7 +214,7 @@ impl Editor {
             DeleteOutcome::FromFile => return Err(from_file(name)),
         };
 
-        tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_removed", target = name, %version, by, "target removed through the API");
+        tracing::info!(event = "target_removed", target = name, %version, by, "target removed through the API");
         if old.is_some() {
             change_log::target(handle, old, None, by).await;
         } else {

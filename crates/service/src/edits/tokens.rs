@@ -1,6 +1,5 @@
 //! Creates the tokens of the Access page, for programs and for people, and gives people their roles.
 
-use agent::compat::Feature;
 use config::{Role, Token};
 use config_reader::{Secret, message};
 use serde_json::json;
@@ -10,7 +9,6 @@ use crate::access::named::{self, OWNER};
 use crate::access::people::{self, names};
 use crate::access::tokens::Tokens;
 use crate::change_log;
-use crate::compat;
 use crate::error::{Error, ErrorKind};
 use crate::items::records::TOKENS;
 
@@ -85,7 +83,7 @@ impl Editor {
             return Err(Error::conflict(detail));
         }
         if role != token.role {
-            compat::require(handle, Feature::Roles, "changing a role")?;
+            agent::upgrade::require(&handle.view(), "changing a role").map_err(Error::conflict)?;
         }
 
         crate::access::invitations::withdraw_issued_by(&self.handle, name).await?;
@@ -112,7 +110,7 @@ impl Editor {
                 message!("too many tokens (limit: {limit})").with_advice("revoke one first");
             return Err(Error::new(ErrorKind::Full, detail));
         }
-        compat::require(self.handle(), Feature::Items, "this token")
+        Ok(())
     }
 }
 

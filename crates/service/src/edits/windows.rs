@@ -90,7 +90,7 @@ impl Editor {
         store(handle, MAINTENANCE, name, Some((&settings, by))).await?;
 
         tracing::info!(
-            target: "roundsman_agent::web::api::windows", event = "item_defined",
+            event = "item_defined",
             section = MAINTENANCE,
             name,
             by,

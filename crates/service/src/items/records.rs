@@ -58,10 +58,7 @@ pub(crate) const FORM_AGE_MAX_MS: i64 = 24 * 3_600_000;
 pub(crate) struct StoredToken {
     pub(crate) role: String,
     pub(crate) sha256: String,
-    /// Marks a token `owner` of a release that has declarations.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) declared: bool,
-    /// The name under which the holder was invited as a person. Release 0.4.0 ignores this field.
+    /// The name under which the holder was invited as a person.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) person: Option<String>,
 }
@@ -159,21 +156,17 @@ pub(crate) struct EndedSession {
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Declaration {
-    /// Whether the member's config has a credential. `None` if another node has recorded that the member runs
-    /// an older release.
+    /// Whether the member's config has a credential. `None` if that is unknown.
     pub(crate) configured: Option<bool>,
-    /// Release 0.3.0 lacks this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) allows_generated: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) incarnation: Option<u64>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct UsedLink {
     /// In milliseconds since 1970.
     pub(crate) expiry: i64,
-    /// Identifies the form that has used the link. Release 0.2.0 lacks this field.
+    /// Identifies the form that has used the link.
     pub(crate) form: Option<String>,
 }
 
@@ -296,10 +289,9 @@ mod tests {
     #[test]
     fn the_records_of_released_versions_are_read_and_written_unchanged() {
         assert_kept::<StoredToken>(&json!({ "role": "read", "sha256": "00" }));
-        assert_kept::<StoredToken>(&json!({ "role": "admin", "sha256": "00", "declared": true }));
         assert_kept::<StoredPassword>(&json!({ "hash": "h", "token": "00", "generation": "g" }));
         assert_kept::<Declaration>(&json!({ "configured": null }));
-        assert_kept::<Declaration>(&json!({ "configured": true, "incarnation": 7 }));
+        assert_kept::<Declaration>(&json!({ "configured": true, "allows_generated": false }));
         assert_kept::<UsedLink>(&json!({ "expiry": 1, "form": "a" }));
         assert_kept::<SubmittedForm>(&json!({}));
         assert_kept::<SubmittedForm>(&json!({ "next": "" }));

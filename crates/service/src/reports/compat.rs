@@ -284,7 +284,7 @@ pub async fn keep_converting(handle: Arc<NodeHandle>) {
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || convert_all(&handle)).await {
             let error = error.detail();
             tracing::warn!(
-                target: "roundsman_web::api::report::older", event = "ledger_conversion_failed",
+                event = "ledger_conversion_failed",
                 error,
                 "cannot convert the history of an older release; trying again in 10 minutes"
             );
@@ -314,7 +314,7 @@ fn convert_all(handle: &NodeHandle) -> Result<(), Error> {
     )?;
     if convert_rows(handle, &view, &targets, &status.older, Record::Converted)? {
         tracing::info!(
-            target: "roundsman_web::api::report::older", event = "ledger_converted",
+            event = "ledger_converted",
             targets = view.len(),
             "the history of an older release was added to the ledger"
         );

@@ -45,9 +45,7 @@ impl Truth<'_> {
     /// Returns the times when all running nodes that may check the target lack file descriptors.
     pub(super) fn lacks_descriptors(&self, target: usize) -> Spans {
         let has_some = self.when(None, |moment, at| {
-            let mut nodes = moment
-                .running()
-                .filter(|&it| self.may_check(target, it, at));
+            let mut nodes = moment.running().filter(|&it| self.may_check(target, it));
             nodes.any(|it| !self.env.is(Action::NoDescriptors, it, at))
         });
         self.during(|it| it == Action::NoDescriptors) - &has_some

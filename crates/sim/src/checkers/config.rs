@@ -6,7 +6,7 @@ use base::{Duration, Time};
 use super::truth::{AMPLIFICATION, SECOND, Truth};
 use super::{Invariant, Violations, seconds};
 use crate::record::{Status, Write};
-use crate::scenario::{Action, Node, Target};
+use crate::scenario::{Action, Node};
 use crate::spans::{NEVER, Series, Spans};
 
 /// The time from the end of the last fault until all nodes must agree.
@@ -93,7 +93,7 @@ fn rolled_out(truth: &Truth<'_>, steady: &Spans) -> Spans {
 }
 
 /// Checks that, at `times`, every node lists the given `edition` (version of the definition) of a target. If
-/// `edition` is `None`, no node may list the target. Nodes of older releases are ignored. On a mismatch, adds
+/// `edition` is `None`, no node may list the target. On a mismatch, adds
 /// a violation and returns `false`.
 fn require_listed(
     truth: &Truth<'_>,
@@ -102,14 +102,11 @@ fn require_listed(
     violations: &mut Violations,
 ) -> bool {
     let wrong = truth.nodes().filter_map(|(node, record)| {
-        let current: Spans = record
-            .boots
-            .iter()
-            .filter(|it| !it.is_older)
-            .map(|it| (it.from, it.until))
-            .collect();
         let right = record.statuses[target].when(|it| it.map(|it| it.edition) == edition);
-        Some((((times.clone() & &current) - &right).first()?, node))
+        Some((
+            ((times.clone() & &record.uptimes()) - &right).first()?,
+            node,
+        ))
     });
 
     let Some((at, node)) = wrong.min() else {
@@ -275,8 +272,8 @@ pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
                         step(it).action == Action::Delete && (write.at..=at).contains(&it.at)
                     }) =>
                 {
-                    let is_older = truth.is_older(node, at);
-                    (!is_older && truth.survives(write.at))
+                    truth
+                        .survives(write.at)
                         .then(|| (at, "did not find it".to_owned()))
                 }
                 (None, Some(at)) if truth.survives(at) => {
@@ -378,9 +375,8 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
 }
 
 /// Returns the times when the running nodes show different states, transition numbers or definitions of a
-/// target. Nodes of older releases are ignored for targets whose checks depend on zones.
+/// target.
 pub(crate) fn disagreement(truth: &Truth<'_>, target: usize) -> Spans {
-    let is_restricted = truth.env.editions(target).any(Target::is_restricted);
     let key = |it: Option<Status>| it.map(|it| (it.state, it.number, it.edition));
     let statuses = truth
         .nodes()
@@ -398,7 +394,6 @@ pub(crate) fn disagreement(truth: &Truth<'_>, target: usize) -> Spans {
             .moment(at)
             .running()
             .map(|node| &truth.record.nodes[node]);
-        let nodes = nodes.filter(|it| !is_restricted || it.boot(at).is_some_and(|it| !it.is_older));
         let mut shown = nodes.map(|it| key(it.status(target, at)));
         let first = shown.next();
         differs.set(at, shown.any(|it| Some(it) != first));

@@ -169,7 +169,7 @@ fn duty<'a>(
 fn can_pass(truth: &Truth<'_>, target: usize, edition: &Target) -> Spans {
     let passes = truth.when(Some((Subject::Target, target)), |moment, at| {
         let running = moment.running();
-        let mut eligible = running.filter(|&node| truth.is_eligible(edition, node, at));
+        let mut eligible = running.filter(|&node| truth.is_eligible(edition, node));
         eligible.any(|node| truth.sight(target, node, at).can_pass)
     });
 

@@ -140,7 +140,7 @@ fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
         let none = truth.when(Some((Subject::Target, target)), |moment, at| {
             let has_result = |it: usize| {
                 let sight = truth.sight(target, it, at);
-                truth.is_eligible(edition, it, at)
+                truth.is_eligible(edition, it)
                     && sight.is_clear
                     && !truth.env.is(Action::NoDescriptors, it, at)
             };

@@ -60,13 +60,10 @@ pub(super) fn faults(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Returns the times when the node runs and can notify the sink, directly or through a connected peer. Older
-/// releases send no warnings about faults, so the times when any node runs one are excluded.
+/// Returns the times when the node runs and can notify the sink, directly or through a connected peer.
 fn can_notify(truth: &Truth<'_>, node: usize, sink: usize) -> Spans {
     let through = |(peer, _)| truth.reaches(peer, sink) & &truth.connected(node, peer);
-    truth.nodes().map(through).collect::<Spans>()
-        - &truth.broken_links()
-        - &truth.during(|it| it == Action::Older)
+    truth.nodes().map(through).collect::<Spans>() - &truth.broken_links()
 }
 
 /// Checks that a warning about a node's fault is sent only for a real fault, and ends when the fault does.
@@ -106,8 +103,7 @@ fn follows_fault(
         }
     }
 
-    let can_end = (knows(first.node) & &truth.reaches(first.node, incident.sink))
-        - &truth.during(|it| it == Action::Older);
+    let can_end = knows(first.node) & &truth.reaches(first.node, incident.sink);
     let overdue = can_end.held(LIMIT) & &incident.open();
     if truth.survives(first.at - SECOND) {
         violations.forbid(Invariant::RecoveryIsSent, &overdue, about, |_| {

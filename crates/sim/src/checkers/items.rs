@@ -22,7 +22,7 @@ pub(super) fn items(truth: &Truth<'_>, violations: &mut Violations) {
             let about = (Some(node), None);
             for (write, times) in &binding {
                 let version = (!action(write).deletes_item()).then_some(write.effect);
-                let wrong = (current(record) & times) - &shows(record, item, version);
+                let wrong = (record.uptimes() & times) - &shows(record, item, version);
                 violations.forbid(Invariant::OperatorOwnsItems, &wrong, about, |at| {
                     let step = &truth.env.effects[write.effect].step;
                     format!("{}, despite '{step}'", describe(truth, node, item, at))
@@ -50,7 +50,7 @@ fn converges(truth: &Truth<'_>, item: usize, violations: &mut Violations) {
         let mut with = Spans::default();
         let mut without = Spans::default();
         for (node, record) in truth.nodes() {
-            let runs = current(record) & &truth.runs[node];
+            let runs = truth.runs[node].clone();
             let shown = shows(record, item, version);
             with = with | &(runs.clone() & &shown);
             without = without | &(runs - &shown);
@@ -62,12 +62,6 @@ fn converges(truth: &Truth<'_>, item: usize, violations: &mut Violations) {
         let nodes = truth.moment(at).running();
         Vec::from_iter(nodes.map(|node| describe(truth, node, item, at))).join(", ")
     });
-}
-
-/// Returns the times when a node runs a release that has items.
-fn current(record: &NodeRecord) -> Spans {
-    let boots = record.boots.iter().filter(|it| !it.is_older);
-    boots.map(|it| (it.from, it.until)).collect()
 }
 
 /// Returns the times when a node shows this version of an item, or none.

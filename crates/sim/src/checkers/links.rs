@@ -153,7 +153,6 @@ fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -
     let env = truth.env;
     let end = truth.env.end();
     let record = &truth.record.nodes[from];
-    let is_older = |node| truth.is_older(node, end);
     let source = env.nodes[from].1;
     let destination = env.nodes[to].1;
 
@@ -163,7 +162,7 @@ fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -
         transports(env.access(source, end), env.access(destination, end))
     };
     let Some(&(transport, rtt)) = record.links.get(&to) else {
-        return (!is_older(from)).then(|| "does not exist".to_owned());
+        return Some("does not exist".to_owned());
     };
 
     let least = (env.sites[source].delay + env.sites[destination].delay)
@@ -171,8 +170,7 @@ fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -
         * u32::from(source != destination);
     let plausible = least..=least * 6 + Duration::from_millis(300);
     // In a large cluster, the round-trip time may not be measured yet, because link probes are rate-limited.
-    let is_measured =
-        rtt.is_some_and(|it| plausible.contains(&it)) || is_older(to) || env.nodes.len() > 12;
+    let is_measured = rtt.is_some_and(|it| plausible.contains(&it)) || env.nodes.len() > 12;
 
     let logged: Vec<&str> = record
         .reroutes

@@ -212,8 +212,7 @@ impl Checks<'_> {
         let zone = |node: usize| truth.group(self.settings, node);
         let checking_zone = self.probes.first().map(|probe| zone(probe.node.into()));
         let may_check = |node: &usize| {
-            Some(zone(*node)) == checking_zone
-                && truth.is_eligible(self.settings, *node, Time::ZERO)
+            Some(zone(*node)) == checking_zone && truth.is_eligible(self.settings, *node)
         };
 
         let nodes = (0..truth.runs.len()).filter(may_check);

@@ -84,7 +84,7 @@ fn unnamed_zone<'a>(
 
     let nodes = truth
         .members(since)
-        .filter(|&node| is_steady && truth.is_eligible(edition, node, since));
+        .filter(|&node| is_steady && truth.is_eligible(edition, node));
     let zones = nodes.clone().map(|node| truth.zone(node));
     zones.filter(|zone| !failing.contains(zone)).find(|zone| {
         nodes

@@ -73,8 +73,8 @@ pub(super) fn none_unchecked(truth: &Truth<'_>, violations: &mut Violations) {
         let groups: BTreeSet<&str> = eligible.map(|node| truth.group(edition, node)).collect();
         for group in groups {
             let can_check = |node: usize| {
-                let is_eligible = truth.when(None, |moment, at| {
-                    moment.sides[node].is_some() && truth.is_eligible(edition, node, at)
+                let is_eligible = truth.when(None, |moment, _| {
+                    moment.sides[node].is_some() && truth.is_eligible(edition, node)
                 });
                 truth.lists(node, target, edition) & &is_eligible
             };
@@ -375,7 +375,7 @@ pub(super) fn probes_are_allowed(truth: &Truth<'_>, violations: &mut Violations)
             !is_paused
                 && editions
                     .clone()
-                    .any(|it| !it.paused && truth.is_eligible(it, node, probe.at))
+                    .any(|it| !it.paused && truth.is_eligible(it, node))
         };
 
         if let Some(probe) = probes.iter().find(|it| !is_allowed(it)) {

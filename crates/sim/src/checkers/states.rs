@@ -427,8 +427,8 @@ pub(super) fn edits(truth: &Truth<'_>) -> Vec<Time> {
 
 /// Returns the times when a node is connected with most of a target's voters, in each of the target's zones.
 fn has_quorum(truth: &Truth<'_>, node: usize, edition: &Target) -> Spans {
-    truth.when(None, |moment, at| {
-        let voters = (0..truth.runs.len()).filter(|&it| truth.is_eligible(edition, it, at));
+    truth.when(None, |moment, _| {
+        let voters = (0..truth.runs.len()).filter(|&it| truth.is_eligible(edition, it));
         let groups: BTreeSet<&str> = moment
             .side(node)
             .map(|it| truth.group(edition, it))
@@ -490,14 +490,9 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
         // Find the members that could have voted. Leave the list empty, and so require no votes, if a member
         // has just stopped, if a node has lost its disk and may not know all members, or if this node has left.
         let has_left = |node| truth.retirements(node).meets(Time::ZERO, at);
-        let members = truth.members(from - SECOND * 10).filter(|&it| {
-            truth.is_eligible(edition, it, at)
-                && !has_left(it)
-                && truth.record.nodes[it]
-                    .boots
-                    .iter()
-                    .all(|it| !it.is_older || edition.from.is_empty())
-        });
+        let members = truth
+            .members(from - SECOND * 10)
+            .filter(|&it| truth.is_eligible(edition, it) && !has_left(it));
         let members: Vec<usize> = members
             .filter(|_| !departures.meets(from, at) && !stops.meets(from, at) && !has_left(node))
             .collect();

@@ -217,12 +217,6 @@ impl<'a> Truth<'a> {
         &self.env.scenario.sinks[sink].name
     }
 
-    /// Returns whether the node's release at time `at` is too old to support zones and fallback routes.
-    pub(super) fn is_older(&self, node: usize, at: Time) -> bool {
-        let boot = self.record.nodes[node].boot(at);
-        boot.is_some_and(|it| it.is_older)
-    }
-
     pub(super) fn zone(&self, node: usize) -> &'a str {
         &self.env.nodes[node].0.zone
     }

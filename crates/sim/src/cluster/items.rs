@@ -55,12 +55,6 @@ fn silences(env: &Environment, item: usize, version: usize) -> impl Iterator<Ite
 }
 
 impl Cluster {
-    /// An older release replicates items, but neither accepts nor applies them.
-    pub(super) fn knows_items(&self, node: usize) -> bool {
-        let boot = self.record.nodes[node].boots.last();
-        boot.is_some_and(|it| !it.is_older)
-    }
-
     pub(super) fn item_request(&mut self, node: usize, effect: usize, item: usize) -> Input {
         let request = Request(self.record.writes.len() as u64);
         self.record_write(node, (effect, item), None);
@@ -78,9 +72,6 @@ impl Cluster {
     }
 
     pub(super) fn apply_item(&mut self, node: usize, changed: &ItemId, stored: Option<&ApiItem>) {
-        if !self.knows_items(node) {
-            return;
-        }
         let item = self.env.items.iter().position(|it| id(it) == *changed);
         let item = item.expect("only the scenario writes items");
         let content = stored.map(|it| (*it.content).try_into().expect("it is unchanged"));

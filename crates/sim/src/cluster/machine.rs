@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Origin, Rng, Time, Version, Wall, hash64};
 use health::history::ledger::Ledger;
-use health::{Batch, ClusterConfig, Config, Input, Locations, Node, WIRE};
+use health::{Batch, ClusterConfig, Config, Input, Node};
 use links::Router;
 use world::{Disk, EPOCH_MS, Host};
 
@@ -122,7 +122,6 @@ impl Cluster {
         let config = self.node_config(node);
         let is_standalone = config.cluster.is_alone;
         let seed = config.cluster.seed;
-        let is_older = config.cluster.wire < Locations::WIRE;
 
         self.record.nodes[node].reroutes.clear();
         self.record.nodes[node].boots.push(Boot {
@@ -130,7 +129,6 @@ impl Cluster {
             until: NEVER,
             exit: Exit::Killed,
             is_standalone,
-            is_older,
             cursor: (0, 0),
         });
 
@@ -141,7 +139,7 @@ impl Cluster {
         let name = Arc::clone(&config.cluster.name);
         let address = config.cluster.address;
         let mut process = Process::new(Node::new(config).expect("a valid config"), name, clock);
-        process.router = (!is_standalone && !is_older).then(|| Router::new(address, seed));
+        process.router = (!is_standalone).then(|| Router::new(address, seed));
         let file = &self.machines[node].history_file;
         let has_history = self.env.scenario.detail == Detail::Full;
         process.uptimes = has_history.then(|| {
@@ -152,7 +150,7 @@ impl Cluster {
         self.machines[node].process = Some(process);
 
         if !is_standalone {
-            self.network.listen(node, seed, is_older);
+            self.network.listen(node, seed);
         }
         let stalls = self.env.active(Action::Stall, node, self.now);
         if let Some(until) = stalls.map(|it| it.until).max() {
@@ -170,7 +168,6 @@ impl Cluster {
         let settings = &env.nodes[node].0;
         let peers = env.nodes_named(&settings.join).into_iter();
         let peers = peers.filter(|&peer| peer != node);
-        let older = env.active(Action::Older, node, now).last();
         let is_alone = env.nodes.len() == 1 || env.is(Action::Standalone, node, now);
 
         Config {
@@ -182,7 +179,6 @@ impl Cluster {
                 // Use each peer's original address, because config files are not updated when a node moves.
                 join: peers.map(|peer| Host(peer as u32).address(0)).collect(),
                 fresh_id: NodeId(hash64(&seed.to_le_bytes()) | 1),
-                wire: older.map_or(WIRE, |it| it.step.edition as u8),
                 wall_ms: self.wall(node).0.unsigned_abs(),
                 ..ClusterConfig::alone(seed)
             },

@@ -35,9 +35,8 @@ const BUFFER: Duration = Duration::from_millis(200);
 pub(super) enum Packet {
     /// An input for the node's [`links::Router`]: a control datagram, or an event of a TCP connection.
     Router(Input),
-    /// A message for the node. The `bool` is set if the sender runs an older release, which cannot fall back
-    /// from UDP to TCP or a relay.
-    Message(SocketAddr, Way, Vec<u8>, bool),
+    /// A message for the node.
+    Message(SocketAddr, Way, Vec<u8>),
 }
 
 impl Packet {
@@ -53,8 +52,8 @@ impl Packet {
 struct Host {
     address: SocketAddr,
     moves: u8,
-    /// The id of the listening process, and whether it runs an older release that has no fallback routes.
-    listener: Option<(u64, bool)>,
+    /// The id of the listening process.
+    listener: Option<u64>,
     /// The source port that the site's NAT uses for this host.
     mapped_port: u16,
 }
@@ -162,8 +161,8 @@ impl Network {
         self.index();
     }
 
-    pub(super) fn listen(&mut self, node: usize, instance: u64, is_older: bool) {
-        self.hosts[node].listener = Some((instance, is_older));
+    pub(super) fn listen(&mut self, node: usize, instance: u64) {
+        self.hosts[node].listener = Some(instance);
     }
 
     /// Resets the connections of a process that has ended, as the kernel would.
@@ -341,7 +340,6 @@ impl Network {
         } else {
             self.public_address(now, from)
         };
-        let is_older = self.hosts[from].listener.is_some_and(|it| it.1);
         let wait = self
             .serialize(now, link, bytes.len())
             .unwrap_or(FRAME_TIMEOUT);
@@ -351,7 +349,7 @@ impl Network {
             let packet = if is_control {
                 Packet::Router(Input::Control(source, bytes))
             } else {
-                Packet::Message(source, Way::Datagram, bytes, is_older)
+                Packet::Message(source, Way::Datagram, bytes)
             };
             // The first datagram to a peer needs an extra round trip, to set up the encrypted session.
             let delay = self
@@ -422,17 +420,17 @@ impl Network {
             .entry((from, to))
             .or_default()
             .push_back((at, bytes.len()));
-        let message = Packet::Message(self.address(from), Way::Stream, bytes, false);
+        let message = Packet::Message(self.address(from), Way::Stream, bytes);
         self.arrivals.push((at, to, message));
     }
 
     pub(super) fn dial(&mut self, now: Time, from: usize, address: SocketAddr) {
         let connected = self.connect(now, (from, address), DIAL_TIMEOUT);
         let opened = connected.and_then(|(to, accepted)| {
-            let has_router = self.hosts[to].listener.is_some_and(|it| !it.1);
+            let is_listening = self.hosts[to].listener.is_some();
             let opened = self
                 .exchange(accepted, (to, from), 1, DIAL_TIMEOUT)
-                .filter(|_| has_router);
+                .filter(|_| is_listening);
             Ok((to, accepted, opened.ok_or(now + DIAL_TIMEOUT)?))
         });
 
@@ -460,7 +458,7 @@ impl Network {
         {
             let opened = Input::Opened {
                 connection,
-                instance: self.hosts[other].listener.expect("both ends run").0,
+                instance: self.hosts[other].listener.expect("both ends run"),
                 address: self.address(other),
                 is_dialed,
             };

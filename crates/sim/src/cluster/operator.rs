@@ -59,12 +59,7 @@ impl Cluster {
 
     /// Picks a random running node, among those that the step allows, to receive the step's request.
     fn receiver(&mut self, effect: &Effect) -> Option<usize> {
-        let is_item = effect.step.action.subject() == Subject::Item;
-        let runs = |&node: &usize| {
-            self.machines[node].process.is_some()
-                && effect.applies_to(node)
-                && (!is_item || self.knows_items(node))
-        };
+        let runs = |&node: &usize| self.machines[node].process.is_some() && effect.applies_to(node);
         let nodes: Vec<usize> = (0..self.machines.len()).filter(runs).collect();
         nodes
             .get(self.rng.below(nodes.len().max(1) as u64) as usize)

@@ -69,9 +69,9 @@ impl Cluster {
     pub(super) fn receive(&mut self, node: usize, packet: Packet) {
         match packet {
             Packet::Router(input) => self.route(node, input),
-            Packet::Message(from, way, bytes, is_legacy) => {
+            Packet::Message(from, way, bytes) => {
                 if way == Way::Datagram {
-                    self.route(node, Input::Heard { from, is_legacy });
+                    self.route(node, Input::Heard(from));
                 }
                 self.perform(node, Output::Deliver(from, way, bytes));
             }

@@ -223,12 +223,7 @@ impl Draw {
         let node = self.node();
         match self.rng.below(8) {
             0 => {
-                let has_older_nodes = self
-                    .scenario
-                    .steps
-                    .iter()
-                    .any(|it| it.action == Action::Older);
-                let from = if zones.is_empty() || has_older_nodes {
+                let from = if zones.is_empty() {
                     Names::default()
                 } else {
                     self.pick(&zones).as_str().into()

@@ -27,7 +27,7 @@ pub(super) enum Family {
     Move,
     Join,
     Retire,
-    Upgrade,
+    RollingRestart,
     Reload,
     Rollout,
     Write,
@@ -67,7 +67,7 @@ pub(super) const OF_LINKS: &[Family] = &[
 pub(super) const OF_OPERATORS: &[Family] = &[
     Family::Join,
     Family::Retire,
-    Family::Upgrade,
+    Family::RollingRestart,
     Family::Reload,
     Family::Rollout,
     Family::Write,
@@ -282,15 +282,10 @@ impl Draw {
                     &node,
                 );
             }
-            Family::Upgrade
-                if !has(self, Action::Older) && self.is_supported_by_older_releases() =>
-            {
-                let version = self.pick(&[1, 2, 3]);
+            Family::RollingRestart => {
                 for nth in 1..=count {
                     let at = at + (until - at) * nth / count;
-                    let node = format!("n{nth}");
-                    self.add((Duration::ZERO, at), Action::Older, &node).edition = version;
-                    self.add((at, at), Action::Stop, &node);
+                    self.add((at, at), Action::Stop, &format!("n{nth}"));
                 }
             }
             Family::Reload => {
@@ -316,15 +311,6 @@ impl Draw {
             Family::Write => (0..self.between(1, 12)).for_each(|_| self.write()),
             _ => {}
         }
-    }
-
-    fn is_supported_by_older_releases(&self) -> bool {
-        let is_plain = |it: &Target| !it.is_restricted();
-        let sites = &self.scenario.sites;
-        sites
-            .iter()
-            .all(|it| it.access == crate::scenario::Access::Open)
-            && self.scenario.targets.iter().all(is_plain)
     }
 
     /// Draws a new version of the config file: one entry changes, and perhaps another is removed or added.

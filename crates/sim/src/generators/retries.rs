@@ -3,7 +3,7 @@
 use base::Duration;
 
 use super::{Draw, Generator, churn, lone, mixed, neighbours, seconds, slow};
-use crate::scenario::{Action, Scenario, Target};
+use crate::scenario::{Scenario, Target};
 
 /// The generators whose scenarios are taken in turn.
 const BASES: [Generator; 5] = [mixed, slow, churn, lone, neighbours];
@@ -13,9 +13,6 @@ const BASES: [Generator; 5] = [mixed, slow, churn, lone, neighbours];
 pub fn retries(seed: u64) -> Scenario {
     let bases = BASES.len() as u64;
     let mut scenario = BASES[(seed % bases) as usize](seed / bases);
-
-    // An older release would reject the config file.
-    scenario.steps.retain(|step| step.action != Action::Older);
 
     let mut draw = Draw::new("retries", seed, (0, 0), 0);
     let has_long_intervals = draw.rng.chance(30);

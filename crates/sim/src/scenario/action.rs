@@ -64,8 +64,6 @@ pub enum Action {
 
     /// A node that starts during the step has no `cluster` section.
     Standalone,
-    /// A node that starts during the step runs an older release, whose wire protocol version is `edition`.
-    Older,
     /// A node gets a new address at its next start. If `by` names a stopped node, the two swap addresses.
     Move,
     /// A node gets a new name at its next start.

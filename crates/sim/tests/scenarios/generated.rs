@@ -78,12 +78,12 @@ fn every_scenario_survives_a_round_trip_through_text() {
 
 #[test]
 fn mixed_scenarios_combine_features_and_faults() {
-    use Action::{Blackout, Forget, Offline, Older, Pause, Reload, Silence, Stall, Stop};
+    use Action::{Blackout, Forget, Offline, Pause, Reload, Silence, Stall, Stop};
     let scenarios: Vec<_> = (0..2_000).map(generators::mixed).collect();
     let sizes: BTreeSet<usize> = scenarios.iter().map(|it| it.nodes.len()).collect();
     assert_eq!(sizes, (1..=5).collect());
     for action in [
-        Blackout, Offline, Stall, Pause, Silence, Reload, Forget, Stop, Older,
+        Blackout, Offline, Stall, Pause, Silence, Reload, Forget, Stop,
     ] {
         let with_action = scenarios
             .iter()

@@ -112,16 +112,6 @@ fn a_restart_or_takeover_around_the_end_changes_only_the_delay() {
 }
 
 #[test]
-fn an_owner_on_an_older_release_is_given_the_time_of_its_regular_checks() {
-    let services = services("interval=60s fall=1 rise=2");
-    let older = "0s.. older n2,n3 edition=5";
-    let suppression = "8s..70s put-window work targets=* by=n1";
-    let run = run(&["end 300s", CLUSTERS[1], &services, suppression, older]);
-    assert_paged(&run, "back", 0, 0..0);
-    assert_paged(&run, "broken", 4, 70..225);
-}
-
-#[test]
 fn a_target_that_cannot_be_checked_after_the_end_is_notified() {
     for nodes in CLUSTERS {
         let services = services(HOURLY);

@@ -39,11 +39,6 @@ fn an_open_network_needs_no_tcp_connection_and_few_link_probes() {
 }
 
 #[test]
-fn nodes_of_a_release_without_fallback_routes_keep_using_udp() {
-    links_work(&sites("open open open open"), "0s.. older n1,n3 edition=1");
-}
-
-#[test]
 fn a_cluster_forms_without_udp() {
     links_work(&sites("no-udp no-udp no-udp"), "");
 }

@@ -206,9 +206,6 @@ impl Transfer {
 
     /// Splits the final part of a full resync. Returns a part with only its entries, and queues its
     /// marker in `tail`, in pieces.
-    ///
-    /// This is a last resort, because older releases cannot decode pieces, and so never complete
-    /// such an exchange.
     fn split_final_part(&mut self, message: Message) -> BuiltPart {
         let Message::Part {
             number,

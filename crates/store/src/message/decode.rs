@@ -86,7 +86,7 @@ impl Message {
                 vector: get_vector(reader)?,
             },
             // A piece is a part that carries some of a long `Marker::live` list. It has the same
-            // fields as any part, and its own kind only so that older releases reject it.
+            // fields as any part.
             kind::PART | kind::PIECE => Self::Part {
                 exchange: reader.small("exchange")?,
                 number: reader.small("part")?,

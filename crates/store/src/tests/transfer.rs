@@ -1,12 +1,12 @@
 //! Tests of the cost of replication on slow and broken links.
 
-use base::{Duration, NodeId, Time, Way};
+use base::{Duration, Time};
 use world::{Link, Packet};
 
 use super::SECOND;
 use super::cluster::{TestCluster, datagram, lone_store, peers};
 use crate::exchange::PART_MAX;
-use crate::{Input, Message, Output, Store, Vector};
+use crate::{Input, Message, Output, Store};
 
 const MILLI: Duration = Duration::from_millis(1);
 
@@ -253,7 +253,7 @@ fn a_transfer_completes_within_six_seconds_after_its_sender_restarts() {
     assert!(converge(&mut cluster, |_, _| {}) < 6 * SECOND);
 }
 
-/// Older releases never resend lost parts. The test simulates such a sender by dropping its control messages.
+/// The sender's control messages are lost, so it never resends the lost part.
 #[test]
 fn a_stalled_transfer_is_requested_again_if_its_sender_cannot_resume_it() {
     let mut cluster = backlog(link(1, 0), 2_000, 500, true);
@@ -264,43 +264,6 @@ fn a_stalled_transfer_is_requested_again_if_its_sender_cannot_resume_it() {
         deliver_except(&mut cluster, |packet| part_number(packet) >= Some(1 << 31));
     }
     assert!(has_converged(&cluster));
-}
-
-/// Older releases accept only consecutively numbered parts, and confirm every fourth part.
-#[test]
-fn a_peer_that_runs_an_older_release_receives_all_entries_in_consecutive_parts() {
-    let mut cluster = backlog(link(1, 0), 100, 20_000, false);
-    cluster.world.intercept();
-    let mut request = Message::Vector {
-        exchange: 7,
-        answer: false,
-        vector: Vector::default(),
-    };
-    let (mut next, mut count) = (0, 0);
-    loop {
-        cluster.input(1, Input::Received(NodeId(2), Way::Stream, request.encode()));
-        let before = next;
-        for packet in cluster.world.intercept() {
-            let Ok(Message::Part {
-                number,
-                entries,
-                marker,
-                ..
-            }) = Message::decode(&packet.bytes)
-            else {
-                continue;
-            };
-            assert_eq!(number, next);
-            next += 1;
-            count += entries.iter().map(|(_, group)| group.len()).sum::<usize>();
-            if marker.is_some() {
-                assert_eq!(count, 100);
-                return;
-            }
-        }
-        assert!(next > before);
-        request = Message::More(7, next / 4 * 4);
-    }
 }
 
 /// Feeds a store a message at `millis`, and returns the id of the sync request that it sends, if any.

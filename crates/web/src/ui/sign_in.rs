@@ -90,7 +90,7 @@ fn unusable(viewer: &Viewer, kind: Kind, code: &str, problem: &Problem) -> Respo
 
     let why = problem.detail();
     tracing::info!(
-        target: "roundsman_agent::web::ui::sign_in", event = "sign_in_failed",
+        event = "sign_in_failed",
         why,
         "sign-in with an unusable link"
     );
@@ -179,7 +179,7 @@ pub(super) async fn submit(
         return password::submit(&viewer, &headers, address, form).await;
     }
 
-    tracing::info!(target: "roundsman_agent::web::ui::sign_in", event = "sign_in_failed", "sign-in with an invalid token");
+    tracing::info!(event = "sign_in_failed", "sign-in with an invalid token");
     form.fail(TOKEN.name, "this node has no such token");
     page(&viewer, form.status(), &form)
 }
@@ -199,7 +199,7 @@ async fn start(
 ) -> Response {
     let cookie = Session::start(token, proof, &viewer.app.handle, headers);
     let name = &*token.name;
-    tracing::info!(target: "roundsman_agent::web::ui::sign_in", event = "signed_in", name, "signed in to the web UI");
+    tracing::info!(event = "signed_in", name, "signed in to the web UI");
 
     let response = enter(viewer, headers, cookie, next).await;
     let device = device_cookie(viewer, headers, token);

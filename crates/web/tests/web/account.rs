@@ -40,7 +40,7 @@ async fn press(user: &mut User, secret: &str) -> String {
     follow(user, reply).await
 }
 
-/// A sign-in key of the token `name`, as release 0.4.0 issued it.
+/// A sign-in key of the token `name`, as people may still hold it.
 pub(crate) fn released_key(handle: &NodeHandle, name: &str) -> String {
     let tokens = Tokens::of(handle);
     let token = tokens.all().find(|token| *token.name == *name);

@@ -42,11 +42,3 @@ fn a_window_from_the_form_is_announced_only_if_the_user_asks() {
         }
     }
 }
-
-#[test]
-fn an_older_release_finds_no_new_key_in_a_window_that_is_not_announced() {
-    let window = json!({ "cron": "@daily", "for": "1h", "announce": false });
-    let stored =
-        serde_json::from_slice::<Value>(&agent::compat::encode_item("maintenance", &window));
-    assert_eq!(stored.unwrap(), json!({ "cron": "@daily", "for": "1h" }));
-}

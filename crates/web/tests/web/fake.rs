@@ -417,7 +417,7 @@ impl RequestQueue for Driver {
             NodeRequest::Drain(reply) | NodeRequest::Leave(reply) => {
                 let _ = reply.send(Answer::NoCluster);
             }
-            NodeRequest::Pause(.., reply) => drop(reply.send(Ok(Answer::Replaced(self.version())))),
+            NodeRequest::Pause(.., reply) => drop(reply.send(Answer::Replaced(self.version()))),
             NodeRequest::Resume(_, reply) => drop(reply.send(Answer::NotFound)),
             NodeRequest::Forget(_, reply) => drop(reply.send(Answer::NoCluster)),
             NodeRequest::Put(definition, reply) => {

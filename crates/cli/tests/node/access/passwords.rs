@@ -120,40 +120,9 @@ fn a_backup_keeps_a_password() {
 }
 
 #[test]
-fn no_password_is_offered_or_set_until_the_older_member_is_upgraded() {
-    let addresses = [free_address(), free_address()];
-    let prepare = |name, flags: &[&str], address| {
-        let mut node = member(IN_OWN_DIRECTORY, flags, name, address, &addresses, "");
-        without_token(&mut node);
-        node
-    };
-    let mut new = prepare("new", &[], addresses[0]);
-    let mut old = prepare("old", &["--wire-version", "7"], addresses[1]);
-    old.spawn();
-    new.boot();
-
-    let mut owner = String::new();
-    new.wait("the older member is known", || {
-        owner = sign_in_with_cli(&new);
-        visit(&new, ACCOUNT, &owner)
-            .text
-            .contains("(wire version 7)")
-    });
-    assert!(!visit(&new, "/", &owner).text.contains(OFFER));
-    assert_eq!(set_password(&new, &owner, "first-secret").status, 409);
-
-    old.kill();
-    let mut upgraded = prepare("old", &[], addresses[1]);
-    upgraded.spawn();
-    new.wait("the offer appears", || {
-        visit(&new, "/", &owner).text.contains(OFFER)
-    });
-}
-
-#[test]
 fn no_role_changes_while_a_member_would_ignore_that() {
     let addresses = [free_address(), free_address()];
-    let members = [("new", &[][..], 0), ("old", &["--wire-version", "8"], 1)];
+    let members = [("new", &[][..], 0), ("old", &["--announced-wire", "8"], 1)];
     let mut nodes = members.map(|(name, flags, at)| {
         let mut node = member(IN_OWN_DIRECTORY, flags, name, addresses[at], &addresses, "");
         without_token(&mut node);

@@ -10,8 +10,7 @@
 //! - An *inherited* one adds `__cause__="KIND/NAME"`. It is written for a dependent target when the
 //!   operator acknowledges its *cause*: the dependency or zone that suppresses its alert.
 //!
-//! No alert has those two labels. Releases up to 0.3.0 therefore ignore such an acknowledgement,
-//! instead of applying it to a later outage.
+//! No alert has those two labels, so the acknowledgement never applies as an ordinary silence.
 
 use std::fmt;
 use std::sync::Arc;

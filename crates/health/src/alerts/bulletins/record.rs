@@ -197,7 +197,7 @@ impl Record {
         }
     }
 
-    /// Encodes the record for the store. Each part is a numbered field, so that an older release
+    /// Encodes the record for the store. Each part is a numbered field, so that a reader
     /// can skip unknown parts.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

@@ -112,16 +112,6 @@ fn no_other_acknowledgement_suppresses_an_outage() {
         harness.acknowledge(&named("web"));
         harness.set_state_with("web", State::Down, |it| it.incidents[0].floor = Wall(0));
         assert_eq!(harness.pages(), ["Begins 0 web"], "{alert}");
-
-        // Release 0.3.0 requires all matchers to hold.
-        let matchers = &harness.core.quiet.silences[alert].of;
-        for subject in harness.subjects.values() {
-            assert!(!matchers.iter().all(|it| it.holds(
-                subject,
-                Kind::Outage,
-                Patterns::default()
-            )));
-        }
     }
 }
 

@@ -290,7 +290,7 @@ fn an_outage_after_an_acknowledged_gap_rings_except_at_alertmanager() {
         harness.set_state_with("web", State::Unknown, |subject| *subject = gap);
         harness.run_minutes(1);
         if is_upgraded {
-            // Release 0.4.0 stores only the first field of a record.
+            // A stored record may have only its first field.
             for value in harness.entries.values_mut() {
                 let mut reader = base::wire::Reader::new(value);
                 reader.field().unwrap();
@@ -301,8 +301,7 @@ fn an_outage_after_an_acknowledged_gap_rings_except_at_alertmanager() {
         }
         harness.acknowledges("web");
         harness.seconds(5);
-        let is_acknowledged = repeat.is_none() && !is_upgraded;
-        assert_eq!(harness.acknowledged_keys(), usize::from(is_acknowledged));
+        assert_eq!(harness.acknowledged_keys(), usize::from(repeat.is_none()));
 
         for (state, reason) in [(State::Down, Reason::Refused), (State::Up, Reason::None)] {
             assert!(harness.received.iter().all(|it| it.act != Act::Ends));
@@ -385,7 +384,7 @@ fn a_new_key_that_may_be_lost_is_sent_again_by_a_process_that_has_not_seen_the_r
 }
 
 #[test]
-fn a_gap_that_joins_an_acknowledged_key_leaves_an_older_release_another_key() {
+fn a_gap_that_joins_an_acknowledged_key_does_not_ring() {
     let mut harness = pager();
     let status = Status::default().changed(State::Up, harness.wall(), Reason::None, None, 0);
     harness.run_minutes(1);
@@ -410,17 +409,4 @@ fn a_gap_that_joins_an_acknowledged_key_leaves_an_older_release_another_key() {
         harness.seconds(5);
     }
     assert_eq!((harness.rings().len(), harness.acknowledged_keys()), (1, 1));
-
-    // Release 0.4.0 reads only the fields with the first tag, each of which is one record.
-    let count_records = |value: &Vec<u8>| {
-        let mut reader = base::wire::Reader::new(value);
-        let fields = std::iter::from_fn(|| reader.field().unwrap());
-        fields.filter(|(tag, _)| *tag == 1).count()
-    };
-    let entries = harness.entries.iter();
-    let records = entries.filter(|(key, _)| matches!(key, Key::Delivery(..)));
-    assert_eq!(
-        Vec::from_iter(records.map(|(_, value)| count_records(value))),
-        [2, 2]
-    );
 }

@@ -16,9 +16,7 @@ const PARTS_MAX: usize = 32;
 const UNUSABLE_MAX: usize = 4_096;
 /// The same for `Reading::lacking_secrets`.
 const LACKING_MAX: usize = 1_024;
-/// The name of a dummy config part that encodes the flag `Reading::shares_sections`. A downgrade must clear
-/// the flag. An older release would ignore a new field, but it rewrites a store entry that lists an unknown
-/// part, and so removes the dummy part.
+/// The name of a dummy config part that encodes the flag `Reading::shares_sections`.
 const SHARES_SECTIONS: &str = "sections";
 
 /// The checksums of one part of a config file: the targets, or another section.
@@ -26,7 +24,7 @@ const SHARES_SECTIONS: &str = "sections";
 pub(crate) struct PartChecksums {
     /// The hash of the text as written.
     pub(crate) written: u64,
-    /// The checksum of the parsed content, which older releases compare.
+    /// The checksum of the parsed content.
     pub(crate) sum: u64,
     /// When the node first stored this content, in wall-clock milliseconds. The value is always later than
     /// the timestamp of the revision that was in effect at that moment, even if the nodes' clocks disagree.
@@ -49,7 +47,7 @@ impl PartChecksums {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reading {
     pub(crate) parts: BTreeMap<Arc<str>, PartChecksums>,
-    /// The node's release shares all config sections with the cluster. Older releases share only the targets.
+    /// The entry covers all config sections. One that has not been rewritten since an upgrade may cover only the targets.
     pub(crate) shares_sections: bool,
     /// For each part, the `PartChecksums::sum` of its most recent earlier versions, newest first.
     pub(crate) previous: BTreeMap<Arc<str>, Vec<u64>>,

@@ -6,7 +6,7 @@
 //! cluster's revision wins. `choice.rs` decides when a revision is made.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -17,8 +17,6 @@ use model::{Definition, definition};
 
 use super::choice::NEW_CLUSTER_AGE;
 
-/// How many checksums of earlier revisions a manifest keeps.
-const PAST: usize = 100;
 /// The maximum length of `Manifest::replaced`.
 const REPLACED_MAX: usize = 1_000;
 /// An incomplete revision takes effect anyway after this long without progress.
@@ -28,16 +26,16 @@ const INCOMPLETE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Manifest {
     /// The revision number: the wall clock at creation in milliseconds, and always above the previous number.
-    /// Older releases just increment it. 0 means that there is no revision yet.
+    /// 0 means that there is no revision yet.
     pub(crate) revision: u64,
     /// The sum of the hashes of the revision's entries.
     pub(crate) sum: u64,
     pub(crate) count: u64,
     /// The node that wrote the revision.
     pub(crate) by: Arc<str>,
-    /// The checksums of earlier revisions, newest last; kept for older releases.
-    pub(crate) past: VecDeque<u64>,
-    /// The hash of the config's text as the operator wrote it. Older releases leave it at 0.
+    /// Whether an earlier revision exists.
+    pub(crate) has_predecessor: bool,
+    /// The hash of the config's text as the operator wrote it. A stored manifest may lack it, and then has 0.
     pub(crate) written: u64,
     /// The wire version of the node that parsed that text; 0 from 0.5.0.
     pub(crate) parser: u64,
@@ -52,7 +50,7 @@ pub(crate) struct Manifest {
 /// A cluster's identity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Root {
-    /// A random id; 0 from older releases.
+    /// A random id; 0 if the stored manifest has none.
     pub(crate) id: u64,
     /// When the cluster's first file took effect, in wall-clock milliseconds. See [`Root::PROVISIONAL`].
     pub(crate) since: u64,
@@ -62,8 +60,7 @@ pub(crate) struct Root {
 
 impl Root {
     /// This bit is set in `since` while the cluster is a single node that has never reached its peers. The
-    /// cluster then looks newer than any established one, so it loses a merge, even on nodes that run older
-    /// releases.
+    /// cluster then looks newer than any established one, so it loses a merge.
     pub(crate) const PROVISIONAL: u64 = 1 << 62;
 
     /// Whether the cluster is too new to have an established config.
@@ -84,10 +81,8 @@ impl Manifest {
         w.field_number(2, self.sum);
         w.field_number(3, self.count);
         w.field_bytes(4, self.by.as_bytes());
-        w.field(5, |w| {
-            let past = self.past.iter();
-            past.for_each(|sum| w.raw(&sum.to_le_bytes()));
-        });
+        // 0.5.0 reads a list of eight-byte checksums here, and tests only whether it is empty.
+        w.field_bytes(5, if self.has_predecessor { &[0; 8] } else { &[] });
         w.field_number(6, self.written);
         w.field_number(7, self.root.id);
         w.field_number(8, self.root.since);
@@ -111,12 +106,7 @@ impl Manifest {
                 2 => manifest.sum = field.number()?,
                 3 => manifest.count = field.number()?,
                 4 => manifest.by = field.rest_text()?.into(),
-                5 => {
-                    while !field.is_empty() && manifest.past.len() < PAST {
-                        let bytes = field.raw(8)?.try_into().expect("the slice has eight bytes");
-                        manifest.past.push_back(u64::from_le_bytes(bytes));
-                    }
-                }
+                5 => manifest.has_predecessor = !field.is_empty(),
                 6 => manifest.written = field.number()?,
                 7 => manifest.root.id = field.number()?,
                 8 => manifest.root.since = field.number()?,
@@ -146,7 +136,7 @@ impl Manifest {
         self.rank() > other.rank()
     }
 
-    /// The winner among concurrent manifests. The losers' checksums are added to its `past`.
+    /// The winner among concurrent manifests.
     pub(crate) fn of_siblings(mut all: Vec<Self>) -> Option<Self> {
         all.sort_unstable_by_key(Self::rank);
         let root = all.iter().map(|one| one.root).filter(|root| root.id != 0);
@@ -154,17 +144,9 @@ impl Manifest {
         let is_of_root = |one: &Self| one.root.id == root.id || one.root.id == 0;
         let mut winner = all.remove(all.iter().rposition(is_of_root)?);
         winner.root = root;
-
-        let earlier = all.iter().flat_map(|other| {
-            [other.sum]
-                .into_iter()
-                .chain(other.past.iter().rev().copied())
-        });
-        for sum in earlier {
-            if !winner.knows(sum) && winner.past.len() < PAST {
-                winner.past.push_front(sum);
-            }
-        }
+        winner.has_predecessor |= all
+            .iter()
+            .any(|it| it.has_predecessor || it.sum != winner.sum);
 
         for other in all {
             let edited = other.replaced.iter().filter(|(_, by)| *by == other.sum);
@@ -208,26 +190,14 @@ impl Manifest {
             .drain(..self.replaced.len().saturating_sub(REPLACED_MAX));
     }
 
-    /// Whether `sum` is the checksum of this revision or of one of the `PAST` revisions before it.
-    fn knows(&self, sum: u64) -> bool {
-        self.revision > 0 && (self.sum == sum || self.past.contains(&sum))
-    }
-
     /// The manifest of the next revision. `sum` holds the checksum and the number of its entries.
     pub(crate) fn next(&self, now: u64, written: u64, sum: (u64, u64), by: Arc<str>) -> Self {
-        let mut past = self.past.clone();
-        if self.revision > 0 {
-            past.push_back(self.sum);
-        }
-        while past.len() > PAST {
-            past.pop_front();
-        }
         Self {
             revision: now.max(self.revision.saturating_add(1)),
             sum: sum.0,
             count: sum.1,
             by,
-            past,
+            has_predecessor: self.revision > 0,
             written,
             parser: 0,
             root: self.root,
@@ -441,30 +411,6 @@ mod tests {
         tracker.entry(Time(0), &name.into(), Some(content.as_bytes()), None);
     }
 
-    /// Regression test: after losing its disk, a node put an outdated revision back into effect.
-    #[test]
-    fn the_winner_of_concurrent_revisions_lists_the_losers_as_earlier_revisions() {
-        let first = manifest(1, &["A1"]);
-        let next = |base: &Manifest, content: &str| {
-            let sum = sum_of([content.as_bytes()].into_iter());
-            base.next(0, sum.0, sum, "n1".into())
-        };
-        let mine = next(&next(&first, "B1"), "B2");
-        let theirs = next(&first, "C1");
-        let winner = Manifest::of_siblings(vec![mine.clone(), theirs]).expect("two were given");
-        assert_eq!(winner.rank(), mine.rank());
-        let held = |content: &str| hash64(content.as_bytes());
-        for content in ["A1", "B1", "B2", "C1"] {
-            assert!(winner.knows(held(content)), "{content}");
-        }
-        assert_eq!(winner.past.len(), 3);
-        assert_eq!(winner.past.back(), Some(&held("B1")), "the newest is last");
-        assert_eq!(Manifest::of_siblings(vec![]), None);
-        let many = (0..300_u64).map(|n| next(&manifest(n, &["D"]), &n.to_string()));
-        let winner = Manifest::of_siblings(many.collect()).expect("many were given");
-        assert_eq!(winner.past.len(), PAST);
-    }
-
     #[test]
     fn the_tracker_frees_the_hashes_of_applied_definitions_without_changing_its_checksum() {
         let hash = |content: &str| Some(hash64(content.as_bytes()));
@@ -561,14 +507,12 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_keeps_the_checksums_of_the_hundred_previous_revisions() {
+    fn a_stored_manifest_says_whether_it_is_the_first() {
         let mut manifest = Manifest::default();
-        assert!(!manifest.knows(0));
-        for sum in 1..=150 {
+        for sum in 1..=3 {
             manifest = manifest.next(0, sum, (sum, 1), "n".into());
+            assert_eq!(manifest.has_predecessor, sum > 1);
+            assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest.clone()));
         }
-        assert_eq!(manifest.revision, 150);
-        assert!(manifest.knows(150) && manifest.knows(50) && !manifest.knows(49));
-        assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest));
     }
 }

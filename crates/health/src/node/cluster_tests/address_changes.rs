@@ -1,7 +1,6 @@
 //! Nodes that restart at new addresses, while every node's configured peer list keeps the old ones.
 
 use super::*;
-use crate::cluster::WIRE_OLDEST;
 
 /// Restarts a host at an address that is in no join list.
 fn move_away(cluster: &mut TestCluster, at: usize) {
@@ -55,37 +54,13 @@ fn nodes_that_swap_addresses_keep_their_identities() {
     }
 }
 
-/// Regression: peers kept pinging the wiped node's address in the wire version of the node that was there
-/// before. The wiped node dropped those packets, and did not add their senders as members.
 #[test]
 fn a_node_with_a_wiped_disk_is_found_by_peers_that_remember_its_address() {
-    for wire in [WIRE, WIRE_OLDEST] {
-        let mut cluster = moved();
-        cluster.wipe(0);
-        cluster.hosts[0].wire = wire;
-        cluster.boot(0);
-        cluster.run(12);
-        assert_fully_connected(&cluster);
-    }
-}
-
-/// Regression: until peers suspected a killed node, they kept using its wire version for packets to its
-/// address, even if a node of an older release had taken that address.
-#[test]
-fn an_older_node_at_a_just_killed_nodes_address_gets_packets_in_the_older_wire_version() {
-    let mut cluster = TestCluster::new(4, 8).after(12);
-    cluster.kill(1);
+    let mut cluster = moved();
     cluster.wipe(0);
-    cluster.world.readdress(host(0), address(1));
-    cluster.world.readdress(host(1), address(0));
-    cluster.hosts[0].wire = WIRE_OLDEST;
     cluster.boot(0);
-    // Wait until the new node has responded once, which shows the peers its wire version.
-    cluster.run_ms(300);
-    let dropped = cluster.node(0).dropped().too_new;
     cluster.run(12);
-    assert_eq!(cluster.node(0).dropped().too_new, dropped);
-    assert_eq!(cluster.cluster_view(0).seen_of_known(), (3, 4));
+    assert_fully_connected(&cluster);
 }
 
 /// Regression: the restarted node trusted the watermark of the one peer that it reached, although it had not
@@ -134,7 +109,7 @@ fn a_node_behind_nat_gets_a_streamed_response_at_its_advertised_address() {
         panic!("no request");
     };
     let section = Section::Membership(request).encode();
-    let packet = crate::cluster::pack(WIRE_OLDEST, NodeId(2), &section);
+    let packet = crate::cluster::pack(NodeId(2), &section);
     let source = "192.0.2.1:40000".parse().unwrap();
     let receiver = &mut cluster.node_mut(0).shared.cluster;
     receiver.received(

@@ -161,7 +161,7 @@ fn run_scenario(seed: u64) {
     let mut cluster = TestCluster::new(3, 6).after(9);
     for _ in 0..60 {
         let sent = section(&mut rng, &cluster);
-        let bytes = pack(WIRE, NodeId(2), &sent.encode_for(WIRE));
+        let bytes = pack(NodeId(2), &sent.encode());
         cluster.handle(0, Input::Received(address(1), Way::Stream, bytes));
         let (key, value) = entry(&mut rng, &cluster);
         if key.len() < store::KEY_MAX {

@@ -125,7 +125,6 @@ impl TestCluster {
     /// Delivers a section to node `to` at once, in a datagram that appears to come from node `from`.
     pub(super) fn inject(&mut self, from: usize, to: usize, section: &Section) {
         let bytes = pack(
-            WIRE,
             self.node(from).shared.cluster.members().me,
             &section.encode(),
         );

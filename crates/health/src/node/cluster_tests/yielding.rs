@@ -97,23 +97,6 @@ fn a_yielded_target_that_is_limited_to_a_zone_is_retried_only_in_that_zone() {
     assert_eq!(cluster.state(2, "t0").0, State::Down);
 }
 
-/// All nodes have yielded the target. The newer node must retry it even if an older node is the owner,
-/// because older releases never retry a yielded target.
-#[test]
-fn a_newer_node_among_older_ones_keeps_retrying_a_target_that_all_have_yielded() {
-    for newer in 0..3 {
-        let mut cluster = TestCluster::with_agents(3, vec![target("t0", 2)], |at, agent| {
-            agent.defect = (at != newer).then_some(Defect::EveryNodeYields);
-        });
-        cluster.run(10);
-        cluster.all_see("t0", NO_DNS);
-        cluster.run(10);
-        cluster.all_see("t0", REFUSED);
-        cluster.run(8);
-        assert_eq!(cluster.state(0, "t0").0, State::Down, "n{newer}");
-    }
-}
-
 #[test]
 fn targets_that_no_node_can_probe_are_stale_and_the_others_stay_fresh() {
     let mut cluster = TestCluster::settled(2, 200);

@@ -160,18 +160,6 @@ fn a_target_newly_limited_to_a_zone_is_not_checked_from_outside_it_during_the_ha
 }
 
 #[test]
-fn a_node_of_a_release_without_zones_neither_owns_nor_votes_on_targets_limited_to_zones() {
-    let file = (0..8).map(|i| only(&format!("t{i}"), "a")).collect();
-    let mut cluster = TestCluster::with_agents(3, file, |at, agent| {
-        (agent.zone, agent.wire) = ("a", if at == 0 { 3 } else { WIRE });
-    });
-    (0..8).for_each(|i| cluster.all_see(&format!("t{i}"), REFUSED));
-    cluster.run(15);
-    assert!(cluster.probes.iter().all(|(_, at, _)| *at != 0));
-    assert_eq!(cluster.view(1).counts().down, 8);
-}
-
-#[test]
 fn down_if_decides_whether_a_regional_failure_is_a_warning_or_an_outage() {
     for (down_if, kind) in [(DownIf::Majority, "partial"), (DownIf::Any, "outage")] {
         let mut cluster = sites(&SITES, shop(down_if));
@@ -279,23 +267,6 @@ fn the_warning_about_a_partial_outage_does_not_outlast_a_pause() {
         cluster.run(8);
     }
     assert_eq!(sent(&mut cluster)[1..], ["end of partial shop"]);
-}
-
-#[test]
-fn the_newer_node_sends_the_notifications_if_its_peer_is_of_a_release_without_zones() {
-    for older in 0..2 {
-        let mut cluster = TestCluster::with_agents(2, vec![only("printer", "a")], |at, agent| {
-            (agent.zone, agent.wire) = ("a", if at == older { 3 } else { WIRE });
-        });
-        (0..2).for_each(|at| cluster.add_sink(at));
-        cluster.run(10);
-        cluster.all_see("printer", REFUSED);
-        cluster.run(8);
-        assert_eq!(
-            sent_by(&mut cluster, 1 - older..2 - older),
-            ["outage printer"]
-        );
-    }
 }
 
 #[test]

@@ -94,7 +94,7 @@ fn off_ends_a_warning_even_while_the_target_is_down() {
 
 #[test]
 fn an_early_warning_of_an_older_release_ends_and_returns_when_it_is_due() {
-    // Without a lifetime, a node stores the same warning as 0.3.0.
+    // Without a lifetime, the stored warning has no field for it.
     let left = 36 * HOUR + 150 * SECOND;
     let mut older = start(BTreeMap::new(), None);
     assert_eq!(serve(&mut older, None, left), [Act::Begins]);

@@ -224,7 +224,7 @@ impl Scheduler {
         let name = row.shared_name();
         self.streaks.saved.insert(Arc::clone(&name));
 
-        // The key is called `Status` because older releases stored the status under it.
+        // The record holds the status as well as the streak.
         let write = Write::Set(Key::Status(name), value);
         self.effects.push_back(Effect::Write(write));
     }

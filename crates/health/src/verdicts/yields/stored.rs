@@ -43,7 +43,7 @@ impl Yields {
     }
 }
 
-/// Encodes the cause of a yield for the store. Older releases write an empty value and never read it.
+/// Encodes the cause of a yield for the store.
 /// `cause.without_result_for` is included only if this node `knows_gap_start`.
 fn encode_cause(cause: &Cause, knows_gap_start: bool) -> Vec<u8> {
     let mut w = Writer::new();

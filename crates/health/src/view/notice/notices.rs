@@ -214,17 +214,7 @@ impl Notices {
             held >= HELD_MIN && (!one.is_visible() || !one.is_open() && is_old)
         });
         let ids: Vec<Arc<str>> = expired.map(|(one, _)| Arc::clone(&one.id)).collect();
-        let mut writes = Vec::from_iter(ids.iter().flat_map(|id| self.delete(id)));
-        // Older releases do not know the marker, and would show what a concurrent correction has written.
-        let deleted = self.entries.values().filter(|(one, _)| one.is_deleted());
-        let revived = deleted.filter(|(one, _)| one.update(Update::FIRST).is_some());
-        for one in Vec::from_iter(revived.map(|(one, _)| one.clone())) {
-            for update in one.updates.iter().filter(|u| u.id != Update::MARKER) {
-                writes.push((update_key(&one.id, update), None));
-                self.set(now, &one.id, update.id, None);
-            }
-        }
-        writes
+        Vec::from_iter(ids.iter().flat_map(|id| self.delete(id)))
     }
 
     fn get(&self, id: &str) -> Option<&Notice> {

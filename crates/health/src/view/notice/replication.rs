@@ -7,9 +7,6 @@ use crate::cluster::{Answer, Cluster, Reply};
 use base::{Time, Wall};
 use store::Store;
 
-/// The first wire protocol version in which nodes delete expired notices.
-const WIRE_MIN: u8 = 4;
-
 impl Notices {
     pub(crate) fn write(
         &mut self,
@@ -39,7 +36,7 @@ impl Notices {
     }
 
     pub(crate) fn delete_expired(&mut self, cluster: &mut Cluster, (now, wall): (Time, Wall)) {
-        if !self.is_empty() && cluster.is_first_since(WIRE_MIN) {
+        if !self.is_empty() && cluster.is_first() {
             for (key, value) in self.expire(now, wall) {
                 cluster.write(now, key, value);
             }

@@ -113,7 +113,6 @@ impl Run {
             targets::reject_reserved_label(definition)?;
             titles::admit(&view, definition)?;
             targets::reject_program(definition)?;
-            agent::compat::require_targets(&view, [&Arc::new(definition.clone())])?;
             let mut own = [&definition.name].into_iter().chain(&definition.title);
             own.find(|name| !taken.insert(Arc::clone(name)))
                 .map_or(Ok(()), |name| Err(names::duplicate(name)))

@@ -155,7 +155,7 @@ pub async fn store(
     let update = old.id;
     if new.is_some() {
         tracing::info!(
-            target: "roundsman_web::api::notices::corrections", event = "notice_corrected",
+            event = "notice_corrected",
             id,
             update,
             by,
@@ -163,7 +163,7 @@ pub async fn store(
         );
     } else {
         tracing::info!(
-            target: "roundsman_web::api::notices::corrections", event = "notice_update_removed",
+            event = "notice_update_removed",
             id,
             update,
             by,

@@ -39,14 +39,14 @@ impl<'a> Truth<'a> {
     /// Returns the times when a target fails for some node that may check it, even if that node is stopped.
     pub(crate) fn failing(&self, target: usize) -> Spans {
         self.when(Some((Subject::Target, target)), |_, at| {
-            let mut nodes = (0..self.runs.len()).filter(|&node| self.may_check(target, node, at));
+            let mut nodes = (0..self.runs.len()).filter(|&node| self.may_check(target, node));
             nodes.any(|node| self.sight(target, node, at).can_fail)
         })
     }
 
-    pub(crate) fn may_check(&self, target: usize, node: usize, at: Time) -> bool {
+    pub(crate) fn may_check(&self, target: usize, node: usize) -> bool {
         let mut editions = self.env.editions(target);
-        editions.any(|it| self.is_eligible(it, node, at))
+        editions.any(|it| self.is_eligible(it, node))
     }
 
     /// Returns the times when every running node sees a target pass.
@@ -163,10 +163,10 @@ impl<'a> Truth<'a> {
         first.is_some_and(|it| it.at + Duration::from_millis(wait(it).into()) + SECOND > until)
     }
 
-    /// Whether this definition of a target allows `node` to check it at `at`.
-    pub(crate) fn is_eligible(&self, edition: &Target, node: usize, at: Time) -> bool {
+    /// Whether this definition of a target allows `node` to check it.
+    pub(crate) fn is_eligible(&self, edition: &Target, node: usize) -> bool {
         let is_inside = edition.from.is_empty() || edition.from.selects(self.zone(node));
-        !edition.is_restricted() || is_inside && !self.is_older(node, at)
+        !edition.is_restricted() || is_inside
     }
 
     /// The key by which the nodes' results for a target are grouped. It is the node's zone if each zone
@@ -182,7 +182,7 @@ impl<'a> Truth<'a> {
         at: Time,
     ) -> Verdict {
         let mut fails = BTreeMap::new();
-        for node in nodes.filter(|&node| self.is_eligible(edition, node, at)) {
+        for node in nodes.filter(|&node| self.is_eligible(edition, node)) {
             let sight = self.sight(target, node, at);
             let others = fails.insert(self.group(edition, node), sight.can_fail);
             if !sight.is_clear || others.is_some_and(|it| it != sight.can_fail) {

@@ -135,8 +135,7 @@ impl Truth<'_> {
     /// of the target nor a gap.
     fn is_inconclusive(&self, target: usize, probe: &Probe) -> bool {
         let path = |node| self.env.path_to_target(node, target, probe.at);
-        let can_check =
-            |node| self.may_check(target, node, probe.at) && matches!(path(node), Path::Open(..));
+        let can_check = |node| self.may_check(target, node) && matches!(path(node), Path::Open(..));
 
         path(probe.node.into()) == Path::SourceOffline
             && self.moment(probe.at).running().any(can_check)
@@ -195,7 +194,7 @@ impl Truth<'_> {
     pub(crate) fn share_subnet(&self, targets: [usize; 2], at: Time) -> bool {
         let env = self.env;
         let [one, other] = targets.map(|target| {
-            let nodes = (0..env.nodes.len()).filter(|&node| self.may_check(target, node, at));
+            let nodes = (0..env.nodes.len()).filter(|&node| self.may_check(target, node));
             let seen_from = |node: usize| {
                 let address = env.address_of_target(node, target)?;
                 Some((address, env.nodes[node].1))

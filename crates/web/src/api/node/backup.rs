@@ -46,10 +46,10 @@ pub(crate) async fn backup(
         // After an error the trailer is missing, so the client detects the truncation.
         match snapshot.write(format, history, app.handle.history().all_chunks(), out) {
             Ok(records) => {
-                tracing::info!(target: "roundsman_agent::web::api::backup", event = "backup_completed", records, "backup completed")
+                tracing::info!(event = "backup_completed", records, "backup completed")
             }
             Err(error) => {
-                tracing::warn!(target: "roundsman_agent::web::api::backup", event = "backup_interrupted", %error, "backup was interrupted")
+                tracing::warn!(event = "backup_interrupted", %error, "backup was interrupted")
             }
         }
     });

@@ -1,16 +1,12 @@
 //! The problems of the checker itself, which every page of the bar shows above its content, and the
 //! overview's offer to set a password.
 
-use agent::compat::{self, Feature};
 use agent::handle::NodeHandle;
 use axum::http::HeaderMap;
-use config::status_page::Access;
 use health::MemberState;
-use health::{Audience, ClusterView, Detail, Private, View};
+use health::{Audience, ClusterView, Detail, Private};
 use maud::{Html, html};
 use service::access::passwords;
-use service::edits::settings::{READ, stored};
-use service::published::readable::is_readable;
 
 use super::{parts, password};
 use crate::caller::cookies::cookies;
@@ -32,7 +28,7 @@ pub(crate) fn show(handle: &NodeHandle, audience: Audience, undo: &Html) -> Html
     html! {
         section.banners data-live="banners" aria-label="Problems" {
             (undo)
-            @if let Some(cluster) = view.cluster_view() { (nodes(handle, cluster)) (older(handle, &view, audience)) }
+            @if let Some(cluster) = view.cluster_view() { (nodes(handle, cluster)) }
             (sinks(handle, audience))
             (config(&handle.config_warnings(), audience))
         }
@@ -139,28 +135,6 @@ fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Html {
         @if !differing.is_empty() {
             (banner("warning", &html! { b { "The config file of " (some(&differing)) " is not in effect." } }, link))
         }
-    }
-}
-
-/// The members that have joined or were rolled back after settings that restrict access were saved.
-fn older(handle: &NodeHandle, view: &View, audience: Audience) -> Html {
-    let settings = stored(handle);
-    let older =
-        compat::lacking(view, Feature::AccessSettings).filter(|it| it.state != MemberState::Dead);
-    let older = Vec::from_iter(older.map(|it| &*it.name));
-    let text = html! {
-        b { "An older release on " (some(&older)) " ignores the settings of the Access page." }
-        @if settings.contains_key(READ) { " Reading there may need no sign-in." }
-    };
-    let page = handle.status_page();
-    let has_password = page.access != Access::Open && is_readable(&page, audience);
-    let exposed = html! {
-        b { "An older release on " (some(&older)) " serves the default status page without its password." }
-    };
-    let link = Some(("/nodes", "Show nodes"));
-    html! {
-        @if !older.is_empty() && !settings.is_empty() { (banner("warning", &text, link)) }
-        @if !older.is_empty() && has_password { (banner("warning", &exposed, link)) }
     }
 }
 

@@ -71,7 +71,7 @@ pub(crate) async fn callback(viewer: Viewer, headers: HeaderMap, query: Query) -
             // Only the subject is unique, and some providers let users edit their names.
             let name = user.author();
             tracing::info!(
-                target: "roundsman_agent::web::ui::sign_in::oidc", event = "signed_in",
+                event = "signed_in",
                 name,
                 subject,
                 "signed in to the web UI"
@@ -118,10 +118,10 @@ fn failed(viewer: &Viewer, failure: &Failure, secrets: &[&str], next: &str) -> R
     let why = redactor.redact(&bounded(&failure.cause));
     match failure.status {
         StatusCode::BAD_GATEWAY => {
-            tracing::warn!(target: "roundsman_agent::web::ui::sign_in::oidc", event = "oidc_failed", why, "single sign-on failed");
+            tracing::warn!(event = "oidc_failed", why, "single sign-on failed");
         }
         _ => {
-            tracing::info!(target: "roundsman_agent::web::ui::sign_in::oidc", event = "sign_in_failed", why, "single sign-on was refused")
+            tracing::info!(event = "sign_in_failed", why, "single sign-on was refused")
         }
     }
     let mut form = Form::default();

@@ -41,7 +41,7 @@ fn refused(viewer: &Viewer, address: IpAddr, mut form: Form, refusal: Refusal) -
     match refusal {
         Refusal::Wrong => {
             // The name is not logged, because people type their passwords into that field by mistake.
-            tracing::info!(target: "roundsman_agent::web::ui::sign_in", event = "sign_in_failed", %address, "sign-in with a wrong name or password");
+            tracing::info!(event = "sign_in_failed", %address, "sign-in with a wrong name or password");
             form.fail("", "the name or the password is wrong");
         }
         Refusal::TooManyAttempts => {

@@ -15,7 +15,7 @@
 //! node can check a target. A target that is checked from each zone has one *per-zone check* for
 //! each, from which its owner derives the *overall* state.
 //!
-//! An owner on an older release neither checks early nor sets `resumed`. The hold then ends when
+//! An owner that has no hold itself neither checks early nor sets `resumed`. The hold then ends when
 //! the owner's regular progress report (its *watermark*) shows a new check, or else at the time by
 //! which it would have marked a working target as up.
 
@@ -91,7 +91,7 @@ fn needs_early_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
 }
 
 /// Whether a peer owns the target, has checked it since the hold began, and still shows an outage.
-/// This stands in for `resumed`, which an owner on an older release does not set.
+/// This stands in for `resumed`, which an owner without a hold does not set.
 fn has_peer_seen_outage_continue(
     cx: &Context<'_>,
     verdicts: &Verdicts,
@@ -357,7 +357,7 @@ impl Holds {
             return;
         }
 
-        // An owner on an older release never confirms an outage. Let the alert go out once the
+        // An owner without a hold never confirms an outage. Let the alert go out once the
         // owner has checked the target again and still shows the outage.
         if has_peer_seen_outage_continue(cx, verdicts, slot, held_since) {
             self.end_hold(slot);
