@@ -122,7 +122,7 @@ impl Group<'_> {
 
             let are_gaps = first.is_gap() && member.is_gap();
             let is_related = are_gaps && first.alert.reason == member.alert.reason
-                || truth.share_subnet(targets, member.from)
+                || truth.share_subnet(targets)
                 || truth.share_failed_dependency(targets, period);
 
             is_related && truth.may_coincide(first_onset, onset)

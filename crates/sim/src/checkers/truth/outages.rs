@@ -191,7 +191,7 @@ impl Truth<'_> {
     }
 
     /// Whether two targets are in one /24 or /64 for nodes that may check them at `at`.
-    pub(crate) fn share_subnet(&self, targets: [usize; 2], at: Time) -> bool {
+    pub(crate) fn share_subnet(&self, targets: [usize; 2]) -> bool {
         let env = self.env;
         let [one, other] = targets.map(|target| {
             let nodes = (0..env.nodes.len()).filter(|&node| self.may_check(target, node));
