@@ -1,28 +1,27 @@
-//! Handles UTF-16 files and whitespace that only looks like a space.
+//! Decodes text files, and finds whitespace that only looks like a space.
 //!
-//! Other encodings than UTF-8 and UTF-16 are rejected, because they could only be guessed.
+//! A file is UTF-8 unless its byte order mark says UTF-16. Other encodings could only be guessed.
 
-use encoding_rs::{UTF_16BE, UTF_16LE};
+use std::borrow::Cow;
+
+use encoding_rs::UTF_8;
 
 use crate::Position;
 
-/// Decodes UTF-16, with or without a byte order mark. Returns `None` for other encodings.
-pub(crate) fn utf_16(bytes: &[u8]) -> Option<Result<String, (Position, String)>> {
-    // A config starts with an ASCII character, so one of its two bytes is zero.
-    let (encoding, start) = match bytes {
-        [0xff, 0xfe, ..] => (UTF_16LE, 2),
-        [0xfe, 0xff, ..] => (UTF_16BE, 2),
-        [1..0x80, 0, ..] => (UTF_16LE, 0),
-        [0, 1..0x80, ..] => (UTF_16BE, 0),
-        _ => return None,
-    };
-    let (text, is_broken) = encoding.decode_without_bom_handling(&bytes[start..]);
+/// The text without its byte order mark, or the position and description of the first invalid byte.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, (Position, String)> {
+    let (text, encoding, is_broken) = UTF_8.decode(bytes);
     if is_broken {
         let valid = text.split('\u{fffd}').next().unwrap_or_default();
-        let message = "invalid UTF-16; save the file as UTF-8";
-        return Some(Err((Position::of_offset(valid), message.to_owned())));
+        let message = format!("invalid {}; save the file as UTF-8", encoding.name());
+        return Err((Position::of_offset(valid), message));
     }
-    Some(Ok(text.into_owned()))
+    Ok(text)
+}
+
+/// Like [`decode`], but invalid bytes become U+FFFD.
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
 }
 
 /// Finds non-ASCII whitespace that may have caused the error at `position`.

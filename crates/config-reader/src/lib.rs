@@ -13,8 +13,6 @@ pub mod expand;
 pub mod export;
 pub mod files;
 pub mod host;
-pub mod indent;
-pub mod json;
 mod message;
 pub mod pattern;
 pub mod placeholder;

@@ -90,8 +90,9 @@ pub fn resolve(
 /// The secret in the file at `path`, which is already expanded.
 pub fn read_file(path: &str) -> Result<Secret, SecretError> {
     let bytes = read_bounded(path, SECRET_FILE_MAX)?;
-    let text = String::from_utf8(bytes).map_err(|_| SecretError::NotText(path.to_owned()))?;
-    let text = without_blank_lines(text.trim_start_matches('\u{feff}'));
+    let text =
+        crate::encoding::decode(&bytes).map_err(|_| SecretError::NotText(path.to_owned()))?;
+    let text = without_blank_lines(&text);
     if text.is_empty() {
         return Err(SecretError::Empty(path.to_owned()));
     }
@@ -184,6 +185,7 @@ mod tests {
     fn invalid_secret_files_are_rejected() {
         assert!(matches!(of_file(b""), Err(SecretError::Empty(_))));
         assert!(matches!(of_file(b"\xff"), Err(SecretError::NotText(_))));
+        assert_eq!(of_file(b"\xff\xfea\0\r\0\n\0").unwrap().expose(), "a");
         let long = vec![b'a'; 64 * 1024 + 1];
         assert!(matches!(of_file(&long), Err(SecretError::TooLong(_))));
         assert!(of_file(&long[1..]).is_ok());

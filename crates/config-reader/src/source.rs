@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::error::Errors;
 use crate::yaml::{Reader, SyntaxError};
-use crate::{ConfigError, Node, Position, encoding, files, indent, watch};
+use crate::{ConfigError, Node, Position, encoding, files, watch};
 
 /// The maximum size of a config file in bytes.
 pub(crate) const FILE_MAX: u64 = 256 << 20;
@@ -29,8 +29,7 @@ pub fn list(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
 /// Reads a UTF-8 or UTF-16 file of at most `FILE_MAX` bytes.
 pub fn read(path: &Path) -> Result<String, (Position, String)> {
     watch::opening(path);
-    let text = read_text(path).map(indent::repair);
-    text.inspect(|text| watch::has_read(path, text))
+    read_text(path).inspect(|text| watch::has_read(path, text))
 }
 
 fn read_text(path: &Path) -> Result<String, (Position, String)> {
@@ -42,21 +41,13 @@ fn read_text(path: &Path) -> Result<String, (Position, String)> {
         let message = "the file is larger than 256 MiB; split it into several files";
         return Err((Position::START, message.to_owned()));
     }
-    if let Some(text) = encoding::utf_16(&bytes) {
-        return text;
-    }
-    String::from_utf8(bytes).map_err(|error| {
-        let valid = error.utf8_error().valid_up_to();
-        let before = String::from_utf8_lossy(&error.as_bytes()[..valid]).into_owned();
-        let message = "invalid UTF-8; save the file as UTF-8";
-        (Position::of_offset(&before), message.to_owned())
-    })
+    Ok(encoding::decode(&bytes)?.into_owned())
 }
 
 /// Reads another program's YAML or JSON file, with aliases expanded.
 pub fn tree(path: &Path) -> Result<serde_json::Value, Vec<ConfigError>> {
     let (file, text) = read_named(path)?;
-    if let Ok(value) = serde_json::from_str(text.trim_start_matches('\u{feff}')) {
+    if let Ok(value) = serde_json::from_str(&text) {
         return Ok(value);
     }
     let node = || {

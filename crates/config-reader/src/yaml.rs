@@ -22,7 +22,7 @@ use mapping::{merge, remove_duplicates};
 use size::Size;
 
 pub use mapping::duplicate_key;
-pub use node::{Key, Kind, Node};
+pub use node::{Key, Kind, Node, node_of};
 
 /// The maximum nesting depth of lists and mappings.
 pub(crate) const DEPTH_MAX: usize = 32;
@@ -70,10 +70,44 @@ impl From<ScanError> for SyntaxError {
                      and [ ]"
                 )
             }
+            indentation if indentation.starts_with("invalid indentation") => format!(
+                "invalid YAML: {indentation}; indent every further line of a value in brackets or \
+                 quotes more than its key, including the closing bracket"
+            ),
+            "found unprintable character" => {
+                "invalid YAML: found an unprintable character; remove \
+                 it, or save the file as UTF-8 if it has another encoding"
+                    .to_owned()
+            }
+            tab if tab.contains("valid YAML whitespace") => {
+                format!("invalid YAML: {tab}; replace the tab with a space")
+            }
             other => format!("invalid YAML: {other}"),
         };
         Self { at, message }
     }
+}
+
+/// Parses a small YAML or JSON text as a whole. Returns `None` if it has no value.
+///
+/// JSON allows some text that the YAML parser rejects, such as an escaped surrogate pair. The nodes of
+/// such a document have no positions.
+pub fn document<'a>(text: &'a str, errors: &mut Errors) -> Result<Option<Node<'a>>, SyntaxError> {
+    let mut yaml = || {
+        let Some(mut reader) = Reader::open(text)? else {
+            return Ok(None);
+        };
+        let node = reader.node(errors)?;
+        reader.close().map(|()| Some(node))
+    };
+    yaml().or_else(|error| {
+        let json = serde_json::from_str(text).ok().map(|json| node_of(&json));
+        let within_limits = json.filter(|node| {
+            let size = node.size();
+            size.depth <= DEPTH_MAX && size.values <= NODES_MAX
+        });
+        within_limits.map(Some).ok_or(error)
+    })
 }
 
 /// The kind of value that [`Reader::enter`] found.
@@ -108,6 +142,7 @@ pub struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// Advances to the first value of `text`. Returns `None` if there is none.
     pub fn open(text: &'a str) -> Result<Option<Self>, SyntaxError> {
+        // YAML allows a byte order mark, which the parser would take for a part of the first key.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut reader = Self {
             parser: Parser::new_from_str(text),
@@ -433,4 +468,54 @@ fn reject_anchor_or_tag(anchor: usize, tag: bool, at: Position, errors: &mut Err
         errors.push(at, message.to_owned());
     }
     anchor > 0 || tag
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn parse(text: &str) -> Result<Value, String> {
+        let node = document(text, &mut Errors::default());
+        let node = node.map_err(|error| format!("{}: {}", error.at, error.message))?;
+        Ok(node.unwrap().into_value())
+    }
+
+    #[test]
+    fn layouts_that_only_some_parsers_accept_are_errors_with_a_line_and_a_remedy() {
+        for (text, line, remedy) in [
+            ("k:\n  - t: [\n      a\n    ]\n", "4:", "more than its key"),
+            ("k:\n  t: [\n  'a'\n   ]\n", "3:", "more than its key"),
+            ("k:\n  t: [\n  a\n   ]\n", "3:", "more than its key"),
+            ("k:\n  t: [\na\n]\n", "3:", "more than its key"),
+            ("k:\n  t: \"a\nb\"\n", "2:", "more than its key"),
+            ("k:\ta\n", "1:", "replace the tab"),
+            ("k\0:\0 \0a\0", "1:", "save the file as UTF-8"),
+            ("\0k\0:\0 \0a", "1:", "save the file as UTF-8"),
+        ] {
+            let error = parse(text).unwrap_err();
+            let is_explained = error.starts_with(line) && error.contains(remedy);
+            assert!(is_explained, "{text:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn every_character_survives_json_and_our_own_yaml() {
+        let odd = ['\u{2028}', '\u{feff}', '\u{fffe}', '\u{ffff}', '😀'];
+        for c in ('\0'..='\u{a0}').chain(odd) {
+            let value = json!({ "k": format!("a{c}b") });
+            for text in [value.to_string(), write::block(&value)] {
+                assert_eq!(parse(&text).as_ref(), Ok(&value), "{text:?}");
+            }
+        }
+        let escaped = "{\n\t\"k\":\t\"\\ud83d\\ude00\"}";
+        assert_eq!(parse(escaped), Ok(json!({ "k": "😀" })));
+    }
+
+    #[test]
+    fn json_has_the_limits_of_yaml() {
+        let deep = "[".repeat(50) + &"]".repeat(50);
+        assert!(parse(&deep).unwrap_err().contains("nested deeper"));
+    }
 }

@@ -8,6 +8,8 @@ use model::redact::HIDDEN;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use config_reader::yaml::node_of;
+
 /// A YAML value without positions. Its JSON form is stored, so the variant names are fixed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Tree {
@@ -85,29 +87,4 @@ pub(crate) fn to_json<'a>(tree: &Tree, secret: &dyn Fn(u32) -> Option<&'a Tree>)
             secret(*fingerprint).map_or(HIDDEN.into(), |it| to_json(it, secret))
         }
     }
-}
-
-/// Converts stored settings back to the form that the parsers read.
-#[must_use]
-pub fn node_of(value: &Value) -> Node<'static> {
-    let at = Position::START;
-    let kind = match value {
-        Value::Array(items) => Kind::List(items.iter().map(node_of).collect()),
-        Value::Object(fields) => {
-            let pair = |(key, value): (&String, &Value)| {
-                let text = key.clone().into();
-                (Key { at, text }, node_of(value))
-            };
-            Kind::Map(fields.iter().map(pair).collect())
-        }
-        Value::String(text) => Kind::Scalar {
-            text: text.clone().into(),
-            plain: false,
-        },
-        other => Kind::Scalar {
-            text: other.to_string().into(),
-            plain: true,
-        },
-    };
-    Node { at, kind }
 }

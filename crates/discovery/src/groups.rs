@@ -60,7 +60,6 @@ pub fn in_yaml(text: &str) -> Result<BTreeSet<ListedTarget>, String> {
 
 /// The targets of a JSON text.
 pub fn in_json(text: &str) -> Result<BTreeSet<ListedTarget>, String> {
-    let text = text.trim_start_matches('\u{feff}');
     if text.trim().is_empty() {
         return Err(BLANK.to_owned());
     }
@@ -93,8 +92,7 @@ const BLANK: &str = "the list is empty; use [] for a list without targets";
 
 fn read_yaml(text: &str, decoder: &mut Decoder<'_>) -> Result<BTreeSet<ListedTarget>, SyntaxError> {
     let blank = || SyntaxError::new(config_reader::Position::START, BLANK);
-    let text = config_reader::indent::repair(text.to_owned());
-    let mut reader = Reader::open(&text)?.ok_or_else(blank)?;
+    let mut reader = Reader::open(text)?.ok_or_else(blank)?;
     reader.allow_all();
 
     // An anchor or a tag on the list itself is harmless.

@@ -170,7 +170,7 @@ fn tree(path: &Path) -> Result<Value, Vec<ConfigError>> {
 }
 
 fn tree_of(file: &str, text: &str) -> Result<Value, Vec<ConfigError>> {
-    let json = serde_json::from_str(text.trim_start_matches('\u{feff}'));
+    let json = serde_json::from_str(text);
     let is_duplicate = |error: &ConfigError| error.kind == ErrorKind::DuplicateKey;
     match (json, yaml(file, text)) {
         // The JSON parser keeps only the last value of a duplicate key.

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 
 use config::list::{Effect, HEARTBEAT_NOTE, Target};
 use config_reader::source::TARGETS_MAX;
-use config_reader::{ConfigError, Position};
-use encoding_rs::{Encoding, WINDOWS_1252};
+use config_reader::{ConfigError, Position, encoding};
 use serde_json::Value;
 
 use crate::builder::{Builder, Entry, Harm, Keys, Message, Node, Warning};
@@ -40,7 +39,15 @@ pub(crate) fn add(
     limit: usize,
 ) -> Result<(), Vec<ConfigError>> {
     let file = path.display().to_string();
-    let text = decode(path, bytes, builder).map_err(|why| file_error(path, &why))?;
+    if encoding::decode_lossy(bytes).contains('\0') {
+        let why = "this is not a text file; save the spreadsheet as CSV";
+        return Err(file_error(path, why));
+    }
+    let text = encoding::decode(bytes).map_err(|(at, why)| {
+        // Excel's plain "CSV" has the encoding of the system.
+        let why = format!("{why}, which Excel calls \"CSV UTF-8\"");
+        vec![ConfigError::new(&*file, at, why)]
+    })?;
     let list = config::list::read(&text, limit, &|_| None).map_err(|errors| {
         let errors = errors.into_iter().take(ERRORS_MAX);
         Vec::from_iter(errors.map(|(line, why)| {
@@ -90,30 +97,6 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
         return Err("the file is larger than 256 MiB; split it into several files".to_owned());
     }
     Ok(bytes)
-}
-
-fn decode(path: &Path, bytes: &[u8], builder: &mut Builder) -> Result<String, String> {
-    let text = match (Encoding::for_bom(bytes), str::from_utf8(bytes)) {
-        (Some((encoding, _)), _) => match encoding.decode(bytes) {
-            (text, _, false) => text,
-            _ => return Err(format!("invalid {}; save the file again", encoding.name())),
-        },
-        (None, Ok(text)) => text.into(),
-        // Excel's plain "CSV" has the encoding of the system.
-        (None, Err(_)) => {
-            builder.skip(Message::new(
-                "{} is not UTF-8 and was read as Windows-1252; if a name looks wrong, \
-                 save it as \"CSV UTF-8\"",
-                [Message::value(path.display())],
-            ));
-            WINDOWS_1252.decode(bytes).0
-        }
-    };
-    if text.contains('\0') {
-        Err("this is not a text file; save the spreadsheet as CSV".to_owned())
-    } else {
-        Ok(text.into_owned())
-    }
 }
 
 fn entry(target: Target) -> Entry {
@@ -198,8 +181,9 @@ mod tests {
         let units = std::iter::once(0xfeff).chain(text.encode_utf16());
         let utf_16 = Vec::from_iter(units.flat_map(u16::to_le_bytes));
         assert_eq!(import(&utf_16).unwrap().config, clean);
-        let windows = import(b"name;address\r\nB\xfcro \x80;https://example.org\r\n").unwrap();
-        assert!(windows.config.ends_with(&clean), "{}", windows.config);
+        let windows = import(b"name;address\r\nB\xfcro \x80;https://example.org\r\n").unwrap_err();
+        let is_explained = windows.contains(":2:2: invalid UTF-8") && windows.contains("CSV UTF-8");
+        assert!(is_explained, "{windows}");
         let workbook = import(b"PK\x03\x04\x14\0\x06\0\xff").unwrap_err();
         assert!(workbook.contains("as CSV"), "{workbook}");
         let invalid = import(b"a.example\n\nftp://b.example").unwrap_err();

@@ -5,7 +5,10 @@ use config_reader::yaml::write::{Style, Tree};
 use crate::builder::Node;
 
 pub(crate) fn comment(out: &mut String, indent: usize, line: &str) {
-    let line = line.replace(|c: char| c.is_control(), " ");
+    let line = line.replace(
+        |c: char| c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}'),
+        " ",
+    );
     out.push_str(&format!("{:indent$}# {}\n", "", line.trim_end()));
 }
 

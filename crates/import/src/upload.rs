@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use config_reader::indent;
+use config_reader::encoding;
 use serde_json::Value;
 
 use crate::builder::{Builder, LOG_NOTE};
@@ -98,7 +98,7 @@ fn from_tables(tables: Value, options: Options<'_>) -> Result<Builder, Refusal> 
 }
 
 fn from_text(bytes: &[u8], options: Options<'_>) -> Result<Items, Refusal> {
-    let Ok(text) = str::from_utf8(bytes) else {
+    let Ok(text) = encoding::decode(bytes) else {
         return spreadsheet(bytes, options);
     };
     let has_key = |key: &&str| {
@@ -106,16 +106,16 @@ fn from_text(bytes: &[u8], options: Options<'_>) -> Result<Items, Refusal> {
             .skip(1)
             .any(|after| after.trim_start_matches(['"', '\'', ' ']).starts_with(':'))
     };
-    let is_gatus = match serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}')) {
+    let is_gatus = match serde_json::from_str::<Value>(&text) {
         Ok(tree) => gatus::LISTS.iter().any(|key| tree.get(key).is_some()),
         Err(_) if gatus::LISTS.iter().any(has_key) => true,
         Err(_) => return spreadsheet(bytes, options),
     };
     if is_gatus {
-        let config = gatus::load_text(FILE, &indent::repair(text.to_owned()))?;
+        let config = gatus::load_text(FILE, &text)?;
         return node::from_gatus(config, options);
     }
-    Ok(from_tables(crate::tree_of(FILE, text)?, options)?.into_items(options))
+    Ok(from_tables(crate::tree_of(FILE, &text)?, options)?.into_items(options))
 }
 
 fn spreadsheet(bytes: &[u8], options: Options<'_>) -> Result<Items, Refusal> {

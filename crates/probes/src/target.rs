@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use base::Duration;
 use config_reader::export::pair;
-use config_reader::yaml::{Reader, SyntaxError};
+use config_reader::yaml::{self, SyntaxError};
 use config_reader::{
     ConfigError, Decoder, Fields, Node, Object, Position, duration_text, escape, message, one_of,
     put, put_if, quote, term,
@@ -90,16 +90,19 @@ const LATER: [&str; 1] = ["exclusive"];
 ///
 /// The body has the form of an item of `targets` and uses the built-in defaults. Its `name` is
 /// optional but must equal `name`. File names are rejected without opening the files. Errors use
-/// `body` as the file name, and their columns count an escaped surrogate pair as one character.
+/// `body` as the file name.
 pub fn parse_target(
     name: &str,
     json_or_yaml: &str,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Definition, Vec<ConfigError>> {
     let mut decoder = Decoder::without_files(env);
-    let text = config_reader::json::to_yaml(json_or_yaml);
-    let definition = match only_node(&text, &mut decoder) {
-        Ok(node) => from_request(&mut decoder, node, name),
+    let definition = match yaml::document(json_or_yaml, &mut decoder.errors) {
+        Ok(Some(node)) => from_request(&mut decoder, node, name),
+        Ok(None) => {
+            let message = format!("the body is empty; a target requires a probe: {}", kinds());
+            decoder.fail(Position::START, message)
+        }
         Err(SyntaxError { at, message }) => decoder.fail(at, message),
     };
     finish(decoder, definition)
@@ -124,18 +127,6 @@ fn finish(
         Some(definition) if decoder.errors.count() == 0 => Ok(definition),
         _ => Err(decoder.errors.into_sorted("body")),
     }
-}
-
-fn only_node<'a>(text: &'a str, decoder: &mut Decoder<'_>) -> Result<Node<'a>, SyntaxError> {
-    let Some(mut reader) = Reader::open(text)? else {
-        return Err(SyntaxError {
-            at: Position::START,
-            message: format!("the body is empty; a target requires a probe: {}", kinds()),
-        });
-    };
-    let node = reader.node(&mut decoder.errors)?;
-    reader.close()?;
-    Ok(node)
 }
 
 fn from_request(decoder: &mut Decoder<'_>, node: Node<'_>, name: &str) -> Option<Definition> {

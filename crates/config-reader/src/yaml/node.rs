@@ -83,6 +83,31 @@ impl Key<'_> {
     }
 }
 
+/// Converts JSON, such as stored settings, to the form that the parsers read.
+#[must_use]
+pub fn node_of(value: &Value) -> Node<'static> {
+    let at = Position::START;
+    let kind = match value {
+        Value::Array(items) => Kind::List(items.iter().map(node_of).collect()),
+        Value::Object(fields) => {
+            let pair = |(key, value): (&String, &Value)| {
+                let text = key.clone().into();
+                (Key { at, text }, node_of(value))
+            };
+            Kind::Map(fields.iter().map(pair).collect())
+        }
+        Value::String(text) => Kind::Scalar {
+            text: text.clone().into(),
+            plain: false,
+        },
+        other => Kind::Scalar {
+            text: other.to_string().into(),
+            plain: true,
+        },
+    };
+    Node { at, kind }
+}
+
 fn pair(a: u64, b: u64) -> u64 {
     let mut bytes = [0; 16];
     bytes[..8].copy_from_slice(&a.to_le_bytes());

@@ -144,7 +144,12 @@ impl Style {
         // JSON allows some characters unescaped that YAML does not.
         let mut quoted = String::new();
         for c in Value::from(text).to_string().chars() {
-            if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}') {
+            if c.is_control()
+                || matches!(
+                    c,
+                    '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}'
+                )
+            {
                 quoted += &format!("\\u{:04x}", u32::from(c));
             } else {
                 quoted.push(c);

@@ -1,6 +1,6 @@
 //! Splits a spreadsheet's text into records and cells.
 
-/// Follows the last row, and ends a cell that has swallowed other rows. The CSV reader reports no unclosed quote.
+/// Follows the last row, and ends a cell with a misplaced quote, which the CSV reader does not report.
 pub(super) const END: &str = "\0";
 
 /// The line on which a record starts, and its cells.
@@ -53,15 +53,13 @@ pub(super) fn records_keeping(
 fn cell(text: &str, separator: u8, is_exact: bool) -> String {
     let separator = char::from(separator);
     let is_row = |line: &str| line.contains(separator) && line.split(separator).any(is_host);
-    if text.lines().skip(1).any(is_row) {
-        return format!("{}{END}", clean(text));
-    }
-    // The reader keeps quotes that follow a space.
-    let quoted = text
-        .strip_prefix(' ')
-        .and_then(|it| it.trim().strip_prefix('"')?.strip_suffix('"'));
-    match quoted.unwrap_or(text) {
-        text if is_exact && !text.contains('\n') => text.trim().to_owned(),
-        text => clean(text),
+    let has_swallowed_rows = text.lines().skip(1).any(is_row);
+    let is_quoted_after_space = text.starts_with(' ') && text.trim().starts_with('"');
+    if has_swallowed_rows || is_quoted_after_space {
+        format!("{}{END}", clean(text))
+    } else if is_exact && !text.contains('\n') {
+        text.trim().to_owned()
+    } else {
+        clean(text)
     }
 }

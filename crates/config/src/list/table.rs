@@ -152,17 +152,24 @@ fn rows(header: &Header, text: &str) -> impl Iterator<Item = (usize, Result<Row,
             .get(at)
             .is_some_and(|it| matches!(it.role, Role::Keyword | Role::Forbidden))
     };
-    let below =
-        records_keeping(text, header.separator, is_keyword).filter(|(line, _)| *line > header.line);
-    // A header is repeated where files were joined.
-    let is_header = |cells: &[String]| header.is_repeated_by(cells);
-    let rows = below.filter(move |(_, cells)| *cells != [END] && !is_header(cells));
+    let records = records_keeping(text, header.separator, is_keyword);
+    let rows = records.filter(move |(line, cells)| {
+        // A header is repeated where files were joined.
+        let is_header = *line == header.line || header.is_repeated_by(cells);
+        *line >= header.line && *cells != [END] && (!is_header || has_misplaced_quote(cells))
+    });
     rows.map(|(line, cells)| (line, row(header, cells)))
 }
 
+fn has_misplaced_quote(cells: &[String]) -> bool {
+    cells.iter().any(|cell| cell.ends_with(END))
+}
+
 fn row(header: &Header, cells: Vec<String>) -> Result<Row, String> {
-    if cells.iter().any(|cell| cell.ends_with(END)) {
-        return Err("a quote in this row is never closed; close or remove it".to_owned());
+    if has_misplaced_quote(&cells) {
+        let why = "a quote in this row is never closed, or follows a space; put quotes directly \
+            between the separators, or remove them";
+        return Err(why.to_owned());
     }
 
     let mut row = Row::default();

@@ -95,7 +95,7 @@ fn words_in_a_title_or_a_row_are_not_taken_for_the_header() {
     for text in [
         "Server,Inventory,2026\nNom,URL\nx,a.example",
         "Address,Website\nBerlin,a.example",
-        "#,URL\n1, \"a.example\"",
+        "#,URL\n1, a.example",
     ] {
         assert_eq!(summary(text), ["a.example http https://a.example"]);
         let notes = read(text, 100, &|_| None).unwrap().notes;
@@ -112,6 +112,8 @@ fn an_invalid_row_fails_the_list_with_its_line_and_cause() {
         ("name,url\n\n\na,a.example\n\nTotal,", 6, "no address"),
         ("name,url\n\"a\nb\",a.example\nc,c.example,d", 4, "column 3"),
         ("url,x\na.example,\"open\nb.example,b", 2, "never closed"),
+        ("url,name\na.example, \"Shop\"", 2, "follows a space"),
+        ("url, \"name\"\na.example,Shop", 1, "follows a space"),
         ("url,url\na.example,b.example", 2, "two values for 'url'"),
         ("url,port\na.example:1,2", 2, "another port"),
         (

@@ -40,10 +40,9 @@ pub fn read(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError>> {
 pub fn reject_empty(files: &[(String, String)]) -> Result<(), Vec<ConfigError>> {
     // The parser reports syntax errors.
     let has_no_section = (files.iter()).all(|(_, text)| is_empty(text).unwrap_or(false));
-    let is_blank = |text: &str| text.trim_start_matches('\u{feff}').trim().is_empty();
     let empty = files
         .iter()
-        .filter(|(_, text)| has_no_section || is_blank(text));
+        .filter(|(_, text)| has_no_section || text.trim().is_empty());
     let error = |file: &str| ConfigError::new(file, Position::START, EMPTY_FILE_ERROR);
     let errors: Vec<ConfigError> = empty.map(|(file, _)| error(file)).collect();
     if errors.is_empty() {

@@ -357,15 +357,15 @@ fn a_file_may_be_in_utf_16() {
     let units: Vec<u16> = "node: { name: zoë }\r\n".encode_utf16().collect();
     let little: Vec<u8> = units.iter().flat_map(|unit| unit.to_le_bytes()).collect();
     let big: Vec<u8> = units.iter().flat_map(|unit| unit.to_be_bytes()).collect();
-    for bytes in [
-        [&[0xff, 0xfe], &*little].concat(),
-        [&[0xfe, 0xff], &*big].concat(),
-        little.clone(),
-        big,
-    ] {
+    let marked = [&[0xff, 0xfe], &*little].concat();
+    for bytes in [marked.clone(), [&[0xfe, 0xff], &*big].concat()] {
         assert_eq!(&*load_bytes(bytes).unwrap().node.name, "zoë");
     }
-    let errors = load_bytes([&little[..], &[0, 0xd8]].concat()).unwrap_err();
+    for unmarked in [little, big, b"x\0:\0".to_vec()] {
+        let errors = load_bytes(unmarked).unwrap_err();
+        assert!(errors[0].to_string().contains("save the file as UTF-8"));
+    }
+    let errors = load_bytes([&marked[..], &[0, 0xd8]].concat()).unwrap_err();
     assert!(errors[0].to_string().contains(":2:1: invalid UTF-16"));
 }
 

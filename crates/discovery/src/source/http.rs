@@ -147,8 +147,8 @@ impl HttpSd {
         if body.len() > LIST_MAX {
             return Err("the response is larger than 64 MiB".to_owned());
         }
-        let text =
-            String::from_utf8(body).map_err(|_| "the response is not valid UTF-8".to_owned())?;
+        let text = config_reader::encoding::decode(&body)
+            .map_err(|_| "the response is not valid UTF-8".to_owned())?;
 
         // Relabeling can copy this label into names.
         let url = without_keys(&model::redact::login_and_parameters(&self.url));

@@ -120,7 +120,7 @@ fn parse(
     warnings: &mut Vec<Warning>,
 ) -> Result<Map<String, Value>, Vec<ConfigError>> {
     let mut variables = Variables::default();
-    let text = variables.hide(text.trim_start_matches('\u{feff}'));
+    let text = variables.hide(text);
     let tree = crate::yaml(file, &text)?.map(|node| variables.value(node));
     warnings.append(&mut variables.warnings);
 

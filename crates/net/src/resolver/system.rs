@@ -58,7 +58,7 @@ impl Files {
             .as_ref()
             .is_err_and(config_reader::files::is_transient);
         let bytes = bytes.unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
+        config_reader::encoding::decode_lossy(&bytes).into_owned()
     }
 }
 
@@ -273,7 +273,7 @@ pub(crate) fn parse_ip(text: &str) -> Option<SocketAddr> {
 
 fn hosts(text: &str) -> HashMap<Box<str>, Vec<SocketAddr>> {
     let mut hosts = HashMap::<Box<str>, Vec<SocketAddr>>::new();
-    for line in text.trim_start_matches('\u{feff}').lines() {
+    for line in text.lines() {
         let line = line.split('#').next().unwrap_or_default();
         let mut words = line.split_whitespace();
         let Some(address) = words.next().and_then(parse_ip) else {

@@ -123,13 +123,20 @@ impl Content {
         Ok(plain)
     }
 
+    /// Invalid sequences become U+FFFD.
     fn decode<'b>(&self, bytes: &'b [u8]) -> Cow<'b, [u8]> {
-        if let Some((marked, length)) = Encoding::for_bom(bytes) {
-            return to_utf8(marked, &bytes[length..]);
-        }
-        if self.is_binary {
+        if self.is_binary && Encoding::for_bom(bytes).is_none() {
             return Cow::Borrowed(bytes);
         }
+        match self.encoding_of(bytes).decode(bytes).0 {
+            Cow::Borrowed(text) => Cow::Borrowed(text.as_bytes()),
+            Cow::Owned(text) => Cow::Owned(text.into_bytes()),
+        }
+    }
+
+    /// The encoding of a body without a byte order mark. The header alone is not enough: with a wrong
+    /// charset, a rule that forbids a word would pass without any error.
+    fn encoding_of(&self, bytes: &[u8]) -> &'static Encoding {
         let is_utf8 = std::str::from_utf8(bytes).is_ok();
         // Many servers declare Latin-1 for everything, and Latin-1 is rarely valid UTF-8 by chance.
         let declared = self.charset.or_else(|| {
@@ -137,12 +144,10 @@ impl Content {
             charset_in(&String::from_utf8_lossy(start).to_ascii_lowercase()).filter(|_| !is_utf8)
         });
         match declared {
-            Some(encoding) if encoding == UTF_8 || is_utf8 && encoding.is_single_byte() => {
-                to_utf8(UTF_8, bytes)
-            }
-            Some(encoding) => to_utf8(encoding, bytes),
-            None if is_utf8 || has_wide_characters(bytes) => to_utf8(UTF_8, bytes),
-            None => to_utf8(WINDOWS_1252, bytes),
+            Some(encoding) if is_utf8 && encoding.is_single_byte() => UTF_8,
+            Some(encoding) => encoding,
+            None if is_utf8 || has_wide_characters(bytes) => UTF_8,
+            None => WINDOWS_1252,
         }
     }
 }
@@ -150,14 +155,6 @@ impl Content {
 /// Whether `c` is a control character other than white space.
 pub(crate) fn is_unprintable(c: char) -> bool {
     c.is_control() && !c.is_whitespace()
-}
-
-/// Converts `bytes` to UTF-8. Invalid sequences become U+FFFD.
-fn to_utf8<'b>(encoding: &'static Encoding, bytes: &'b [u8]) -> Cow<'b, [u8]> {
-    match encoding.decode_without_bom_handling(bytes).0 {
-        Cow::Borrowed(text) => Cow::Borrowed(text.as_bytes()),
-        Cow::Owned(text) => Cow::Owned(text.into_bytes()),
-    }
 }
 
 /// Whether invalid UTF-8 contains valid multi-byte characters, which suggests a local defect.

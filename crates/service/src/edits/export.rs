@@ -78,8 +78,13 @@ fn export(handle: &NodeHandle, has_secrets: bool) -> String {
     lines.extend(warnings.map(|it| format!("{EXPORT_WARNING}{it}")));
     lines.extend(export.secrets.variables.iter().map(|it| format!("  {it}")));
 
-    let ends_comment =
-        |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}');
+    let ends_comment = |c: char| {
+        c.is_control()
+            || matches!(
+                c,
+                '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}'
+            )
+    };
     let comment = lines
         .iter()
         .map(|it| format!("# {}\n", it.replace(ends_comment, " ")));

@@ -25,9 +25,8 @@ pub fn explain(content: &[u8]) -> Option<&'static str> {
         return Some(BACKUP);
     }
 
-    let start = String::from_utf8_lossy(&content[..content.len().min(START_BYTES)]);
-    let lines = start.trim_start_matches('\u{feff}').lines();
-    let mut comments = lines.filter_map(|line| line.strip_prefix("# "));
+    let start = config_reader::encoding::decode_lossy(&content[..content.len().min(START_BYTES)]);
+    let mut comments = start.lines().filter_map(|line| line.strip_prefix("# "));
     comments
         .any(|comment| comment == export::FIRST_LINE)
         .then_some(EXPORT)

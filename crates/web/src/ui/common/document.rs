@@ -6,7 +6,7 @@
 
 use config_reader::error::Errors;
 use config_reader::expand::expand;
-use config_reader::yaml::Reader;
+use config_reader::yaml::document;
 use config_reader::{
     ConfigError, Diagnostic, ErrorKind, Key, Kind, Node, Position, escape, is_empty, message, term,
 };
@@ -145,15 +145,9 @@ fn node(line: u32, kind: Kind<'static>) -> Node<'static> {
 impl Document {
     /// Begins with the keys in the field `yaml`. Returns `None` after an error, which is recorded there.
     pub(crate) fn of(form: &mut Form, yaml: Field) -> Option<Self> {
-        let text = config_reader::json::to_yaml(form.raw(yaml.name)).into_owned();
         let mut errors = Errors::default();
-        let parsed = Reader::open(&text).and_then(|reader| {
-            let Some(mut reader) = reader else {
-                return Ok(None);
-            };
-            let root = reader.node(&mut errors)?;
-            reader.close().map(|()| Some(root.into_owned()))
-        });
+        let parsed = document(form.raw(yaml.name), &mut errors);
+        let parsed = parsed.map(|root| root.map(Node::into_owned));
 
         let mut root = node(0, Kind::Map(Vec::new()));
         match parsed.map(|root| root.filter(|root| !is_empty(root))) {
