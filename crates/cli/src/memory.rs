@@ -13,17 +13,12 @@ const RELEASE_EVERY: Duration = Duration::from_secs(10);
 
 /// Returns the memory of a reload or a mass outage to the system soon after it is freed.
 ///
-/// mimalloc does that only while threads allocate new pages or exit, and a node in its steady state
-/// does neither. Its function for this purpose needs `unsafe`, so a short-lived thread triggers it.
+/// mimalloc does that only while threads allocate new pages, which a node in its steady state does not.
 pub(crate) fn release_periodically() {
     let release = || {
         loop {
             thread::sleep(RELEASE_EVERY);
-            let allocate = || drop(std::hint::black_box(Box::new(0_u8)));
-            // Without a thread, the memory only stays resident for longer.
-            let _ = thread::Builder::new()
-                .spawn(allocate)
-                .map(thread::JoinHandle::join);
+            mimalloc::collect(true);
         }
     };
     let _ = thread::Builder::new().name("memory".into()).spawn(release);

@@ -198,7 +198,7 @@ mod tests {
         for (component, file, words) in [
             ("tokio", "LICENSE", "Tokio Contributors"),
             ("openssl-src", "openssl/LICENSE.txt", "Apache License"),
-            ("libmimalloc-sys", "c_src/mimalloc/v3/LICENSE", "Microsoft"),
+            ("libmimalloc-sys", "mimalloc/LICENSE", "Microsoft"),
             ("ring", "third_party/fiat/LICENSE", "fiat-crypto"),
             ("JavaScript", "uPlot.LICENSE", "Leon Sorokin"),
             ("glibc", "LGPL-2.1", "LESSER GENERAL PUBLIC LICENSE"),
