@@ -13,7 +13,6 @@ mod output;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, bail};
 
@@ -170,10 +169,11 @@ fn parse_time(text: &str, first: u64) -> Result<u64> {
         let span = std::time::Duration::try_from_secs_f64(seconds)?;
         return Ok(first + u64::try_from(span.as_micros())?);
     }
-    let at = humantime::parse_rfc3339_weak(text).with_context(|| {
+    let at = text.parse().or_else(|_| format!("{text}Z").parse());
+    let at: jiff::Timestamp = at.with_context(|| {
         format!("'{text}' must be a time such as 2026-01-31T12:00:00Z or a number of seconds")
     })?;
-    Ok(u64::try_from(at.duration_since(UNIX_EPOCH)?.as_micros())?)
+    Ok(u64::try_from(at.as_microsecond())?)
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub use error::{ConfigError, Position, quote, quote_key};
 pub use expand::{escape, expand_env, process_env};
 pub use export::{Object, choice_name, hide_sent, put, put_duration, put_if, put_object, put_some};
 pub use message::{Message, MessageWriter, Segment, Term};
-pub use quantity::duration_text;
+pub use quantity::{duration_text, parse_duration};
 pub use secret::Secret;
 pub use values::{network, sent_text};
 pub use warning::Warnings;

@@ -8,6 +8,15 @@ pub fn millis(text: &str) -> Option<u64> {
     u64::try_from(duration(text).ok()?.as_millis()).ok()
 }
 
+/// Parses a duration from the command line or a query, which may also be zero.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    match text.trim() {
+        "0" => Ok(Duration::ZERO),
+        text if micros(text) == Some(0) => Ok(Duration::ZERO),
+        text => duration(text),
+    }
+}
+
 /// Time units in descending order: microseconds and names. The first name is used for output.
 const TIME_UNITS: [(u64, &[&str]); 7] = [
     (604_800_000_000, &["w", "week", "weeks"]),
@@ -233,6 +242,14 @@ mod tests {
         for text in ["5us", "5µs", "5μs", "0.005ms"] {
             assert_eq!(duration(text), Ok(Duration::from_micros(5)), "{text}");
         }
+    }
+
+    #[test]
+    fn an_argument_may_be_zero() {
+        for (text, seconds) in [("0", 0), ("0s", 0), ("1h 30m", 5_400), ("30d", 2_592_000)] {
+            assert_eq!(parse_duration(text), Ok(Duration::from_secs(seconds)));
+        }
+        assert!(parse_duration("").is_err() && parse_duration("1M").is_err());
     }
 
     #[test]

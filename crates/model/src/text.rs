@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use base::{Duration, Wall};
-use jiff::Timestamp;
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 
 use crate::CheckResult;
 
@@ -37,11 +38,15 @@ pub fn tail(text: &str, limit: usize) -> &str {
     &text[text.ceil_char_boundary(text.len().saturating_sub(limit))..]
 }
 
+/// The origin of [`Wall`]. A `jiff::Timestamp` ends a day before 9999-12-31, on which certificates
+/// without a real expiry end.
+pub const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+
 /// Formats `at` as RFC 3339 in UTC with milliseconds, clamped to the years 1970 to 9999.
 #[must_use]
 pub fn utc(at: Wall) -> String {
-    let at = Timestamp::from_millisecond(at.0.max(0)).unwrap_or(Timestamp::MAX);
-    format!("{at:.3}")
+    let at = EPOCH.saturating_add(SignedDuration::from_millis(at.0.max(0)));
+    format!("{at:.3}Z")
 }
 
 /// Formats a latency with about three digits: "1.23 ms", "412 ms", "1.40 s", "20.5 min", "3.25 h".

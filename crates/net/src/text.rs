@@ -1,11 +1,13 @@
 //! The text forms that requests and responses share: RFC 3339 timestamps and the segments of URL
 //! paths.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
-use base::{Duration, Wall};
-use humantime::format_rfc3339_millis;
+use base::Wall;
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::Offset;
+use model::text::EPOCH;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+pub use model::text::utc as rfc3339;
 
 /// Everything but RFC 3986's unreserved characters.
 pub const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -14,42 +16,23 @@ pub const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'.')
     .remove(b'~');
 
-/// The end of the year 9999, the last time that RFC 3339 can represent.
-const LAST: u64 = 253_402_300_799_999;
-
-/// Formats `at` as RFC 3339 in UTC with milliseconds, clamped to the years 1970 to 9999.
-pub fn rfc3339(at: Wall) -> String {
-    let millis = u64::try_from(at.0).unwrap_or(0).min(LAST);
-    format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(millis)).to_string()
+/// Like [`rfc3339`], without the milliseconds.
+pub fn rfc3339_seconds(at: Wall) -> String {
+    format!("{:.19}Z", rfc3339(at))
 }
 
-/// Parses an RFC 3339 timestamp.
+/// Parses an RFC 3339 timestamp from 1970 or later.
 pub fn parse_rfc3339(text: &str) -> Option<Wall> {
-    let (moment, offset_minutes) = split_offset(text)?;
-    let at: SystemTime = humantime::parse_rfc3339(&moment).ok()?;
-    let millis = at.duration_since(UNIX_EPOCH).ok()?.as_millis();
-    Some(Wall(i64::try_from(millis).ok()? - offset_minutes * 60_000))
-}
-
-/// Splits a timestamp into its local time, marked as UTC, and its offset in minutes.
-fn split_offset(text: &str) -> Option<(String, i64)> {
-    let at = text
-        .len()
-        .checked_sub(6)
-        .filter(|&at| text.is_char_boundary(at));
-    let Some((moment, offset)) = at.map(|at| text.split_at(at)) else {
-        return Some((text.to_owned(), 0));
+    // A plus sign in a query reads as a space.
+    let text = match text.rsplit_once(' ') {
+        Some((local, offset)) if offset.len() == "02:00".len() => &format!("{local}+{offset}"),
+        _ => text,
     };
-    let sign = match offset.as_bytes()[0] {
-        // A plus sign in a query reads as a space.
-        b'+' | b' ' => 1,
-        // A date alone ends in "-12-31" too.
-        b'-' if moment.contains(['T', 't', ' ']) => -1,
-        _ => return Some((text.to_owned(), 0)),
-    };
-    let (hours, minutes) = offset[1..].split_once(':')?;
-    let (hours, minutes): (i64, i64) = (hours.parse().ok()?, minutes.parse().ok()?);
-    (hours < 24 && minutes < 60).then(|| (format!("{moment}Z"), sign * (hours * 60 + minutes)))
+    let pieces = Pieces::parse(text).ok()?;
+    let local = pieces.date().to_datetime(pieces.time()?);
+    let at = local.duration_since(EPOCH) - pieces.to_numeric_offset()?.duration_since(Offset::UTC);
+    let millis = i64::try_from(at.as_millis()).ok()?;
+    (local >= EPOCH).then_some(Wall(millis))
 }
 
 /// Percent-encodes `name` as one path segment.
@@ -85,6 +68,9 @@ mod tests {
         for invalid in [
             "yesterday",
             "1970-01-01",
+            "1970-01-01 02:00",
+            "1970-01-01T00:00:00",
+            "0001-01-01T00:00:00Z",
             "",
             "é+02:00",
             "1970-01-01T00:00:00+99:00",
@@ -93,6 +79,8 @@ mod tests {
         }
         rfc3339(Wall(i64::MIN));
         assert_eq!(rfc3339(Wall(i64::MAX)), "9999-12-31T23:59:59.999Z");
+        let last = parse_rfc3339("9999-12-31T23:59:59.999Z").unwrap();
+        assert_eq!(rfc3339_seconds(last), "9999-12-31T23:59:59Z");
     }
 
     #[test]

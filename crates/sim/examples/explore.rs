@@ -183,7 +183,8 @@ fn print_run(scenario: &Scenario, defect: Option<Defect>, run: &Run, is_verbose:
 fn print_logs(scenario: &Scenario, defect: Option<Defect>, run: &Run) {
     let print = |at: Time, node: &str, level: &str, fields: serde_json::Value| {
         let time = UNIX_EPOCH + Duration::from_millis(world::EPOCH_MS) + at.since(Time::ZERO);
-        let timestamp = humantime::format_rfc3339_micros(time).to_string();
+        let time = jiff::Timestamp::try_from(time).expect("a time before the year 9999");
+        let timestamp = format!("{time:.6}");
         println!(
             "{node} {}",
             json!({ "timestamp": timestamp, "level": level, "fields": fields, "world_us": at.0 })

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 use std::{fs, thread};
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -103,7 +104,10 @@ impl Container {
     /// The daemon's time, `seconds` ago.
     pub fn ago(&self, seconds: u64) -> Value {
         let time = self.date - Duration::from_secs(seconds);
-        humantime::format_rfc3339(time).to_string().into()
+        Timestamp::try_from(time)
+            .expect("a recent time")
+            .to_string()
+            .into()
     }
 
     /// The same container, created and started `seconds` ago.

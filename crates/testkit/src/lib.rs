@@ -19,6 +19,7 @@ mod nginx;
 mod postgres;
 mod process;
 mod releases;
+pub mod rfc3339;
 mod wait;
 pub mod webhook;
 

@@ -40,8 +40,12 @@ struct Arguments {
     #[arg(long)]
     name: String,
     /// How long a member may be silent before others take its queues [default: the registry's]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
     ttl: Option<Duration>,
+}
+
+fn duration(text: &str) -> Result<Duration, jiff::Error> {
+    jiff::fmt::friendly::SpanParser::new().parse_unsigned_duration(text)
 }
 
 #[tokio::main]

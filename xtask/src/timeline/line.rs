@@ -1,7 +1,6 @@
 //! Parses and formats one log line.
 
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use serde_json::{Map, Value};
 
@@ -48,7 +47,7 @@ fn parse(text: &str) -> Option<Line> {
     let Value::Object(mut whole) = serde_json::from_str(text).ok()? else {
         return None;
     };
-    let at = humantime::parse_rfc3339(whole.get("timestamp")?.as_str()?).ok()?;
+    let at: jiff::Timestamp = whole.get("timestamp")?.as_str()?.parse().ok()?;
     let Some(Value::Object(mut fields)) = whole.remove("fields") else {
         return None;
     };
@@ -58,7 +57,7 @@ fn parse(text: &str) -> Option<Line> {
     let event = take("event").unwrap_or_default();
 
     Some(Line {
-        at: u64::try_from(at.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()?,
+        at: u64::try_from(at.as_microsecond()).ok()?,
         node: "".into(),
         world_us: whole.get("world_us").and_then(Value::as_u64),
         is_of_group: whole
@@ -182,8 +181,7 @@ pub(super) mod tests {
 
     /// A line without an `event` field, `ms` milliseconds after the epoch.
     pub(in super::super) fn line(node: &str, ms: u64, message: &str, fields: &str) -> Line {
-        let at =
-            humantime::format_rfc3339_micros(UNIX_EPOCH + std::time::Duration::from_millis(ms));
+        let at = jiff::Timestamp::UNIX_EPOCH + std::time::Duration::from_millis(ms);
         let text = format!(
             "{{\"timestamp\":\"{at}\",\"level\":\"INFO\",\"fields\":{{\"message\":\"{message}\"{fields}}},\"target\":\"a\"}}"
         );

@@ -1,6 +1,6 @@
 //! Formats the timeline with repeats folded, and finds the first wrong step of a run.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use super::line::Line;
 
@@ -69,9 +69,8 @@ fn cut(text: &str, most: usize) -> String {
 }
 
 pub(super) fn clock(at: u64) -> String {
-    let text = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_micros(at)).to_string();
-    // Without the date, and without the Z.
-    text[11..23].to_owned()
+    let at = jiff::Timestamp::UNIX_EPOCH + Duration::from_micros(at);
+    at.strftime("%T%.3f").to_string()
 }
 
 /// The first line of a run with a planted defect that the same run without the defect does not have, or

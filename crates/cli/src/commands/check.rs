@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use base::Wall;
 use clap::Args;
 use config::address;
 use health::{CheckResult, Definition, Locations, Outcome, Phase};
 use net::guard::Trust;
+use net::text::{rfc3339, rfc3339_seconds};
 use probes::Probe;
 use probes::docker::Daemons;
 use probes::profile::Profile;
@@ -19,7 +20,7 @@ use serde_json::{Value, json};
 use crate::failure::Failure;
 use crate::options::DockerFlag;
 use crate::out;
-use crate::table::{millis, pad, plain, span};
+use crate::table::{millis, now, pad, plain, span};
 
 #[derive(Debug, Args)]
 pub(crate) struct Check {
@@ -27,7 +28,7 @@ pub(crate) struct Check {
     what: Vec<String>,
 
     /// Timeout for the check of an address. Targets from a config file use their configured timeout
-    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = config_reader::parse_duration)]
     timeout: Duration,
 
     /// Print JSON: one result for an address, or {"items": […]} for targets from a config file
@@ -210,7 +211,7 @@ fn probe_all(targets: &[Arc<Definition>], daemons: &Daemons) -> Result<Vec<Check
         for target in targets {
             let prepared = prepare(target, Trust::File, &shared)
                 .map_err(|error| Failure::Input(format!("{}: {error}", target.name)))?;
-            let at = SystemTime::now();
+            let at = now();
             let outcome = probe_once(&prepared, &shared, target.timeout).await;
             results.push(Checked {
                 target: Arc::clone(&target.name),
@@ -231,7 +232,7 @@ struct Checked {
     from: Option<Locations>,
     /// A `domain` check has no phases, because it does not contact the target.
     is_timed: bool,
-    at: SystemTime,
+    at: Wall,
     outcome: Outcome,
 }
 
@@ -311,7 +312,7 @@ impl Checked {
         let reason = health::text::result_code(*result);
         json!({
             "target": &*self.target,
-            "at": humantime::format_rfc3339_millis(self.at).to_string(),
+            "at": rfc3339(self.at),
             "result": self.summary().0,
             "reason": reason,
             "detail": self.outcome.detail.as_deref(),
@@ -319,8 +320,8 @@ impl Checked {
             "phases_ms": phases_ms,
             "address": self.outcome.address.map(|address| address.to_string()),
             "http_status": self.outcome.http_status,
-            "cert_expires": self.outcome.cert_expiry.and_then(rfc3339),
-            "domain_expires": self.outcome.domain_expiry.and_then(rfc3339),
+            "cert_expires": self.outcome.cert_expiry.map(rfc3339_seconds),
+            "domain_expires": self.outcome.domain_expiry.map(rfc3339_seconds),
             "tls_fallback": self.outcome.tls_fallback.as_ref().map(|tls| json!({"version": tls.version, "cipher": tls.cipher})),
         })
     }
@@ -331,27 +332,15 @@ fn in_millis(span: Duration) -> f64 {
     span.as_micros() as f64 / 1e3
 }
 
-fn moment(wall: Wall) -> Option<SystemTime> {
-    let since_epoch = Duration::from_millis(u64::try_from(wall.0).ok()?);
-    SystemTime::UNIX_EPOCH.checked_add(since_epoch)
-}
-
-/// Returns `None` for a time that RFC 3339 cannot represent.
-fn rfc3339(wall: Wall) -> Option<String> {
-    let last = Duration::from_secs(253_402_300_799);
-    let moment = moment(wall)?;
-    let in_range = moment.duration_since(SystemTime::UNIX_EPOCH).ok()? <= last;
-    in_range.then(|| humantime::format_rfc3339_seconds(moment).to_string())
-}
-
 /// "expires 2026-12-01T00:00:00Z, in 23d4h".
 fn expiry(wall: Wall) -> String {
-    let when = rfc3339(wall).unwrap_or_else(|| "at an out-of-range date".to_owned());
-    let left = moment(wall).map(|moment| moment.duration_since(SystemTime::now()));
-    match left {
-        Some(Ok(left)) => format!("expires {when}, in {}", span(left)),
-        Some(Err(past)) => format!("expired {when}, {} ago", span(past.duration())),
-        None => format!("expires {when}"),
+    let when = rfc3339_seconds(wall);
+    let left = wall.0.saturating_sub(now().0);
+    let distance = span(Duration::from_millis(left.unsigned_abs()));
+    if left >= 0 {
+        format!("expires {when}, in {distance}")
+    } else {
+        format!("expired {when}, {distance} ago")
     }
 }
 

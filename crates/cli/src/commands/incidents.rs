@@ -1,9 +1,9 @@
 //! `incidents`: prints stored incidents, as a table or in full.
 
 use std::collections::BTreeSet;
-use std::time::SystemTime;
 
 use api::{Incident, IncidentObservation, IncidentVote};
+use base::Wall;
 use clap::Args;
 use net::text::{parse_rfc3339, rfc3339};
 use serde_json::Value;
@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::client::{Client, RequestError, query, segment};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{from_zone, length, plain, prefixed, rows};
+use crate::table::{from_zone, length, now, plain, prefixed, rows};
 
 /// Arguments of `incidents`.
 #[derive(Debug, Args)]
@@ -47,13 +47,11 @@ pub(crate) struct Incidents {
 
 /// Converts a duration ago or a time to RFC 3339.
 fn time(text: &str) -> Result<String, String> {
-    let ago = humantime::parse_duration(text).ok().map(|ago| {
-        let at = SystemTime::now().checked_sub(ago);
-        let at = at.map_or(SystemTime::UNIX_EPOCH, |at| at.max(SystemTime::UNIX_EPOCH));
-        humantime::format_rfc3339_millis(at).to_string()
-    });
+    let ago = config_reader::parse_duration(text).ok();
+    let at = ago.map(|ago| Wall(now().0 - ago.as_millis() as i64));
     let expected = "expected a duration such as 12h, or a time such as 2026-01-31T22:00:00+01:00";
-    (ago.or_else(|| parse_rfc3339(text).map(rfc3339))).ok_or_else(|| expected.to_owned())
+    let at = at.or_else(|| parse_rfc3339(text));
+    at.map(rfc3339).ok_or_else(|| expected.to_owned())
 }
 
 fn fetch(

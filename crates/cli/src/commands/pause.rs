@@ -31,7 +31,7 @@ pub(crate) struct Pause {
     selection: Selection,
 
     /// Resume automatically after this time, such as 30m or 2h [default: never]
-    #[arg(long = "for", value_name = "DURATION", value_parser = crate::commands::silence::span)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = config_reader::parse_duration)]
     span: Option<Duration>,
 
     /// Reason for the pause

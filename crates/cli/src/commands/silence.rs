@@ -1,16 +1,18 @@
 //! `silence` and `alert`: control notifications.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use api::{Alerts, Matcher, PostedSilence, SilenceId};
+use base::Wall;
 use clap::{Args, Subcommand};
+use net::text::{parse_rfc3339, rfc3339_seconds};
 
 use crate::client::{Client, segment};
 use crate::failure::Failure;
 use crate::options::pair;
 use crate::out;
-use crate::table::{plain, prefixed};
+use crate::table::{now, plain, prefixed};
 
 /// Arguments of `silence`.
 #[derive(Debug, Args)]
@@ -26,12 +28,12 @@ pub(crate) struct Silence {
     label: Vec<(String, String)>,
 
     /// Duration of the silence, such as 30m or 2h
-    #[arg(long = "for", value_name = "DURATION", value_parser = span)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = config_reader::parse_duration)]
     span: Option<Duration>,
 
     /// Start time, such as 2026-12-24T22:00:00Z [default: now]
     #[arg(long, value_name = "TIME", value_parser = moment)]
-    from: Option<SystemTime>,
+    from: Option<Wall>,
 
     /// Reason for the silence
     #[arg(long, value_name = "TEXT")]
@@ -67,9 +69,10 @@ pub(crate) enum AlertCommand {
     },
 }
 
-fn moment(text: &str) -> Result<SystemTime, &'static str> {
-    humantime::parse_rfc3339_weak(text)
-        .map_err(|_| "expected a date and time in UTC, such as 2026-12-24T22:00:00Z")
+/// A time without an offset is in UTC.
+fn moment(text: &str) -> Result<Wall, &'static str> {
+    let at = parse_rfc3339(text).or_else(|| parse_rfc3339(&format!("{text}Z")));
+    at.ok_or("expected a date and time in UTC, such as 2026-12-24T22:00:00Z")
 }
 
 /// Creates, lists or ends silences.
@@ -106,20 +109,22 @@ pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<(), Failure> {
         return Err(Failure::Input(message.to_owned()));
     };
 
-    let from = silence.from.unwrap_or_else(SystemTime::now);
+    let from = silence.from.unwrap_or_else(now);
+    let until = rfc3339_seconds(Wall(from.0 + span.as_millis() as i64));
     let body = PostedSilence {
         id: None,
         matchers,
-        starts_at: time(from).into(),
-        ends_at: time(from + span).into(),
+        starts_at: rfc3339_seconds(from).into(),
+        ends_at: until.as_str().into(),
         created_by: silence.by.clone().unwrap_or_else(current_user),
         comment: silence.why.clone().unwrap_or_default(),
     };
     let response: SilenceId = node.post_json("/api/v2/silences", &body)?;
 
     let id = plain(&response.id);
-    let until = time(from + span);
-    let since = silence.from.map(|from| format!(" from {}", time(from)));
+    let since = silence
+        .from
+        .map(|from| format!(" from {}", rfc3339_seconds(from)));
     let since = since.unwrap_or_default();
     let of = match response.targets {
         Some(0) => format!(
@@ -156,10 +161,6 @@ fn escaped(text: &str) -> String {
         pattern.push(c);
     }
     pattern
-}
-
-fn time(at: SystemTime) -> String {
-    humantime::format_rfc3339_seconds(at).to_string()
 }
 
 /// The default author of silences and acknowledgements. If it is empty, as in most containers, the
@@ -215,10 +216,4 @@ pub(crate) fn alert(node: &Client, command: &AlertCommand) -> Result<(), Failure
     node.post_with_long_timeout(&format!("/v1/alerts/{}/test", segment(sink)))?;
     out::print_line(format!("test notification delivered to {}", plain(sink)));
     Ok(())
-}
-
-/// Parses a duration such as `2h`.
-pub(crate) fn span(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text)
-        .map_err(|error| format!("{error}; expected a duration such as 30m or 2h"))
 }

@@ -31,7 +31,7 @@ pub(crate) struct Simulate {
     targets: u32,
 
     /// Simulated duration
-    #[arg(long = "for", value_name = "DURATION", default_value = "10m", value_parser = humantime::parse_duration)]
+    #[arg(long = "for", value_name = "DURATION", default_value = "10m", value_parser = config_reader::parse_duration)]
     span: Duration,
 
     /// Random seed
@@ -59,7 +59,7 @@ pub(crate) struct Simulate {
     zone: Vec<String>,
 
     /// Round-trip time between zones [default: 100ms]
-    #[arg(long, value_name = "DURATION", requires = "zone", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", requires = "zone", value_parser = config_reader::parse_duration)]
     zone_rtt: Option<Duration>,
 
     /// Check all targets only from these zones, as `from: [eu, us]` does
@@ -86,16 +86,16 @@ pub(crate) struct Simulate {
     outages: Option<u32>,
 
     /// Check interval
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = config_reader::parse_duration)]
     interval: Duration,
 
     /// Time from a result that contradicts a target's state to its next check [default: no
     /// retries]
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = config_reader::parse_duration)]
     retry_interval: Option<Duration>,
 
     /// Check timeout [default: 2s or the interval, whichever is shorter]
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = config_reader::parse_duration)]
     timeout: Option<Duration>,
 
     /// Number of consecutive failures that mark a target as down

@@ -28,11 +28,11 @@ pub(crate) struct Add {
     name: Option<String>,
 
     /// Time between checks, such as 30s or 5m
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::commands::silence::span)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = config_reader::parse_duration)]
     interval: Duration,
 
     /// Time until the next check after a first failure or recovery, such as 5s [default: the interval]
-    #[arg(long, value_name = "DURATION", value_parser = crate::commands::silence::span)]
+    #[arg(long, value_name = "DURATION", value_parser = config_reader::parse_duration)]
     retry_interval: Option<Duration>,
 
     /// Group of the target

@@ -184,7 +184,7 @@ impl Upgrade {
 
     fn silence(&mut self, target: usize) {
         let time = |offset| SystemTime::now() + Duration::from_secs(offset);
-        let time = |offset| humantime::format_rfc3339_seconds(time(offset)).to_string();
+        let time = |offset| testkit::rfc3339::format(time(offset));
         let body = json!({
             "matchers": [{ "name": "target", "value": format!("t{target}"), "isRegex": false }],
             "startsAt": time(0),

@@ -33,7 +33,7 @@ impl Registry {
             let Some(at) = *shared.lock().expect("no panic") else {
                 return http::empty(503);
             };
-            let date = humantime::format_rfc3339_seconds(at).to_string();
+            let date = testkit::rfc3339::format(at);
             let name = request.line.rsplit('/').next().expect("a name");
             let link = related.lock().expect("no panic").clone().map(|url| {
                 let href = format!("{url}/domain/{name}");

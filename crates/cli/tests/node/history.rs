@@ -35,7 +35,7 @@ fn downtime_matches_the_transitions_and_survives_a_restart() {
     let history = node.get("/v1/targets/t0/history");
     let at = |nth: usize| {
         let at = history["transitions"][nth]["at"].as_str();
-        humantime::parse_rfc3339(at.expect("a moment")).expect("a moment")
+        testkit::rfc3339::parse(at.expect("a moment")).expect("a moment")
     };
     let outage = at(2).duration_since(at(1)).expect("later");
     let outage = i64::try_from(outage.as_millis()).expect("seconds");
@@ -83,7 +83,7 @@ fn the_slowest_check_has_its_time_and_phases_and_survives_a_restart() {
         slowest(&node)["phases_ms"]["processing"].as_f64() > Some(950.0)
     });
     let check = slowest(&node);
-    let at = humantime::parse_rfc3339(check["at"].as_str().expect("a time")).expect("a time");
+    let at = testkit::rfc3339::parse(check["at"].as_str().expect("a time")).expect("a time");
     let delayed_at = *delayed_at.get().expect("the response was delayed");
     let margin = Duration::from_secs(5);
     assert!(

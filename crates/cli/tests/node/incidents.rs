@@ -372,7 +372,7 @@ fn a_heartbeat_page_shows_the_last_run_and_the_next_deadline() {
     let page = node.text("/targets/job");
     let time = |after: &str| {
         let rest = page.split_once(after).expect(after).1;
-        humantime::parse_rfc3339(&rest.split_once("datetime=\"").unwrap().1[..24]).unwrap()
+        testkit::rfc3339::parse(&rest.split_once("datetime=\"").unwrap().1[..24]).unwrap()
     };
     let wait = time("Next deadline").duration_since(time("Received"));
     assert_eq!(wait.unwrap().as_secs(), 25 * 3_600);

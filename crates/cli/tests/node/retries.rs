@@ -305,7 +305,7 @@ fn first_failure(webhook: &Webhook, target: &str) -> SystemTime {
         .flat_map(|message| message["items"].as_array().expect("items"));
     let item = items.find(|item| item["name"] == target).expect("an alert");
     let time = item["first_failure"].as_str().expect("a time");
-    humantime::parse_rfc3339(time).expect("a time")
+    testkit::rfc3339::parse(time).expect("a time")
 }
 
 /// Fails one target for good: the first that is checked by its owner. In a new cluster, the

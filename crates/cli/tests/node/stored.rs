@@ -151,7 +151,7 @@ impl Setup {
 
 fn is_within_a_millisecond(old: &Value, new: &Value) -> bool {
     let millis = |value: &Value| {
-        let time = || humantime::parse_rfc3339(value.as_str()?).ok();
+        let time = || testkit::rfc3339::parse(value.as_str()?).ok();
         let duration = value.as_u64().map(Duration::from_millis);
         duration.or_else(|| time()?.duration_since(UNIX_EPOCH).ok())
     };

@@ -2,8 +2,8 @@
 
 use std::error::Error;
 use std::fmt;
-use std::time::{Duration, SystemTime};
 
+use base::Wall;
 use model::{Detail, Reason, TlsAdvice};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::Error as PathError;
@@ -323,9 +323,5 @@ fn ip_text(bytes: &[u8]) -> String {
 
 /// Formats a Unix time, such as "2026-11-21T00:00:00Z".
 pub(crate) fn date(seconds: i64) -> String {
-    let seconds = u64::try_from(seconds).unwrap_or(0);
-    // RFC 3339 allows only four-digit years.
-    let seconds = seconds.min(253_402_300_799);
-    let at = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-    humantime::format_rfc3339_seconds(at).to_string()
+    crate::text::rfc3339_seconds(Wall(seconds.saturating_mul(1_000)))
 }

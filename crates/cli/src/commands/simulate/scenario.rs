@@ -267,7 +267,7 @@ fn host(simulation: &Simulation, text: &str) -> Result<Host, String> {
 }
 
 pub(super) fn time(text: &str) -> Result<Time, String> {
-    let span = humantime::parse_duration(text);
+    let span = config_reader::parse_duration(text);
     let span = span.map_err(|_| {
         format!(
             "invalid time '{}'; expected a value such as 90s or 1m30s",

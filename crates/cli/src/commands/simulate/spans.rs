@@ -54,7 +54,7 @@ mod tests {
     #[test]
     fn a_given_span_is_read_as_it_was_written() {
         for text in ["10m", "1m30s", "2h", "500ms", "1h1m1s1ms", "0s"] {
-            let span = humantime::parse_duration(text).unwrap();
+            let span = config_reader::parse_duration(text).unwrap();
             assert_eq!(given(span), text);
         }
     }

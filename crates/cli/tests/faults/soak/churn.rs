@@ -105,7 +105,7 @@ impl Churn {
 
         let [now, later] = [0, 1].map(|hours| {
             let at = SystemTime::now() + Duration::from_hours(hours);
-            humantime::format_rfc3339_seconds(at).to_string()
+            testkit::rfc3339::format(at)
         });
         let silence = json!({
             "matchers": [{ "name": "target", "value": format!("[xy]+{round}"), "isRegex": true }],

@@ -42,7 +42,7 @@ const READS: &[(Release, &str)] = &[
 ];
 
 fn time_in(seconds: u64) -> String {
-    humantime::format_rfc3339_seconds(SystemTime::now() + Duration::from_secs(seconds)).to_string()
+    testkit::rfc3339::format(SystemTime::now() + Duration::from_secs(seconds))
 }
 
 #[track_caller]

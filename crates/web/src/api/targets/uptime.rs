@@ -78,7 +78,7 @@ pub(crate) async fn list(State(app): App, query: Query) -> JsonResult<UptimeList
 pub(super) fn over(query: &Parameters) -> Result<Duration, Problem> {
     let expected = "a duration from 5m to 365d, such as 24h or 30d";
     let over = query.parse("over", expected, |text| {
-        let span = humantime::parse_duration(text).ok();
+        let span = config_reader::parse_duration(text).ok();
         span.filter(|span| (LEAST..=MOST).contains(span))
     })?;
     Ok(over.unwrap_or(DAY))

@@ -1,17 +1,18 @@
 //! Formats durations and times. `app.js` formats durations the same way.
 
 use base::{Duration, Wall};
+use jiff::fmt::friendly::SpanPrinter;
 use net::text::rfc3339;
 
 pub(crate) use notify::format_duration as span;
 
 /// Like [`span`], but without rounding: "500ms", "1d 2h 30s".
 pub(crate) fn exact(span: Duration) -> String {
-    // humantime would count months and years, which have no fixed length.
+    // The printer's largest unit is the hour.
     let days = span.as_secs() / 86_400;
     let rest = span - Duration::from_secs(days * 86_400);
-    match (days, humantime::format_duration(rest)) {
-        (0, text) => text.to_string(),
+    match (days, SpanPrinter::new().unsigned_duration_to_string(&rest)) {
+        (0, text) => text,
         _ if rest.is_zero() => format!("{days}d"),
         (_, text) => format!("{days}d {text}"),
     }

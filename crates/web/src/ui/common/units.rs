@@ -29,9 +29,7 @@ fn unit_name(field: Field) -> String {
 
 /// Rewrites a stored duration with one unit, so that [`show`] can split it: `1h 30m` becomes `90m`.
 pub(crate) fn simplify(form: &mut Form, field: Field) {
-    // humantime would read `M` as months, which no setting has.
-    let stored = form.get(field.name).to_lowercase();
-    let Ok(duration) = humantime::parse_duration(&stored) else {
+    let Ok(duration) = config_reader::parse_duration(form.get(field.name)) else {
         return;
     };
     if duration.is_zero() || duration.subsec_nanos() > 0 {
