@@ -3,24 +3,20 @@
 //! Every response has a time limit and a size limit, except for the event stream and backups.
 
 pub(crate) mod local_token;
-pub(crate) mod resolver;
-mod tls;
 
 use std::cell::OnceCell;
 use std::fs;
-use std::io::{self, BufReader};
+use std::io::{self, BufReader, Read as _};
 use std::time::Duration;
 
 use api::{Problem, ValidationError};
+use config_reader::encoding::decode_lossy;
+use net::http_client::cli::{Error as HttpError, Method, Request, Response, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use thiserror::Error;
-use ureq::http::{Response, StatusCode};
-use ureq::typestate::WithoutBody;
-use ureq::unversioned::transport::{Connector as _, TcpConnector};
-use ureq::{Agent, Body, BodyReader, RequestBuilder};
 
 use crate::failure::Failure;
 use crate::options::NodeAddress;
@@ -31,7 +27,10 @@ use local_token::Lookup;
 const RESPONSE_MAX: u64 = 256 << 20;
 
 /// A stream that is read line by line.
-pub(crate) type Lines = BufReader<BodyReader<'static>>;
+pub(crate) type Lines = BufReader<Response>;
+
+/// How long a node may take to begin its response.
+const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Timeout for test notifications. A mail server can take minutes to accept a message.
 const LONG_TIMEOUT: Duration = Duration::from_mins(15);
@@ -41,7 +40,6 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A client for one node, selected from those in `--api`.
 pub(crate) struct Client {
-    http: Agent,
     base: String,
     /// All base URLs, including the selected one.
     bases: Vec<String>,
@@ -72,7 +70,7 @@ pub(crate) enum RequestError {
     NotANode { base: String, what: String },
 }
 
-type HttpResult = Result<Response<Body>, ureq::Error>;
+type HttpResult = Result<Response, HttpError>;
 
 impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Self {
@@ -97,21 +95,8 @@ impl Client {
             return Err(Failure::Input(text.to_owned()));
         }
 
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .proxy(None)
-            .user_agent(concat!("roundsman/", env!("CARGO_PKG_VERSION")))
-            .timeout_connect(Some(Duration::from_secs(5)))
-            .timeout_recv_response(Some(Duration::from_secs(15)))
-            .timeout_per_read(Some(Duration::from_secs(60)))
-            .build();
-        let connector = ().chain(TcpConnector::default()).chain(tls::Tls::default());
-        let http = Agent::with_parts(config, connector, resolver::OwnResolver);
-
         let first = bases.first().cloned();
         let mut client = Self {
-            http,
             base: first.ok_or_else(|| Failure::Input("--api requires a URL".to_owned()))?,
             bases,
             token: token(node)?,
@@ -129,11 +114,8 @@ impl Client {
             return;
         }
         let is_alive = |base: &&String| {
-            let request = self.http.get(format!("{base}/healthz")).config();
-            let request = request.timeout_global(Some(HEALTH_TIMEOUT)).build();
-            request
-                .call()
-                .is_ok_and(|result| result.status().is_success())
+            let response = Request::new(Method::GET, base, "/healthz", HEALTH_TIMEOUT).send();
+            response.is_ok_and(|response| response.status.is_success())
         };
         if let Some(alive) = self.bases.iter().find(is_alive) {
             self.base = alive.clone();
@@ -146,17 +128,13 @@ impl Client {
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
-        let request = || self.http.get(format!("{}{path}", self.base));
-        self.document(self.read(request))
+        self.document(self.read(|| self.request(Method::GET, path, TIMEOUT)))
     }
 
     /// Returns the body of a response that the node may take long to compute.
     pub(crate) fn get_text(&self, path: &str) -> Result<String, RequestError> {
-        let request = || {
-            let request = self.http.get(format!("{}{path}", self.base)).config();
-            request.timeout_recv_response(Some(LONG_TIMEOUT)).build()
-        };
-        self.body(&mut self.accepted(self.read(request))?)
+        let result = self.read(|| self.request(Method::GET, path, LONG_TIMEOUT));
+        self.body(self.accepted(result)?)
     }
 
     /// Decodes the result of [`Self::get_text`].
@@ -177,12 +155,12 @@ impl Client {
 
     /// Sends a read request with the token, because a visitor gets no private text. A node that is starting
     /// cannot verify some tokens yet, so the request is then repeated without it.
-    fn read(&self, request: impl Fn() -> RequestBuilder<WithoutBody>) -> HttpResult {
-        let response = self.with_token(request()).call()?;
-        if response.status() == StatusCode::SERVICE_UNAVAILABLE
+    fn read(&self, request: impl Fn() -> Request) -> HttpResult {
+        let response = self.send(request())?;
+        if response.status == StatusCode::SERVICE_UNAVAILABLE
             && self.token().is_some()
-            && let Ok(open) = request().call()
-            && open.status().is_success()
+            && let Ok(open) = request().send()
+            && open.status.is_success()
         {
             return Ok(open);
         }
@@ -190,15 +168,12 @@ impl Client {
     }
 
     pub(crate) fn post(&self, path: &str) -> Result<IgnoredAny, RequestError> {
-        let request = self.http.post(format!("{}{path}", self.base));
-        self.document(self.with_token(request).send_empty())
+        self.document(self.send(self.request(Method::POST, path, TIMEOUT)))
     }
 
     /// Like [`Self::post`], for requests in which the node waits for an external service or a large file.
     pub(crate) fn post_with_long_timeout(&self, path: &str) -> Result<Value, RequestError> {
-        let request = self.http.post(format!("{}{path}", self.base)).config();
-        let request = request.timeout_recv_response(Some(LONG_TIMEOUT)).build();
-        self.document(self.with_token(request).send_empty())
+        self.document(self.send(self.request(Method::POST, path, LONG_TIMEOUT)))
     }
 
     pub(crate) fn post_json<T: DeserializeOwned>(
@@ -206,43 +181,42 @@ impl Client {
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, RequestError> {
-        let request = self.http.post(format!("{}{path}", self.base));
-        self.document(self.with_token(request).send_json(body))
+        let request = self.request(Method::POST, path, TIMEOUT);
+        self.document(self.send(request.json(json(body))))
     }
 
     /// Like [`Self::post_json`], for a large body that takes long to process.
     pub(crate) fn upload(&self, path: &str, body: &impl Serialize) -> Result<Value, RequestError> {
         // Without `Expect`, a node that rejects the token resets the connection during the upload.
-        let request = self.http.post(format!("{}{path}", self.base));
-        let request = request.header("Expect", "100-continue").config();
-        let request = request.timeout_recv_response(Some(LONG_TIMEOUT)).build();
-        self.document(self.with_token(request).send_json(body))
+        let request = self.request(Method::POST, path, LONG_TIMEOUT);
+        let request = request.header("Expect", "100-continue");
+        self.document(self.send(request.json(json(body))))
     }
 
     pub(crate) fn delete(&self, path: &str) -> Result<IgnoredAny, RequestError> {
-        let request = self.http.delete(format!("{}{path}", self.base));
-        self.document(self.with_token(request).call())
+        self.document(self.send(self.request(Method::DELETE, path, TIMEOUT)))
     }
 
     /// Opens the event stream at `path`, resuming after event `last`.
     pub(crate) fn stream(&self, path: &str, last: Option<&str>) -> Result<Lines, RequestError> {
         let request = || {
-            let request = self.http.get(format!("{}{path}", self.base));
+            let request = self.request(Method::GET, path, TIMEOUT);
             let request = request.header("Accept", "text/event-stream");
             match last {
                 Some(id) => request.header("Last-Event-ID", id),
                 None => request,
             }
         };
-        let response = self.accepted(self.read(request))?;
-        Ok(BufReader::new(response.into_body().into_reader()))
+        self.accepted(self.read(request)).map(BufReader::new)
     }
 
     /// Streams the body of an authenticated GET request.
-    pub(crate) fn download(&self, path: &str) -> Result<BodyReader<'static>, RequestError> {
-        let request = self.http.get(format!("{}{path}", self.base));
-        let response = self.accepted(self.with_token(request).call())?;
-        Ok(response.into_body().into_reader())
+    pub(crate) fn download(&self, path: &str) -> Result<Response, RequestError> {
+        self.accepted(self.send(self.request(Method::GET, path, TIMEOUT)))
+    }
+
+    fn request(&self, method: Method, path: &str, timeout: Duration) -> Request {
+        Request::new(method, &self.base, path, timeout)
     }
 
     fn token(&self) -> Option<&str> {
@@ -253,29 +227,29 @@ impl Client {
         self.token.as_deref().or_else(local)
     }
 
-    /// Adds the token to the request, if there is one.
-    fn with_token<Any>(&self, request: RequestBuilder<Any>) -> RequestBuilder<Any> {
+    /// Sends the request with the token, if there is one.
+    fn send(&self, request: Request) -> HttpResult {
         match self.token() {
-            Some(token) => request.header("Authorization", format!("Bearer {token}")),
+            Some(token) => request.header("Authorization", &format!("Bearer {token}")),
             None => request,
         }
+        .send()
     }
 
     fn document<T: DeserializeOwned>(&self, result: HttpResult) -> Result<T, RequestError> {
-        let mut response = self.accepted(result)?;
-        let text = self.body(&mut response)?;
+        let text = self.body(self.accepted(result)?)?;
         let text = if text.is_empty() { "null" } else { &text };
         serde_json::from_str(text).map_err(|error| self.not_a_node(error))
     }
 
     /// Returns the response if its status is 2xx, and an error otherwise.
-    fn accepted(&self, result: HttpResult) -> Result<Response<Body>, RequestError> {
-        let mut response = result.map_err(|error| self.unreachable(&error))?;
-        if response.status().is_success() {
+    fn accepted(&self, result: HttpResult) -> Result<Response, RequestError> {
+        let response = result.map_err(|error| self.unreachable(error))?;
+        let status = response.status;
+        if status.is_success() {
             return Ok(response);
         }
-        let status = response.status();
-        let text = self.body(&mut response)?;
+        let text = self.body(response)?;
         let is_json = serde_json::from_str::<IgnoredAny>(&text).is_ok();
         match serde_json::from_str::<Problem>(&text) {
             _ if is_json && status == StatusCode::UNAUTHORIZED => Err(self.unauthorized()),
@@ -316,36 +290,23 @@ impl Client {
         }
     }
 
-    fn body(&self, response: &mut Response<Body>) -> Result<String, RequestError> {
-        response
-            .body_mut()
-            .with_config()
-            .limit(RESPONSE_MAX)
-            .read_to_string()
-            .map_err(|error| match error {
-                ureq::Error::BodyExceedsLimit(_) => self.not_a_node("the response is too large"),
-                other => self.unreachable(&other),
-            })
+    fn body(&self, response: Response) -> Result<String, RequestError> {
+        let mut bytes = Vec::new();
+        let length = response.take(RESPONSE_MAX + 1).read_to_end(&mut bytes);
+        let failed = |error: io::Error| self.unreachable(HttpError::Unreachable(error.to_string()));
+        if length.map_err(failed)? as u64 > RESPONSE_MAX {
+            return Err(self.not_a_node("the response is too large"));
+        }
+        Ok(String::from_utf8_lossy_owned(bytes))
     }
 
-    fn unreachable(&self, error: &ureq::Error) -> RequestError {
+    fn unreachable(&self, error: HttpError) -> RequestError {
         let why = match error {
-            ureq::Error::Io(error) => io_message(error),
-            ureq::Error::HostNotFound => "name not found".to_owned(),
-            ureq::Error::Timeout(_) => "timed out".to_owned(),
-            ureq::Error::ConnectionFailed => "connection failed".to_owned(),
-            ureq::Error::Protocol(_) => return self.not_a_node(error),
-            other => other.to_string(),
-        };
-
-        let rejection = match error {
-            ureq::Error::Io(error) => net::tls::cli::rejection(error),
-            _ => None,
-        };
-        let why = match rejection {
-            Some(rejection) => plain(&rejection),
-            None => format!(
-                "{why}; start a node with `roundsman run`, or specify another node with --api URL"
+            HttpError::NotHttp(why) => return self.not_a_node(why),
+            HttpError::Certificate(rejection) => plain(&rejection),
+            HttpError::Unreachable(why) => format!(
+                "{}; start a node with `roundsman run`, or specify another node with --api URL",
+                io_message(&why)
             ),
         };
         RequestError::Unreachable {
@@ -361,6 +322,10 @@ impl Client {
             what: plain(&what.to_string()),
         }
     }
+}
+
+fn json(body: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(body).expect("all keys of a request are strings")
 }
 
 /// Percent-encodes `name` as one path segment.
@@ -422,15 +387,15 @@ pub(crate) fn base(api: &str) -> Result<String, Failure> {
 fn token(node: &NodeAddress) -> Result<Option<String>, Failure> {
     let token = match &node.token_file {
         None => std::env::var("ROUNDSMAN_TOKEN").ok(),
-        Some(path) => Some(fs::read_to_string(path).map_err(|error| {
-            Failure::Input(format!(
-                "cannot read --token-file {}: {}",
-                path.display(),
-                io_message(&error)
-            ))
-        })?),
+        Some(path) => {
+            let bytes = fs::read(path).map_err(|error| {
+                let (path, why) = (path.display(), io_message(&error));
+                Failure::Input(format!("cannot read --token-file {path}: {why}"))
+            })?;
+            Some(decode_lossy(&bytes).into_owned())
+        }
     };
-    let token = token.map(|token| token.trim_start_matches('\u{feff}').trim().to_owned());
+    let token = token.map(|token| token.trim().to_owned());
     match token {
         Some(token) if token.chars().any(|c| !c.is_ascii_graphic()) => Err(Failure::Input(
             "the API token must contain only printable ASCII characters, without spaces".to_owned(),
@@ -440,7 +405,7 @@ fn token(node: &NodeAddress) -> Result<Option<String>, Failure> {
 }
 
 /// Formats an OS error in lower case, without the error number.
-fn io_message(error: &io::Error) -> String {
+fn io_message(error: &impl ToString) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or(&text);
     text.to_lowercase()

@@ -1,9 +1,11 @@
-//! The HTTP client for notifications and discovery. Mail uses its connections too.
+//! The HTTP client for notifications, discovery and the CLI. Mail uses its connections too.
 //!
 //! Errors distinguish requests that were never sent from those that may have arrived. Resolved
 //! addresses are remembered, because an outage may include the name server.
 
+pub mod cli;
 mod connection_test;
+mod expect;
 pub mod route;
 
 use std::collections::HashMap;
@@ -81,6 +83,10 @@ impl HttpClient {
     pub fn new() -> Self {
         // A failure during an outage, such as a lack of descriptors, would leave them incomplete.
         tls::trust::system();
+        Self::without_roots()
+    }
+
+    fn without_roots() -> Self {
         Self {
             known: Arc::default(),
             may_have_sent: AtomicBool::new(false),
@@ -392,17 +398,19 @@ async fn response(
     stream: Box<dyn Stream>,
     request: Request<String>,
 ) -> Result<(Parts, StreamedBody), String> {
-    let failed = |error| format!("no response: {error}");
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(failed)?;
+    let response = raw_response(stream, request).await;
+    response.map_err(|error| format!("no response: {error}"))
+}
+
+async fn raw_response(
+    stream: Box<dyn Stream>,
+    request: Request<String>,
+) -> hyper::Result<(Parts, StreamedBody)> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let mut tasks = JoinSet::new();
     tasks.spawn(connection);
-    let (head, body) = sender
-        .send_request(request)
-        .await
-        .map_err(failed)?
-        .into_parts();
+    let request = expect::honour(request);
+    let (head, body) = sender.send_request(request).await?.into_parts();
     let body = StreamedBody {
         body,
         _connection: tasks,

@@ -7,7 +7,7 @@
 
 mod certificate;
 mod chain;
-pub mod cli;
+pub(crate) mod cli;
 pub(crate) mod error;
 mod fallback;
 mod names;

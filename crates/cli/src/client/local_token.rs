@@ -97,8 +97,10 @@ fn groups(process: &Path, user: u32) -> Vec<u32> {
 fn read(file: File) -> io::Result<String> {
     // The files in /proc have no size, and their modes do not say who may read them.
     let size = file.metadata()?.len().min(TOKEN_MAX);
-    let text = io::read_to_string(file.take(size))?;
-    let token = text.trim_start_matches('\u{feff}').trim();
+    let mut bytes = Vec::new();
+    file.take(size).read_to_end(&mut bytes)?;
+    let text = config_reader::encoding::decode_lossy(&bytes);
+    let token = text.trim();
     if !token.is_empty() && token.bytes().all(|b| b.is_ascii_graphic()) {
         Ok(token.to_owned())
     } else {

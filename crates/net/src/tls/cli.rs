@@ -12,7 +12,7 @@ use super::chain::Roots;
 use super::{Alpn, NameRule, TlsConfig, TlsOptions};
 
 /// Trusts the system's certificates or those in `SSL_CERT_FILE`, which may be the server's own.
-pub fn config() -> Result<Arc<ClientConfig>, String> {
+pub(crate) fn config() -> Result<Arc<ClientConfig>, String> {
     let roots = Roots::new(rustls_native_certs::load_native_certs().certs, true);
     let roots = Arc::new(ArcSwap::from_pointee(roots));
     let options = TlsOptions {
@@ -25,7 +25,7 @@ pub fn config() -> Result<Arc<ClientConfig>, String> {
 
 /// The cause and the remedy, if `error` is the rejection of a certificate.
 #[must_use]
-pub fn rejection(error: &io::Error) -> Option<String> {
+pub(crate) fn rejection(error: &io::Error) -> Option<String> {
     let Error::InvalidCertificate(CertificateError::Other(other)) =
         error.get_ref()?.downcast_ref::<Error>()?
     else {

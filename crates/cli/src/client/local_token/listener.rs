@@ -4,7 +4,7 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 
-use ureq::http::Uri;
+use url::Url;
 
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
@@ -19,10 +19,9 @@ pub(super) struct Listener {
 /// The addresses of `base`, if they are on this machine. Host names other than `localhost` do not
 /// count, because a name server could resolve them differently for the request.
 fn local_addresses(base: &str) -> Option<Vec<SocketAddr>> {
-    let uri: Uri = base.parse().ok()?;
-    let is_https = uri.scheme_str() == Some("https");
-    let port = uri.port_u16().unwrap_or(if is_https { 443 } else { 80 });
-    let addresses: Vec<SocketAddr> = match uri.host()?.trim_matches(['[', ']']) {
+    let url = Url::parse(base).ok()?;
+    let port = url.port_or_known_default()?;
+    let addresses: Vec<SocketAddr> = match url.host_str()?.trim_matches(['[', ']']) {
         "localhost" => Vec::from_iter(net::resolver::lookup_host_blocking("localhost", port).ok()?),
         host => vec![SocketAddr::new(host.parse().ok()?, port)],
     };
