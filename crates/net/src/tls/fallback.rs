@@ -27,10 +27,13 @@ use crate::{Connector, ProbeError, lock};
 const CIPHERS: &str = "ECDHE+AESGCM:ECDHE+CHACHA20:DHE+AESGCM:DHE+CHACHA20:ECDHE:DHE:kRSA+AESGCM:\
                        kRSA:!aNULL:!eNULL:!EXPORT:!LOW:!RC4:!MD5:!PSK:!SRP";
 const MINIMAL_CIPHERS: &str = "ECDHE+AESGCM:ECDHE+AES:kRSA+AESGCM:kRSA+AES:!AESCCM:!aNULL:!PSK";
-/// Excludes the post-quantum groups, whose key shares are too large for many old devices. Also
-/// excludes the FFDHE groups: a server with a custom DH group refuses DHE if they are listed.
+/// Excludes the FFDHE groups: a server with a custom DH group refuses DHE if they are listed.
 const GROUPS: &str = "X25519:P-256:P-384:P-521:X448:brainpoolP256r1:brainpoolP384r1:\
                       brainpoolP512r1";
+/// These follow [`GROUPS`], so their key shares are sent only on request: they are too large for many old devices.
+const POST_QUANTUM_GROUPS: &str = "X25519MLKEM768:SecP256r1MLKEM768:SecP384r1MLKEM1024";
+/// OpenSSL 3.5. The vendored library is newer, but a build with `OPENSSL_NO_VENDOR` may be older.
+const POST_QUANTUM_SINCE: i64 = 0x3050_0000;
 /// Listed explicitly, like the ciphers and groups, so that all nodes reach the same servers
 /// regardless of the defaults in their `openssl.cnf`.
 const SIGNATURES: &str = "ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512:ed25519:ed448:\
@@ -63,7 +66,11 @@ pub(super) fn context(
     // Level 0 allows TLS 1.0, SHA-1 handshake signatures and 1024-bit DH groups.
     context.set_security_level(0);
     context.set_cipher_list(CIPHERS)?;
-    context.set_groups_list(GROUPS)?;
+    if openssl::version::number() >= POST_QUANTUM_SINCE {
+        context.set_groups_list(&format!("{GROUPS}:{POST_QUANTUM_GROUPS}"))?;
+    } else {
+        context.set_groups_list(GROUPS)?;
+    }
     context.set_sigalgs_list(SIGNATURES)?;
 
     context.set_options(

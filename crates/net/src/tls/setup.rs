@@ -191,7 +191,7 @@ pub(crate) fn client_config(tls: &Tls, alpn: Alpn) -> Result<Arc<ClientConfig>, 
 /// The cryptography of every rustls client and server.
 #[expect(
     deprecated,
-    reason = "`ring` has no post-quantum algorithms, but deny.toml explains why it is kept"
+    reason = "`ring` has no post-quantum algorithms, but Cargo.toml explains why it is kept"
 )]
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
