@@ -79,9 +79,6 @@ impl From<ScanError> for SyntaxError {
                  it, or save the file as UTF-8 if it has another encoding"
                     .to_owned()
             }
-            tab if tab.contains("valid YAML whitespace") => {
-                format!("invalid YAML: {tab}; replace the tab with a space")
-            }
             other => format!("invalid YAML: {other}"),
         };
         Self { at, message }
@@ -485,12 +482,15 @@ mod tests {
     #[test]
     fn layouts_that_only_some_parsers_accept_are_errors_with_a_line_and_a_remedy() {
         for (text, line, remedy) in [
-            ("k:\n  - t: [\n      a\n    ]\n", "4:", "more than its key"),
+            (
+                "k:\n  - t: [\n      'a'\n    ]\n",
+                "4:",
+                "more than its key",
+            ),
             ("k:\n  t: [\n  'a'\n   ]\n", "3:", "more than its key"),
             ("k:\n  t: [\n  a\n   ]\n", "3:", "more than its key"),
             ("k:\n  t: [\na\n]\n", "3:", "more than its key"),
             ("k:\n  t: \"a\nb\"\n", "2:", "more than its key"),
-            ("k:\ta\n", "1:", "replace the tab"),
             ("k\0:\0 \0a\0", "1:", "save the file as UTF-8"),
             ("\0k\0:\0 \0a", "1:", "save the file as UTF-8"),
         ] {
@@ -511,6 +511,11 @@ mod tests {
         }
         let escaped = "{\n\t\"k\":\t\"\\ud83d\\ude00\"}";
         assert_eq!(parse(escaped), Ok(json!({ "k": "😀" })));
+    }
+
+    #[test]
+    fn a_tab_may_follow_a_key() {
+        assert_eq!(parse("k:\ta\n"), Ok(json!({ "k": "a" })));
     }
 
     #[test]

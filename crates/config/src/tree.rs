@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use config_reader::{Key, Kind, Node, Position, escape};
+use config_reader::{Kind, Node, Position, escape};
 use model::redact::HIDDEN;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

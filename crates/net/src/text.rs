@@ -77,7 +77,7 @@ mod tests {
         ] {
             assert_eq!(parse_rfc3339(invalid), None, "{invalid}");
         }
-        rfc3339(Wall(i64::MIN));
+        assert_eq!(rfc3339(Wall(i64::MIN)), "1970-01-01T00:00:00.000Z");
         assert_eq!(rfc3339(Wall(i64::MAX)), "9999-12-31T23:59:59.999Z");
         let last = parse_rfc3339("9999-12-31T23:59:59.999Z").unwrap();
         assert_eq!(rfc3339_seconds(last), "9999-12-31T23:59:59Z");

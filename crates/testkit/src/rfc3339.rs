@@ -12,5 +12,5 @@ pub fn format(at: SystemTime) -> String {
 
 /// Parses a time with its offset.
 pub fn parse(text: &str) -> Result<SystemTime, jiff::Error> {
-    text.parse::<Timestamp>().map(SystemTime::from)
+    text.parse::<Timestamp>()?.try_into()
 }

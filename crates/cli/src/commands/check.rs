@@ -388,6 +388,6 @@ mod tests {
     #[test]
     fn an_expired_certificate_is_reported() {
         assert!(expiry(Wall(0)).starts_with("expired 1970-01-01T00:00:00Z, "));
-        assert!(expiry(Wall(i64::MAX)).starts_with("expires at an out-of-range date"));
+        assert!(expiry(Wall(i64::MAX)).starts_with("expires 9999-12-31T23:59:59Z, "));
     }
 }
