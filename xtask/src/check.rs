@@ -39,7 +39,7 @@ pub(crate) fn check(strict: bool, quick: bool) -> Result<()> {
         steps.run("clippy", || run(&mut clippy()));
         steps.run("docs", docs);
     }
-    // Advisories need the internet and change without a commit, so the campaign checks them.
+    // Advisories need the internet and change without a commit, so the campaign and the release workflow check them.
     steps.run("deny", || deny(&["licenses", "bans", "sources"], strict));
     steps.finish()
 }
