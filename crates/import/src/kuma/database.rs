@@ -17,7 +17,8 @@ const LOADED: &str = "monitor notification monitor_notification tag monitor_tag 
 /// History, caches, accounts, and settings of monitor types that are reported as unsupported.
 const IRRELEVANT: &str = "heartbeat stat_minutely stat_hourly stat_daily monitor_tls_info \
     notification_sent_history domain_expiry user remote_browser knex_migrations \
-    knex_migrations_lock maintenance_status_page maintenance_timeslot";
+    knex_migrations_lock maintenance_status_page maintenance_timeslot better_auth_user \
+    better_auth_session better_auth_account better_auth_verification better_auth_twoFactor";
 
 /// The key under which the names of all other tables with rows are listed.
 pub(super) const OTHER_TABLES: &str = "other tables";

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::Value;
+
 use super::{column, dns, docker, http, ignore, is_listed, mysql, probes, seconds, skip};
 use crate::builder::{Entry, Message, Node, Warning};
 use crate::input::Input;
@@ -69,7 +71,11 @@ const OTHER_COLUMNS: &str = "mqtt_topic mqtt_success_message \
     kafka_producer_allow_auto_topic_creation remote_browser screenshot_delay snmp_oid \
     snmp_version snmp_v3_username rabbitmq_nodes rabbitmq_username rabbitmq_password \
     manual_status system_service_name subtype location protocol ntp_stratum_threshold \
-    ntp_time_offset_threshold ntp_root_dispersion_threshold";
+    ntp_time_offset_threshold ntp_root_dispersion_threshold gamedig_guild_id sftp_path \
+    ssh_username ssh_password ssh_private_key ssh_passphrase ssh_auth_method";
+
+/// The same for the settings in the column `config`, which is JSON.
+const OTHER_CONFIG: &str = "systemServiceName";
 
 /// A row of the table `monitor`, and the target that it becomes.
 pub(super) struct Monitor<'a> {
@@ -119,6 +125,7 @@ impl<'a> Monitor<'a> {
     pub(super) fn convert(&mut self, tables: Input<'_>, server: Option<String>) {
         ignore(self.row, IRRELEVANT);
         ignore(self.row, OTHER_COLUMNS);
+        self.ignore_other_config();
         for (columns, kinds) in TYPE_COLUMNS {
             if !is_listed(kinds, &self.kind) {
                 ignore(self.row, columns);
@@ -169,6 +176,17 @@ impl<'a> Monitor<'a> {
         self.certificate_warning(tables.get("setting"));
         if self.get("upside_down").is_true() {
             self.pause("upside-down mode is not supported");
+        }
+    }
+
+    /// Leaves `config` to be reported only if it has a setting that may apply to this type.
+    fn ignore_other_config(&self) {
+        let config = self.get("config");
+        let parsed = config.peek().as_str().map(serde_json::from_str::<Value>);
+        let parsed = parsed.and_then(Result::ok);
+        let settings = parsed.as_ref().unwrap_or(config.peek()).as_object();
+        if settings.is_some_and(|it| it.keys().all(|key| is_listed(OTHER_CONFIG, key))) {
+            config.skip_all();
         }
     }
 

@@ -12,7 +12,7 @@ use crate::input::Input;
 const IRRELEVANT: &str = "theme search_engine_index show_tags created_date \
     modified_date custom_css show_powered_by google_analytics_tag_id analytics_id \
     analytics_script_url analytics_type show_certificate_expiry auto_refresh_interval \
-    show_only_last_heartbeat rss_title";
+    show_only_last_heartbeat rss_title analytics_consent_required show_domain_expiry";
 
 /// The slug of the page that Kuma also serves at `/status`.
 const DEFAULT_SLUG: &str = "default";

@@ -67,6 +67,30 @@ fn site(id: u32, name: &str) -> Value {
 }
 
 #[test]
+fn accounts_and_the_settings_of_other_types_cause_no_warning() {
+    let warnings = |mut tables: Value, mut monitor: Value| {
+        let row = monitor.as_object_mut().unwrap();
+        row.extend(site(1, "shop").as_object().unwrap().clone());
+        tables["monitor"] = json!([monitor]);
+        tables["status_page"][0]["slug"] = json!("default");
+        import_tables(tables).left_out
+    };
+    let plain = || json!({ "status_page": [{}] });
+    let current = json!({
+        "status_page": [{ "analytics_consent_required": 1, "show_domain_expiry": 1 }],
+        "better_auth_user": [{ "id": 1 }],
+        "better_auth_session": [{ "id": 1 }],
+    });
+    let columns = json!({ "ssh_auth_method": "password", "gamedig_guild_id": "1", "config": "{}" });
+    let none = warnings(plain(), json!({}));
+
+    assert_eq!(warnings(current, columns), none);
+    let other = json!({ "config": { "systemServiceName": "a" } });
+    assert_eq!(warnings(plain(), other), none);
+    assert_ne!(warnings(plain(), json!({ "config": { "new": 1 } })), none);
+}
+
+#[test]
 fn a_backup_keeps_its_monitors_tags_proxies_and_notifications() {
     let config = r#"{"type":"telegram","telegramBotToken":"t","telegramChatID":-17}"#;
     let found = import_json(&json!({
