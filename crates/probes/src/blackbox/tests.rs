@@ -70,6 +70,20 @@ fn the_token_request_has_its_own_proxy() {
 }
 
 #[test]
+fn an_oauth2_client_needs_no_secret() {
+    let tokens = route(|request| {
+        let has_header = request.to_lowercase().contains("authorization:");
+        ok(&format!("access_token={has_header}"))
+    });
+    let target = route(|request| ok(&request.contains("Bearer false").to_string()));
+    let module = http(&format!(
+        "fail_if_body_not_matches_regexp: ['true'], \
+         oauth2: {{ client_id: a, token_url: 'http://{tokens}/' }}"
+    ));
+    assert_has(&exporter(&module, &target.to_string()), &[PASSED]);
+}
+
+#[test]
 fn a_module_with_an_unsupported_key_never_passes() {
     let target = respond_with(ok("")).to_string();
     let output = exporter(&http("enable_http3: true"), &target);
