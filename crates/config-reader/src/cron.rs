@@ -3,8 +3,8 @@
 //! Clock changes follow cron(8). A job at a fixed time runs right after a change that skips that time,
 //! and once if the time repeats. A job with `*` as its minute or hour follows the new time.
 //!
-//! The `croner` crate is not used: it treats `0 0-23/2 * * *` as a wildcard job at a clock change,
-//! unlike cron(8), and its error messages differ.
+//! The `croner` crate is not used, because stored schedules would change: with any of its options, `mon/2`
+//! omits Sunday, `5/1` runs every minute from 5, and `+5` is an error or has another meaning.
 
 use base::Wall;
 use jiff::civil::Date;
@@ -265,6 +265,10 @@ mod tests {
             ["2028-02-29T00:00:00Z"]
         );
         assert_eq!(opens("0 0 * * 7", "UTC", at, 1), ["2026-01-04T00:00:00Z"]);
+        assert_eq!(
+            opens("0 0 * * mon/2", "UTC", at, 2)[1],
+            "2026-01-04T00:00:00Z"
+        );
         for invalid in [
             "",
             "0 3 * *",

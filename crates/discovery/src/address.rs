@@ -28,7 +28,7 @@ pub fn url_path(path: &str) -> String {
     format!("{slash}{}", utf8_percent_encode(path, PATH))
 }
 
-/// A `__metrics_path__` with its query and its escapes as written, as the first release requests it.
+/// A `__metrics_path__` with its query and its escapes as written.
 fn written_path(path: &str) -> String {
     let (path, query) = path.split_at(path.find('?').unwrap_or(path.len()));
     let escaped = url_path(path);

@@ -45,8 +45,8 @@ impl Target {
         }
     }
 
-    /// The same target after an upgrade from 0.4.0, which has stored only its status.
-    fn upgraded(mut self, state: State, reason: Reason) -> Self {
+    /// The same target on a node that knows only its status, and nothing about its container.
+    fn with_status(mut self, state: State, reason: Reason) -> Self {
         let status = Status::new(Wall(0)).changed(state, Wall(0), reason, None, 0);
         self.report.get_mut().watch = Watch::of_status(&status);
         self.is_down = state == State::Down;
@@ -223,9 +223,9 @@ fn rare_restarts_and_a_short_burst_fail_too_few_checks_for_an_outage() {
 }
 
 #[test]
-fn a_node_that_is_upgraded_during_a_loop_sees_no_recovery() {
+fn a_node_that_knows_only_the_status_of_a_loop_sees_no_recovery() {
     let (daemon, target) = web("docker");
-    let target = target.upgraded(State::Down, Reason::ContainerRestarting);
+    let target = target.with_status(State::Down, Reason::ContainerRestarting);
     assert_eq!(
         target.sees(&daemon, restarted(40, 0, 20)),
         "container_restarting"

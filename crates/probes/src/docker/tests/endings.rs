@@ -254,7 +254,7 @@ fn after_an_upgrade_and_a_reboot_a_container_that_was_up_has_its_grace_period() 
     ] {
         let daemon = Daemon::start("docker");
         let settings = format!("{{ container: web, grace: {grace} }}");
-        let target = Target::new(&daemon.socket(), &settings).upgraded(state, Reason::None);
+        let target = Target::new(&daemon.socket(), &settings).with_status(state, Reason::None);
         if let Some(name) = recording {
             daemon.set("web", Container::recorded("docker", name));
         }
@@ -285,7 +285,7 @@ fn a_missing_event_shows_a_restart_of_docker_only_if_its_buffer_is_not_full() {
 #[test]
 fn a_child_that_ran_out_of_memory_long_before_a_shutdown_is_no_crash() {
     let (daemon, target) = web("docker");
-    let target = target.upgraded(State::Up, Reason::None);
+    let target = target.with_status(State::Up, Reason::None);
     let mut shut_down = Container::recorded("docker", "oom");
     shut_down.details["State"]["ExitCode"] = 143.into();
 
@@ -293,14 +293,14 @@ fn a_child_that_ran_out_of_memory_long_before_a_shutdown_is_no_crash() {
 }
 
 #[test]
-fn an_upgrade_of_the_node_does_not_hide_the_crash_of_a_removed_container() {
+fn a_status_without_a_watch_does_not_hide_the_crash_of_a_removed_container() {
     let daemon = Daemon::start("docker");
     let target = || Target::new(&daemon.socket(), "{ container: web, optional: true }");
-    let down = target().upgraded(State::Down, Reason::ContainerOutOfMemory);
+    let down = target().with_status(State::Down, Reason::ContainerOutOfMemory);
     assert_eq!(down.check(), "container_out_of_memory");
 
     daemon.set("web", Container::temporary("docker").today());
     daemon.remove_after("web", "crashed");
-    let up = target().upgraded(State::Up, Reason::None);
+    let up = target().with_status(State::Up, Reason::None);
     assert_eq!(up.check(), "container_exited_3");
 }
