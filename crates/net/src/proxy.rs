@@ -108,7 +108,7 @@ impl Proxy {
                 Protocol::Http { connect_lines, .. } => {
                     self.tunnel(socket, target, connect_lines).await
                 }
-                Protocol::Socks(login) => socks::negotiate(socket, target, login.as_ref()).await,
+                Protocol::Socks(login) => negotiate_socks(socket, target, login.as_ref()).await,
             }
         };
 
@@ -175,6 +175,27 @@ impl Proxy {
             _ => String::new(),
         }
     }
+}
+
+async fn negotiate_socks(
+    socket: &mut Socket,
+    target: &Endpoint,
+    login: Option<&(String, String)>,
+) -> Result<(), ProbeError> {
+    let Socket::Plain(stream, _) = socket else {
+        return Err(refused("a SOCKS5 proxy cannot be reached over TLS"));
+    };
+    let login = login.map(|(user, password)| (&**user, &**password));
+    let opened = socks::negotiate(stream, target, login).await;
+    opened.map_err(|error| match &error {
+        tokio_socks::Error::Io(cause) if cause.kind() != std::io::ErrorKind::UnexpectedEof => {
+            io_error(cause, Phase::Connect)
+        }
+        _ => refused(&format!(
+            "the proxy cannot connect to the target: {}",
+            socks::reason(&error)
+        )),
+    })
 }
 
 fn refused(detail: &str) -> ProbeError {

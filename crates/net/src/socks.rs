@@ -1,108 +1,43 @@
-//! A SOCKS5 client (RFC 1928).
-//!
-//! hyper-util's client is not used because it hides the cause of I/O errors, and fails if
-//! credentials are configured for a proxy that does not require them.
+//! Connections through a SOCKS5 proxy, for probes and for the HTTP client.
 
-use std::net::IpAddr;
+use std::net::SocketAddr;
 
-use model::{Phase, Reason};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_socks::tcp::Socks5Stream;
+use tokio_socks::{Error, TargetAddr};
 
-use crate::{Endpoint, Host, ProbeError, Socket, io_error};
+use crate::{Endpoint, Host};
 
-const VERSION: u8 = 5;
-const NO_LOGIN: u8 = 0;
-const BY_PASSWORD: u8 = 2;
-
-/// Requests a connection to `target` from the proxy on `socket`.
+/// Requests a connection to `target` from the proxy on `stream`.
 pub(crate) async fn negotiate(
-    socket: &mut Socket,
+    stream: impl AsyncRead + AsyncWrite + Unpin,
     target: &Endpoint,
-    login: Option<&(String, String)>,
-) -> Result<(), ProbeError> {
-    let offered: &[u8] = match login {
-        None => &[VERSION, 1, NO_LOGIN],
-        Some(_) => &[VERSION, 2, NO_LOGIN, BY_PASSWORD],
+    login: Option<(&str, &str)>,
+) -> Result<(), Error> {
+    let target = match &target.host {
+        Host::Ip(ip) => TargetAddr::Ip(SocketAddr::new(*ip, target.port)),
+        Host::Name(name) => tokio_socks::IntoTargetAddr::into_target_addr((&**name, target.port))?,
     };
-    let chosen = exchange(socket, offered, 2).await?;
-
-    match (&chosen[..2], login) {
-        ([VERSION, NO_LOGIN], _) => {}
-        ([VERSION, BY_PASSWORD], Some((user, password))) => {
-            let mut both = vec![1];
-            for text in [user, password] {
-                let length = u8::try_from(text.len());
-                both.push(
-                    length.map_err(|_| {
-                        refused("the user name or password is longer than 255 bytes")
-                    })?,
-                );
-                both.extend_from_slice(text.as_bytes());
-            }
-            if exchange(socket, &both, 2).await?[1] != 0 {
-                return Err(refused("the user name or password was rejected"));
-            }
+    let opened = match login {
+        None => Socks5Stream::connect_with_socket(stream, target).await,
+        Some((user, password)) => {
+            Socks5Stream::connect_with_password_and_socket(stream, target, user, password).await
         }
-        ([VERSION, _], None) => return Err(refused("a user name and password are required")),
-        _ => return Err(refused("the response is not SOCKS5")),
-    }
-
-    let mut request = vec![VERSION, 1, 0];
-    match &target.host {
-        Host::Ip(IpAddr::V4(ip)) => {
-            request.push(1);
-            request.extend(ip.octets());
-        }
-        Host::Ip(IpAddr::V6(ip)) => {
-            request.push(4);
-            request.extend(ip.octets());
-        }
-        Host::Name(name) => {
-            let length = u8::try_from(name.len());
-            let length = length.map_err(|_| refused("the host name is longer than 255 bytes"))?;
-            request.extend([3, length]);
-            request.extend_from_slice(name.as_bytes());
-        }
-    }
-    request.extend(target.port.to_be_bytes());
-
-    let answer = exchange(socket, &request, 10).await?;
-    match answer[1] {
-        0 => Ok(()),
-        code => {
-            const REPLIES: [&str; 8] = [
-                "general failure",
-                "not allowed by the proxy's rules",
-                "network unreachable",
-                "host unreachable",
-                "connection refused",
-                "TTL expired",
-                "command not supported",
-                "address type not supported",
-            ];
-            let reply = REPLIES.get(usize::from(code) - 1);
-            Err(refused(reply.unwrap_or(&"unknown error")))
-        }
-    }
+    };
+    opened.map(drop)
 }
 
-/// Sends a request and reads at least `least` bytes of the response.
-async fn exchange(
-    socket: &mut Socket,
-    request: &[u8],
-    least: usize,
-) -> Result<Vec<u8>, ProbeError> {
-    let classify = |error| io_error(&error, Phase::Connect);
-    socket.send(request).await.map_err(classify)?;
-    let mut response = Vec::new();
-    while response.len() < least {
-        if socket.receive_into(&mut response).await.map_err(classify)? == 0 {
-            return Err(refused("the proxy closed the connection"));
+/// Why the proxy has opened no connection.
+pub(crate) fn reason(error: &Error) -> String {
+    match error {
+        Error::Io(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+            "the proxy closed the connection".to_owned()
         }
+        Error::NoAcceptableAuthMethods | Error::AuthorizationRequired => {
+            "a user name and password are required, or a login that is not supported".to_owned()
+        }
+        Error::PasswordAuthFailure(_) => "the user name or password was rejected".to_owned(),
+        Error::InvalidResponseVersion => "the response is not SOCKS5".to_owned(),
+        other => other.to_string().to_lowercase(),
     }
-    Ok(response)
-}
-
-fn refused(why: &str) -> ProbeError {
-    let detail = format!("the proxy cannot connect to the target: {why}");
-    ProbeError::new(Reason::Unreachable, detail)
 }

@@ -139,6 +139,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         hosts: Vec::new(),
         source,
         template_warnings: BTreeSet::new(),
+        quoted_syntax: None,
     };
     let settings = fields.take(kind.name)?;
     lint::placeholders(&mut parser, &settings, false);
@@ -194,6 +195,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         every,
         hosts,
         template_warnings,
+        quoted_syntax,
         ..
     } = parser;
     fields.finish(decoder, &[]);
@@ -204,6 +206,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         hosts,
         is_restricted: source != Source::File,
         template_warnings,
+        quoted_syntax,
     })
 }
 

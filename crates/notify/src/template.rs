@@ -2,21 +2,19 @@
 //!
 //! In a JSON tree, each string is rendered separately and then serialized. A string that consists
 //! of one `{{ expression }}` becomes that value with its type. In JSON text with expressions
-//! outside quotes, each value is serialized as JSON. Any other body is text, whose data is
-//! escaped for its content type.
+//! outside quotes, each value is serialized as JSON. Any other body is text, whose values
+//! are escaped for its content type.
 
 mod budget;
-mod caveats;
 mod escape;
-mod protect;
-mod punctuation;
+mod quoted;
 mod sandbox;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use minijinja::value::{Enumerator, Object, Value as TemplateValue};
-use minijinja::{AutoEscape, Environment};
+use minijinja::Environment;
+use minijinja::value::{Enumerator, Object, Serde, Value as TemplateValue};
 use serde_json::Value;
 
 use crate::redact::Redactor;
@@ -146,32 +144,26 @@ impl Template {
         on_own_thread(|| self.render_here(context))
     }
 
-    /// Warnings about the parts of a form that may not arrive as intended. Each precedes the sink's name.
-    pub(crate) fn caveats(&self, context: &Value) -> Vec<&'static str> {
-        let Self::Escaped(source, Escape::Form) = self else {
-            return Vec::new();
+    /// The warning if an expression has syntax of the content type. It precedes the sink's name.
+    pub(crate) fn quoted_syntax(&self) -> Option<&'static str> {
+        let (source, escape) = match self {
+            Self::Json(source) => (source, Escape::Json),
+            Self::Escaped(source, escape) => (source, *escape),
+            _ => return None,
         };
-        // `render` reports errors.
-        let rendered = on_own_thread(|| render_for(Escape::Form, source, context));
-        caveats::of_form(source, &rendered.unwrap_or_default())
+        escape.is_quoted_in(source).then(|| escape.advice())
     }
 
     fn render_here(&self, context: &Value) -> Result<(&'static str, Vec<u8>), String> {
         let items = context["items"].as_array().map_or(0, Vec::len);
-        let sandbox = |escape| Sandbox::new(Budget::new(items), escape);
-        let render = |text, escape| {
-            sandbox(escape)
-                .render(text, &with_labels(context))
-                .map_err(describe)
-        };
-        let render_as =
-            |text, escape| render_for(escape, text, context).map(|it| escape.apply(&it));
-        let json_as = |text, escape| render_as(text, escape).and_then(valid_json);
+        let sandbox = || Sandbox::new(Budget::new(items));
+        let plain = |text| sandbox().render(text, &with_labels(context));
+        let escaped = |text, escape| sandbox().render_for(escape, text, &with_labels(context));
 
         let (kind, body) = match self {
             Self::Default => return Ok((JSON, context.to_string().into_bytes())),
             Self::Tree(tree) => {
-                let tree = fill(&sandbox(AutoEscape::None), tree, &with_labels(context))?;
+                let tree = fill(&sandbox(), tree, &with_labels(context))?;
                 (JSON, tree.to_string())
             }
             Self::Form(fields) => {
@@ -181,37 +173,30 @@ impl Template {
                     escape::form(&fill(&sandbox, fields, &with_labels(context))?),
                 )
             }
-            Self::Json(text) => match valid_json(render(text, AutoEscape::Json)?) {
-                Ok(body) => (JSON, body),
-                // Some expressions may be inside quotes.
-                Err(_) => {
-                    let body = json_as(text, Escape::JsonText);
-                    (JSON, body.or_else(|_| json_as(text, Escape::Json))?)
-                }
-            },
-            Self::Escaped(text, Escape::Json) => {
-                let as_written = valid_json(render_as(text, Escape::Json)?);
-                match as_written.or_else(|_| json_as(text, Escape::JsonText)) {
-                    Ok(body) => (JSON, body),
+            Self::Json(text) | Self::Escaped(text, Escape::Json) => {
+                let body = escaped(text, Escape::Json).map_err(describe)?;
+                match serde_json::from_str::<serde::de::IgnoredAny>(&body) {
+                    Ok(_) => (JSON, body),
+                    Err(error) if looks_like_json(text.trim()) || looks_like_json(body.trim()) => {
+                        return Err(self.not_json(&error));
+                    }
                     // The body is plain text despite its content type.
-                    Err(_) => (TEXT, render(text, AutoEscape::None)?),
+                    Err(_) => (TEXT, plain(text).map_err(describe)?),
                 }
             }
-            Self::Escaped(text, escape) => (TEXT, render_as(text, *escape)?),
-            Self::Text(text) => (TEXT, render(text, AutoEscape::None)?),
+            Self::Escaped(text, escape) => (TEXT, escaped(text, *escape).map_err(describe)?),
+            Self::Text(text) => (TEXT, plain(text).map_err(describe)?),
         };
         Ok((kind, bounded(body, items)?.into_bytes()))
     }
-}
 
-/// Renders the input of [`Escape::apply`].
-fn render_for(escape: Escape, source: &str, context: &Value) -> Result<String, String> {
-    let items = context["items"].as_array().map_or(0, Vec::len);
-    let context = with_labels(&protect::without_private(context));
-    let sandbox = Sandbox::new(Budget::new(items), AutoEscape::None);
-    sandbox
-        .render_for(escape, source, &context)
-        .map_err(describe)
+    fn not_json(&self, error: &serde_json::Error) -> String {
+        let remedy = match self.quoted_syntax() {
+            Some(advice) => format!("{advice} this sink"),
+            None => "correct it, or write the body as a mapping".to_owned(),
+        };
+        format!("the rendered template is not JSON: {error}; {remedy}")
+    }
 }
 
 /// A part of a rendered template.
@@ -265,15 +250,6 @@ fn bounded(body: String, items: usize) -> Result<String, String> {
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
 
-fn valid_json(text: String) -> Result<String, String> {
-    match serde_json::from_str::<serde::de::IgnoredAny>(&text) {
-        Ok(_) => Ok(text),
-        Err(error) => Err(format!(
-            "the rendered template is not JSON: {error}; correct it, or write the body as a mapping"
-        )),
-    }
-}
-
 /// The labels of a target. A missing label renders as empty but still tests as undefined.
 #[derive(Debug)]
 struct Labels(BTreeMap<String, TemplateValue>, TemplateValue);
@@ -297,7 +273,7 @@ fn with_labels(context: &Value) -> TemplateValue {
         .unwrap_or_default();
 
     let Value::Object(fields) = context else {
-        return TemplateValue::from_serialize(context);
+        return Serde(context).into();
     };
 
     let item = |item: &Value| {
@@ -306,13 +282,13 @@ fn with_labels(context: &Value) -> TemplateValue {
             Value::Object(labels) if key == "labels" => {
                 let labels = labels.iter();
                 let labels =
-                    labels.map(|(key, value)| (key.clone(), TemplateValue::from_serialize(value)));
+                    labels.map(|(key, value)| (key.clone(), TemplateValue::from(Serde(value))));
                 let labels = Labels(labels.collect(), missing.clone());
                 (key.clone(), TemplateValue::from_object(labels))
             }
-            _ => (key.clone(), TemplateValue::from_serialize(value)),
+            _ => (key.clone(), TemplateValue::from(Serde(value))),
         });
-        fields.collect::<TemplateValue>()
+        TemplateValue::from_pairs(fields)
     };
 
     let fields = fields.iter().map(|(key, value)| match value {
@@ -320,9 +296,9 @@ fn with_labels(context: &Value) -> TemplateValue {
             key.clone(),
             items.iter().map(item).collect::<TemplateValue>(),
         ),
-        _ => (key.clone(), TemplateValue::from_serialize(value)),
+        _ => (key.clone(), TemplateValue::from(Serde(value))),
     });
-    fields.collect()
+    TemplateValue::from_pairs(fields)
 }
 
 fn describe(error: minijinja::Error) -> String {

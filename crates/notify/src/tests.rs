@@ -2,9 +2,9 @@
 
 mod any_text;
 mod apprise;
-mod authored;
 mod bodies;
 mod bulletins;
+mod escaping;
 mod groups;
 mod hours;
 mod incidents;
@@ -186,9 +186,12 @@ fn a_header_that_is_not_ascii_is_sent_as_it_is() {
 }
 
 #[test]
-fn a_mail_address_may_have_an_underscore_in_its_domain() {
-    let keys = "mail: { server: relay, from: ops@mon_01.example, to: ops@mail_relay }";
-    parse(keys).unwrap();
+fn an_underscore_in_a_mail_domain_is_an_error_that_names_the_address() {
+    let keys = "mail: { server: relay, from: ops@mon_01.example, to: ops_1@relay }";
+    let errors = parse(keys).unwrap_err();
+    assert_eq!(errors.len(), 1);
+    let expected = ["ops@mon_01.example", "only letters, digits, hyphens"];
+    assert!(expected.iter().all(|it| errors[0].message.contains(it)));
 }
 
 #[test]

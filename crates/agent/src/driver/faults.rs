@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use base::{Duration, Time};
-use config::replicated::DISCOVER;
+use config::replicated::{ALERTS, DISCOVER, Resolved};
 use config_reader::error::ConfigError;
 use config_reader::secret::{ENVIRONMENT, SecretFiles};
 use health::Input;
 use health::alerting::Fault;
 
 use super::{Driver, origins};
+use crate::handle::items::ApiItems;
 
 /// How often the secret files in use are tested.
 const TEST_SECRETS_EVERY: Duration = Duration::from_secs(3);
@@ -35,8 +36,8 @@ pub(super) struct Faults {
 }
 
 impl Driver {
-    /// Tells the node which faults this process has now: of the disk, the store, read access,
-    /// discovery and secret files. Runs once a second.
+    /// Tells the node which faults this process has now: of the disk, the store, read access, saved
+    /// sinks, discovery and secret files. Runs once a second.
     pub(super) fn report_faults(&mut self) {
         let disk_error = self.disk.state().error().or_else(|| self.history_error());
         self.report_fault(Fault::Disk, disk_error.as_slice());
@@ -53,6 +54,9 @@ impl Driver {
         self.report_fault(Fault::Origins, origin_shortage.as_slice());
 
         self.report_closed_reads();
+
+        let sink_errors = sink_errors(&self.handle.items());
+        self.report_fault(Fault::Sink, &sink_errors);
 
         // `None` means that there is no new result, so the fault keeps its previous state.
         if let Some(errors) = self.discovery_errors() {
@@ -177,6 +181,22 @@ impl Driver {
     }
 }
 
+/// What is wrong with the sinks from the API, which no `validate` reads.
+fn sink_errors(items: &ApiItems) -> Vec<String> {
+    let errors = items.section(ALERTS).filter_map(|(name, item)| {
+        match item.resolved.as_ref()? {
+            Ok(Resolved::Sink(sink)) => sink.quoted_syntax(),
+            Ok(_) => None,
+            // The error may quote a secret.
+            Err(_) => Some(format!(
+                "the sink '{name}' is invalid and sends nothing; correct the error that the \
+                 Notifications page shows"
+            )),
+        }
+    });
+    errors.collect()
+}
+
 /// Starts a thread that tries to read the secret `files`, and returns their errors when joined.
 fn start_secret_test(files: SecretFiles) -> std::io::Result<JoinHandle<Vec<String>>> {
     let test = move || {
@@ -209,4 +229,48 @@ fn describe(errors: &[String]) -> Option<Arc<str>> {
     });
     let text = Vec::from_iter(words).join(" ");
     Some(ENVIRONMENT.redact(&text).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use base::Wall;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn stored(sinks: &[(&str, Value)]) -> ApiItems {
+        let item = |(name, settings): &(&str, Value)| {
+            let id = health::ItemId {
+                section: ALERTS.into(),
+                name: (*name).into(),
+            };
+            let item = health::ApiItem {
+                content: settings.to_string().into_bytes().into(),
+                by: "ann".into(),
+                at: Wall(0),
+            };
+            (id, item)
+        };
+        sinks.iter().map(item).collect()
+    }
+
+    #[test]
+    fn stored_sinks_that_need_editing_load_and_are_named() {
+        let mail = json!({ "server": "relay", "from": "a@mon_01.example", "to": "b@example.org" });
+        let headers = json!({ "Content-Type": "application/x-www-form-urlencoded" });
+        let form =
+            |body| json!({ "webhook": { "url": "http://a/", "headers": headers, "body": body } });
+        let items = stored(&[
+            ("fine", form("a={{ title }}&b=1")),
+            ("joined", form("{{ ['a=1', 'b=2'] | join('&') }}")),
+            ("ops", json!({ "mail": mail })),
+        ]);
+
+        let [joined, ops] = sink_errors(&items).try_into().unwrap();
+        assert!(joined.contains("'| safe'") && joined.contains("'joined'"));
+        assert!(ops.contains("'ops' is invalid"), "{ops}");
+        let item = items.get(ALERTS, "ops").unwrap();
+        assert_eq!(item.settings["mail"], mail);
+        assert!(matches!(&item.resolved, Some(Err(why)) if why.contains("a@mon_01.example")));
+    }
 }

@@ -84,41 +84,31 @@ fn a_sink_outside_its_hours_gets_only_tests_and_recoveries_and_delays_no_other()
 }
 
 #[test]
-fn a_form_keeps_its_separators_and_ambiguous_ones_are_named() {
+fn syntax_in_an_expression_is_named_by_validate_and_for_a_saved_sink_by_a_fault() {
     let server = Server::accepting();
     let sink = |name: &str, body: &str| {
         let headers = "{ Content-Type: application/x-www-form-urlencoded }";
         let webhook = format!("url: '{}', headers: {headers}, body: {body:?}", server.url);
         format!("  - {{ name: {name}, webhook: {{ {webhook} }} }}\n")
     };
-    let ambiguous = [
-        ("whole", "a=1&{{ items[0].labels.query }}", "without '='"),
-        ("firm", "a={{ 'R&D' }}", "is sent as %26"),
-        ("names", "a={{ items | join(' & ') }}", "is sent as %26"),
-        ("phone", "a={{ '+49' }}", "%2B"),
-        ("query", "a={{ '/?b=' ~ sink ~ '&c=2' }}", "with a link"),
-    ];
-    let mut sinks = sink("kept", "{{ ['a=1', 'b=' ~ sink] | join('&') }}");
-    sinks.extend(ambiguous.map(|(name, body, _)| sink(name, body)));
-    let node = Node::start(&format!("alerts:\n{sinks}targets: []\n"));
+    let quoted = "{{ ['a=1', 'b=2'] | join('&') }}";
+    let sinks = sink("kept", "a={{ sink }}&b={{ text }}") + &sink("quoted", quoted);
+    let config = format!("alerts:\n{sinks}targets: []\n");
+    let node = Node::start_with_api("allow_targets: [127.0.0.1/32]", &config);
 
     let report = crate::support::process::roundsman(&["validate", &node.config()]).success();
     assert!(!report.contains("kept"), "{report}");
-    for (name, _, warning) in ambiguous {
-        let names_it = |text: &str| {
-            text.lines()
-                .any(|it| it.contains(name) && it.contains(warning))
-        };
-        assert!(names_it(&report), "{name}: {report}");
-        node.wait("the log has the warning", || names_it(&node.log()));
-    }
+    assert_has(&report, &["quoted", "add '| safe'"]);
 
-    assert_eq!(node.post("/v1/alerts/kept/test"), Some(200));
-    assert_eq!(server.last().body, "a=1&b=kept");
-    assert_eq!(node.post("/v1/alerts/firm/test"), Some(200));
-    node.wait_log("template_ambiguous");
-    assert_eq!(node.post("/v1/alerts/phone/test"), Some(200));
-    assert_eq!(server.last().body, "a=%2B49");
+    let headers = serde_json::json!({ "Content-Type": "application/x-www-form-urlencoded" });
+    let webhook = serde_json::json!({ "url": server.url, "headers": headers, "body": quoted });
+    let settings = serde_json::json!({ "webhook": webhook }).to_string();
+    let saved = node.send("PUT", "/v1/sinks/saved", &settings);
+    assert_eq!(saved.status, 201, "{saved:?}");
+    node.wait("the fault is sent", || {
+        let requests = server.requests();
+        requests.iter().any(|it| it.body.contains("%27saved%27"))
+    });
 }
 
 #[test]

@@ -135,7 +135,7 @@ impl Faults {
     fn is_published_by_peer(&self, fault: Fault, text: &Arc<str>) -> bool {
         let mut published = self.entries.values().filter_map(|entry| entry.get(&fault));
         match fault {
-            Fault::Discovery => published.any(|(_, other)| other == text),
+            Fault::Discovery | Fault::Sink => published.any(|(_, other)| other == text),
             Fault::ReadsClosed => published.next().is_some(),
             _ => false,
         }

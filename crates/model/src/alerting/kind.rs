@@ -135,6 +135,9 @@ kinds! {
             "stopped accepting reads without credentials", "ended the one-time warning about read access"),
         /// The replicated store has refused an entry as too large, so a state or a setting is not in effect.
         Write(17, "write", "WriteRefused", "cannot store an entry", "can store all entries again"),
+        /// A sink from the API is invalid, or its template does not send what it seems to.
+        Sink(18, "sink", "SinkNeedsEditing",
+            "cannot use a saved sink as written", "can use all saved sinks again"),
     }
 }
 

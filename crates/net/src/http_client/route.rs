@@ -10,14 +10,14 @@ use std::task::{Context, Poll};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use config_reader::{Decoder, Fields, Secret, message, term};
 use hyper::Uri;
-use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
+use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
 use tower::{Service, ServiceExt as _};
 use url::{Host, Url};
 
 use super::Stream;
-use crate::{Tls, parse_tls};
+use crate::{Tls, endpoint_of, parse_tls, socks};
 
 /// Reads the keys `proxy` and `tls`; `None` if both are absent.
 pub fn route(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Route> {
@@ -179,33 +179,29 @@ impl Service<Uri> for Connected {
 /// Opens a tunnel to the host and port of `url` over a connection to the proxy.
 pub(crate) async fn tunnel(
     proxy: Intercept,
-    stream: Box<dyn Stream>,
+    mut stream: Box<dyn Stream>,
     url: Url,
 ) -> Result<Box<dyn Stream>, String> {
     let host = url.host_str().unwrap_or_default();
     let port = url.port_or_known_default().unwrap_or_default();
-    let place: Uri = format!("{}://{host}:{port}/", url.scheme())
-        .parse()
-        .map_err(|_| format!("'{host}' is not a valid proxy destination"))?;
+    let invalid = || format!("'{host}' is not a valid proxy destination");
 
-    let connected = Connected(Some(TokioIo::new(stream)));
     let way = proxy.uri().clone();
     let opened = match way.scheme_str() {
         Some("http" | "https") => {
-            let mut tunnel = Tunnel::new(way, connected);
+            let place = format!("{}://{host}:{port}/", url.scheme());
+            let place: Uri = place.parse().map_err(|_| invalid())?;
+            let mut tunnel = Tunnel::new(way, Connected(Some(TokioIo::new(stream))));
             if let Some(login) = proxy.basic_auth() {
                 tunnel = tunnel.with_auth(login.clone());
             }
-            let opened = tunnel.oneshot(place).await;
+            let opened = tunnel.oneshot(place).await.map(TokioIo::into_inner);
             opened.map_err(|error| error.to_string())
         }
         Some("socks5" | "socks5h") => {
-            let mut socks = SocksV5::new(way, connected);
-            if let Some((user, password)) = proxy.raw_auth() {
-                socks = socks.with_auth(user.to_owned(), password.to_owned());
-            }
-            let opened = socks.oneshot(place).await;
-            opened.map_err(|error| error.to_string())
+            let target = endpoint_of(&url).ok_or_else(invalid)?;
+            let opened = socks::negotiate(&mut stream, &target, proxy.raw_auth()).await;
+            opened.map(|()| stream).map_err(|it| socks::reason(&it))
         }
         other => Err(format!(
             "the proxy scheme '{}' is not supported",
@@ -213,11 +209,10 @@ pub(crate) async fn tunnel(
         )),
     };
 
-    let opened = opened.map_err(|why| {
+    opened.map_err(|why| {
         let name = proxy.uri().authority().map_or("", |place| place.as_str());
         format!("the proxy {name} cannot connect to {host}:{port}: {why}")
-    });
-    Ok(opened?.into_inner())
+    })
 }
 
 #[cfg(test)]

@@ -38,16 +38,25 @@ pub struct SinkConfig {
     pub is_restricted: bool,
     /// The name of the sink follows each message.
     pub(super) template_warnings: BTreeSet<&'static str>,
+    pub(super) quoted_syntax: Option<&'static str>,
 }
 
 impl SinkConfig {
-    /// How its templates may differ from what their author intends. Incomplete for a sink from the store,
-    /// whose templates are not rendered.
+    /// How its templates may differ from what their author intends.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        let name = &self.sink.name;
-        let complete = |message| format!("{message} the sink '{name}'");
-        self.template_warnings.iter().map(complete).collect()
+        let warnings = self.template_warnings.iter();
+        warnings.map(|it| self.with_name(it)).collect()
+    }
+
+    /// The warning if its body has syntax of the content type in an expression, where it is escaped.
+    #[must_use]
+    pub fn quoted_syntax(&self) -> Option<String> {
+        self.quoted_syntax.map(|it| self.with_name(it))
+    }
+
+    fn with_name(&self, warning: &str) -> String {
+        format!("{warning} the sink '{}'", self.sink.name)
     }
 
     /// Like [`Channel::deliver`], but a sink with `alerts: false` gets a test without links and names, because

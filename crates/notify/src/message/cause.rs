@@ -1,4 +1,4 @@
-//! The template variable `cause`. It is a guess that released templates use, and no default text does.
+//! The template variable `cause`. It is a guess, so no default text uses it.
 
 use std::collections::BTreeMap;
 

@@ -105,9 +105,12 @@ impl SinkKind for Mail {
         let addresses = |r: &mut Decoder<'_>, key: &str, node: &Node<'_>| {
             let text = r.expanded(key, node)?;
             let parsed = text.parse::<Mailboxes>().map_err(|_| {
-            let text = quote(&text);
-            format!("{text} is not a valid mail address; expected ops@example.org or Ops <ops@example.org>")
-        });
+                format!(
+                    "{} is not a valid mail address; expected ops@example.org or \
+                     Ops <ops@example.org>, with only letters, digits, hyphens and dots after the @",
+                    quote(&text)
+                )
+            });
             r.value(node.at, parsed)
         };
         let from = fields.read(decoder, "from", |r, k, n| addresses(r, k, n)?.into_single());

@@ -51,6 +51,8 @@ pub(crate) struct Parser<'a, 'e> {
     pub(crate) source: Source,
     pub(crate) style: Style,
     pub(crate) template_warnings: BTreeSet<&'static str>,
+    /// The one of `template_warnings` that is about syntax in an expression.
+    pub(crate) quoted_syntax: Option<&'static str>,
 }
 
 impl Parser<'_, '_> {

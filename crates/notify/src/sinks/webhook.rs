@@ -1,7 +1,5 @@
 //! A generic webhook, whose body is a template.
 
-use std::collections::BTreeSet;
-
 use config_reader::decode::is_empty;
 use config_reader::yaml::{Kind, Node};
 use config_reader::{message, term};
@@ -48,17 +46,12 @@ impl SinkKind for Webhook {
             }
         };
 
-        let mut caveats = BTreeSet::new();
-        for mut sample in samples {
+        for sample in samples {
             parser.decoder.value(parser.at, body.render(&sample))?;
-            // A separator appears only between two items.
-            if let Some(items) = sample["items"].as_array_mut() {
-                items.extend_from_within(..);
-            }
-            caveats.extend(body.caveats(&sample));
         }
-        for caveat in caveats {
-            parser.warn_about_template(caveat);
+        if let Some(warning) = body.quoted_syntax() {
+            parser.warn_about_template(warning);
+            parser.quoted_syntax = Some(warning);
         }
         crate::sinks::lint::template(parser, &body);
 
@@ -100,12 +93,6 @@ impl Webhook {
             Some(bulletin) => bulletin.context(delivery.origin.now),
             None => context(delivery.message, delivery.origin, &delivery.style.zone),
         };
-
-        // Real data may reach a branch that the samples do not.
-        for caveat in template.caveats(&context) {
-            let sink = &*delivery.message.sink;
-            tracing::warn!(event = "template_ambiguous", sink, "{caveat} '{sink}'");
-        }
 
         match template.render(&context) {
             Ok((kind, body)) => endpoint.post(kind, body),

@@ -10,7 +10,6 @@ use minijinja::value::ValueKind;
 use minijinja::{Error, ErrorKind, Value};
 
 use super::Labels;
-use super::protect::{plain_text, printable};
 
 /// The budget of a message, and the addition for each of its items.
 const BASE: usize = 32 << 20;
@@ -121,7 +120,7 @@ impl Budget {
             "indent" => (matches(input, "\n"), largest(arguments).max(4)),
             "lines" => (matches(input, "\n"), VALUE),
             "replace" => {
-                let from = arguments.first().map(|it| printable(it).to_string());
+                let from = arguments.first().map(Value::to_string);
                 (matches(input, &from.unwrap_or_default()), extra)
             }
             "format" => (matches(input, "%"), widest(input).saturating_add(extra)),
@@ -170,8 +169,8 @@ impl Budget {
             }
             (ValueKind::Map, "chain") => {
                 let keys = result.try_iter()?;
-                keys.map(|key| result.get_item(&key).map(|value| (key, value)))
-                    .collect()
+                let pairs = keys.map(|key| result.get_item(&key).map(|value| (key, value)));
+                Ok(Value::from_pairs(pairs.collect::<Result<Vec<_>, _>>()?))
             }
             (ValueKind::Seq, "map") => {
                 let elements = result.try_iter()?;
@@ -195,8 +194,7 @@ fn bytes(value: &Value) -> usize {
 
 /// An upper bound on the pieces into which `pattern` divides a value's text.
 fn matches(value: &Value, pattern: &str) -> usize {
-    let text = plain_text(&printable(value).to_string());
-    text.matches(&plain_text(pattern)).count() + 1
+    value.to_string().matches(pattern).count() + 1
 }
 
 /// The largest count among positional and keyword arguments.
@@ -210,7 +208,7 @@ fn largest(arguments: &[Value]) -> usize {
 
 /// The largest width or precision in a printf format, including the form `%(key)10s`.
 fn widest(format: &Value) -> usize {
-    let format = plain_text(format.as_str().unwrap_or_default());
+    let format = format.as_str().unwrap_or_default();
     let fields = format.split(['%', ')']).skip(1);
     let fields = fields.filter_map(|field| field.split(char::is_alphabetic).next());
     let numbers = fields.flat_map(|field| field.split(|c: char| !c.is_ascii_digit()));

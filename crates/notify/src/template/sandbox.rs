@@ -1,27 +1,26 @@
 //! Runs MiniJinja templates within a [`Budget`].
 //!
-//! MiniJinja's fuel counts instructions, but a single instruction can allocate gigabytes. This
-//! module rewrites the bytecode so that each operation is paid for before it runs.
+//! MiniJinja's fuel bounds neither time nor memory: it does not pay for comparisons or for the depth of a
+//! value, and pays for `tojson` and for printing a list only afterwards. One such instruction can run for
+//! hours, allocate gigabytes or overflow the stack. This module rewrites the bytecode so that each operation
+//! is paid for before it runs.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use minijinja::machinery::{
-    self, CodeGenerator, Instruction, Instructions, Token, Vm, WhitespaceConfig,
-};
+use minijinja::machinery::{self, CodeGenerator, Instruction, Instructions, Token};
 use minijinja::syntax::SyntaxConfig;
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Value};
 
 use super::budget::{Budget, exceeded};
 use super::escape::{Escape, urlencode};
-use super::protect::{map_text, operand_filter};
 
 /// The longest template string, in bytes.
 const SOURCE_MAX: usize = 256 << 10;
 /// Limits tokens per tag and `elif` branches, on which the parser recurses, and names.
 const CHAIN_MAX: usize = 1_000;
 const NAME: &str = "body";
-/// The control character on both sides of each value in the output of [`Sandbox::marking`].
+/// The control character on both sides of each value that is escaped after rendering.
 pub(super) const MARK: &str = "\u{1}";
 
 /// An environment whose templates share one budget.
@@ -29,17 +28,14 @@ pub(crate) struct Sandbox {
     environment: Environment<'static>,
     budget: Arc<Budget>,
     escape: AutoEscape,
-    /// The syntax for which the template's strings are protected.
-    syntax: Option<Escape>,
 }
 
 impl Sandbox {
-    pub(crate) fn new(budget: Budget, escape: AutoEscape) -> Self {
+    pub(crate) fn new(budget: Budget) -> Self {
         let budget = Arc::new(budget);
         let mut environment = Environment::new();
         // Strict, so that `validate` finds misspelled names.
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
-        environment.set_auto_escape_callback(move |_| escape);
         // Its output does not depend on its arguments, so its cost is unknown.
         environment.remove_global("debug");
         environment.add_global("__one", 1);
@@ -54,21 +50,29 @@ impl Sandbox {
             after.materialize(name, result)
         });
 
+        // MiniJinja would escape a part of a safe text again, as in `(text | tojson)[1:-1]`.
+        environment.add_filter("$sliced", |operands: &Value, part: &Value| {
+            Ok::<_, Error>(if operands.get_item_by_index(0)?.is_safe() {
+                Value::from_safe_string(part.to_string())
+            } else {
+                part.clone()
+            })
+        });
+        environment.add_filter("$inserted", |value: &Value| value.clone());
         environment.add_filter("$captured", |text: Value| text);
         environment.add_filter("urlencode", urlencode);
 
         Self {
             environment,
             budget,
-            escape,
-            syntax: None,
+            escape: AutoEscape::None,
         }
     }
 
     /// A sandbox that writes each value between two [`MARK`]s. Unlike with auto-escaping, a template
     /// cannot opt out with `safe` or `autoescape`.
     pub(crate) fn marking(budget: Budget) -> Self {
-        let mut sandbox = Self::new(budget, AutoEscape::None);
+        let mut sandbox = Self::new(budget);
         sandbox.environment.set_formatter(|out, _, value| {
             if value.is_none() {
                 return Ok(());
@@ -84,14 +88,14 @@ impl Sandbox {
 
     /// A sandbox for the fields of a form, which the caller encodes.
     pub(crate) fn for_fields(budget: Budget) -> Self {
-        let mut sandbox = Self::new(budget, AutoEscape::None);
+        let mut sandbox = Self::new(budget);
         sandbox
             .environment
             .add_filter("urlencode", |value: &Value| value.clone());
         sandbox
     }
 
-    /// Renders the input of [`Escape::apply`], and pays for that call.
+    /// Renders a body whose values are escaped.
     pub(crate) fn render_for(
         mut self,
         escape: Escape,
@@ -99,15 +103,15 @@ impl Sandbox {
         context: &Value,
     ) -> Result<String, Error> {
         escape.install(&mut self.environment);
-        self.syntax = Some(escape);
-        let rendered = self.render(source, context)?;
+        self.escape = AutoEscape::Custom(NAME.into());
+        let rendered = self.render(&source.replace(MARK, " "), context)?;
         self.budget.charge(rendered.len().saturating_mul(6))?;
-        Ok(rendered)
+        Ok(escape.apply(&rendered))
     }
 
     pub(crate) fn render(&self, source: &str, context: &Value) -> Result<String, Error> {
         let source = self.prepare(source, false)?;
-        let tree = machinery::parse(&source, NAME, SyntaxConfig, WhitespaceConfig::default())?;
+        let tree = machinery::parse(&source, NAME, SyntaxConfig::default())?;
         let mut code = CodeGenerator::new(NAME, &source);
         code.compile_stmt(&tree);
         self.run(code, context).map(|(_, text)| text)
@@ -124,11 +128,7 @@ impl Sandbox {
 
     fn run(&self, code: CodeGenerator<'_>, context: &Value) -> Result<(Value, String), Error> {
         let code = code.finish().0;
-        let result = self.execute(
-            &self.environment,
-            &metered(&code, self.syntax, false),
-            context,
-        );
+        let result = self.execute(&self.environment, &metered(&code, false), context);
         result.map_err(|error| {
             let is_undefined = error.kind() == ErrorKind::UndefinedError;
             match is_undefined
@@ -154,7 +154,7 @@ impl Sandbox {
             budget.charge(64).map(|()| value.clone())
         });
         let error = self
-            .execute(&environment, &metered(code, self.syntax, true), context)
+            .execute(&environment, &metered(code, true), context)
             .err()?;
         let name = last.lock().ok()?.take();
         name.filter(|_| error.kind() == ErrorKind::UndefinedError)
@@ -168,12 +168,13 @@ impl Sandbox {
     ) -> Result<(Value, String), Error> {
         let mut text = String::new();
         let blocks = BTreeMap::new();
-        let (value, _) = Vm::new(environment).eval(
+        let (value, _) = machinery::eval(
+            environment,
             code,
             context.clone(),
             &blocks,
             &mut machinery::make_string_output(&mut text),
-            self.escape,
+            self.escape.clone(),
         )?;
         Ok((value.unwrap_or_default(), text))
     }
@@ -192,9 +193,8 @@ impl Sandbox {
         let mut joins = 0;
         let mut branches = 0;
         let mut starts_argument = false;
-        let whitespace = WhitespaceConfig::default();
 
-        for token in machinery::tokenize(source, is_expression, SyntaxConfig, whitespace) {
+        for token in machinery::tokenize(source, is_expression, SyntaxConfig::default()) {
             let (token, span) = token?;
             let end = span.end_offset as usize;
             match token {
@@ -231,12 +231,8 @@ impl Sandbox {
 }
 
 /// The same program with calls to the budget around its instructions. If `names_values`, it also passes each
-/// variable and attribute to the filter `$named`. With a `syntax`, its strings are protected.
-fn metered<'s>(
-    code: &Instructions<'s>,
-    syntax: Option<Escape>,
-    names_values: bool,
-) -> Instructions<'s> {
+/// variable and attribute to the filter `$named`.
+fn metered<'s>(code: &Instructions<'s>, names_values: bool) -> Instructions<'s> {
     use Instruction as I;
     let call = |filter, arguments| I::ApplyFilter(filter, Some(arguments), !0);
     let flat = |cost: usize| [I::LoadConst(cost.into()), call("$flat", 1), I::DiscardTop];
@@ -258,13 +254,6 @@ fn metered<'s>(
             _ => {}
         }
 
-        if let (I::LoadConst(value), Some(syntax)) = (instruction, syntax) {
-            all.push(I::LoadConst(map_text(value, &|it| {
-                syntax.protect_literal(it)
-            })));
-            continue;
-        }
-
         let Some((name, count)) = operands(instruction) else {
             all.push(instruction.clone());
             all.extend(matches!(instruction, I::EndCapture).then(|| call("$captured", 1)));
@@ -273,13 +262,14 @@ fn metered<'s>(
 
         all.extend([I::BuildList(count), I::LoadConst(name.into())]);
         all.push(call("$before", 2));
-        if syntax.is_some() {
-            all.extend(operand_filter(instruction).map(|filter| call(filter, 1)));
-        }
+        let is_slice = matches!(instruction, I::Slice);
+        all.extend(is_slice.then_some(I::DupTop));
         all.push(I::UnpackLists(1));
         // Unpacking pushes the count, which only an instruction without a fixed count expects.
         all.extend(count.map(|_| I::DiscardTop));
+        all.extend(matches!(instruction, I::Emit).then(|| call("$inserted", 1)));
         all.push(instruction.clone());
+        all.extend(is_slice.then(|| call("$sliced", 2)));
 
         if let I::Add
         | I::Mul
@@ -341,7 +331,7 @@ fn operands<'s>(instruction: &Instruction<'s>) -> Option<(&'s str, Option<usize>
         I::Not | I::JumpIfFalse(_) | I::JumpIfFalseOrPop(_) | I::JumpIfTrueOrPop(_) => {
             ("length", Some(1))
         }
-        I::BuildList(count) => ("$read", count),
+        I::BuildList(count) | I::BuildTuple(count) => ("$read", count),
         I::BuildMap(pairs) | I::BuildKwargs(pairs) => ("$read", Some(2 * pairs)),
         I::MergeKwargs(count) | I::UnpackLists(count) => ("zip", Some(count)),
         I::UnpackList(_) => ("list", Some(1)),
@@ -380,7 +370,6 @@ fn operands<'s>(instruction: &Instruction<'s>) -> Option<(&'s str, Option<usize>
         | I::EndCapture
         | I::DupTop
         | I::DiscardTop
-        | I::FastSuper
         | I::FastRecurse
         | I::Swap => return None,
     })

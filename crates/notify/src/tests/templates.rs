@@ -25,9 +25,11 @@ fn metered_templates_render_as_unmetered_ones_do() {
         "{% filter indent(2) %}{{ text }}{% endfilter %}{% set a %}{{ '%5d' | format(count) }}{% endset %}{{ a }}",
         "{% for g in items | groupby('state') %}{{ g.grouper }}{{ g.list | length }}{% endfor %}",
         "{{ nothing | default(1) }}{{ nothing is defined }}{% raw %}{{ * }}{% endraw %}",
+        "{{ (1, count) }} {{ (1, 2) + (count,) }} {{ items | join(d=', ', attribute='name') }}",
         "{{ {'a': 1} | chain({'b': 2}) }} {{ items | selectattr('name', 'in', ['job2']) | batch(2) | length }}",
     ] {
-        let expected = minijinja::Environment::new().render_str(source, &context);
+        let expected =
+            minijinja::Environment::new().render_str(source, minijinja::value::Serde(&context));
         assert_eq!(rendered(source, 3), Ok(expected.unwrap()), "{source}");
     }
 }
@@ -43,6 +45,9 @@ fn templates_that_exceed_a_limit_are_errors() {
         "'x' * 99999999 ~ 'x' * 99999999",
         "1 in [0] * 9999999999",
         "'x' * 2000000",
+        "['x' * 999999] * 9999",
+        "(['x' * 999999] * 9999) | join",
+        "range(9999) | join(d='x' * 999999)",
         "('x' * 5000000) | list | length",
         "range(9999) | join('x' * 999999)",
         "('x' * 99999) | replace('', 'x' * 99999)",
@@ -68,7 +73,9 @@ fn templates_that_exceed_a_limit_are_errors() {
         grown("[text]", "n.a + n.a"),
         grown("text", "n.a | tojson"),
         grown("1", "[n.a]"),
+        grown("1", "(n.a,)"),
         grown("1", "n"),
+        "{% set a = 1 %}".to_owned() + &"{% set a = (a, a) %}".repeat(60) + "{{ a == a }}",
     ];
     let expressions = expressions.map(|expression| format!("{{{{ {expression} }}}}"));
     for source in expressions.iter().chain(&statements) {

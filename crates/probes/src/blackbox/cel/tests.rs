@@ -25,6 +25,8 @@ fn expressions_have_the_meaning_that_they_have_in_go() {
         "body.m['a-b'].all(x, x.up) && body.m.exists_one(key, key.contains('-'))",
         "body.l.filter(x, x > 1).map(x, {'v': x}) == [{'v': 2.5}]",
         "body.gone == 1 || body.ok",
+        "!(0.0 / 0.0 > body.n) && !(0.0 / 0.0 <= body.n)",
+        "!(body.no in body.m)",
     ] {
         assert_eq!(result(text, body), Ok(()), "{text}");
     }
@@ -33,8 +35,6 @@ fn expressions_have_the_meaning_that_they_have_in_go() {
         ("body.n", body, "not a boolean"),
         ("body.gone != 1", body, "gone"),
         ("body.n + 1 == 4", body, "cannot evaluate"),
-        ("!(0.0 / 0.0 > body.n)", body, "cannot evaluate"),
-        ("!(body.no in body.m)", body, "cannot evaluate"),
         ("true", "<html>", "JSON"),
         ("true", "{} {}", "JSON"),
         ("true", "", "JSON"),

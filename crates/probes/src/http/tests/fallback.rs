@@ -413,3 +413,23 @@ fn text_from_a_server_never_counts_as_a_renegotiation() {
     assert!(net::trace::ProbeError::new(Reason::TlsHandshake, text).is_renegotiation());
     assert!(!net::trace::ProbeError::new(Reason::JsonMismatch, text).is_renegotiation());
 }
+
+#[test]
+fn a_malformed_list_of_certificate_timestamps_is_rejected() {
+    let ca = Authority::default();
+    let timestamps_oid = [1, 3, 6, 1, 4, 1, 11_129, 2, 4, 2];
+    let extension = rcgen::CustomExtension::from_oid_content(&timestamps_oid, vec![5, 0]);
+    // A rustls server cannot load this certificate.
+    let server = openssl_server(&ca.leaf(|params| params.custom_extensions.push(extension)));
+    let (address, _) = https(server);
+    let mut http = Http::get(&format!("https://{address}/"));
+    http.tls = trusting(&ca);
+
+    assert_failed(
+        &run_http(http.clone()),
+        Reason::CertInvalid,
+        "verify: false",
+    );
+    http.tls.verify = false;
+    assert_passed(&run_http(http));
+}

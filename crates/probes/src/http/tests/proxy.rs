@@ -87,6 +87,24 @@ fn socks_opens_a_way_to_plain_and_secured_targets() {
 }
 
 #[test]
+fn a_socks_proxy_may_skip_the_login_and_reply_with_a_name() {
+    let proxy = serve(|mut stream| {
+        stream.read_exact(&mut [0; 4]).unwrap();
+        stream.write_all(&[5, 0]).unwrap();
+        let mut request = [0; 16];
+        stream.read_exact(&mut request).unwrap();
+        assert_eq!(request[3..], *b"\x03\x09shop.test\x00\x50");
+        stream.write_all(b"\x05\0\0\x03\x01a\0\0").unwrap();
+        stream.read_exact(&mut [0; 4]).unwrap();
+        stream.write_all(ok("").as_bytes()).unwrap();
+        stream.read_to_end(&mut Vec::new()).ok();
+    });
+    let mut http = Http::get("http://shop.test/");
+    http.proxy = Some(format!("socks5://me:pw@{proxy}").into());
+    assert_passed(&run_http(http));
+}
+
+#[test]
 fn a_refusal_may_have_a_body() {
     let proxy = respond_with("HTTP/1.1 407 Who are you\r\nContent-Length: 6\r\n\r\ndenied");
     let mut http = Http::get("https://shop.test/");

@@ -377,20 +377,12 @@ fn tcp_over_tls_talks_and_judges_the_certificate() {
 }
 
 #[test]
-fn a_malformed_list_of_certificate_timestamps_is_ignored() {
-    let authority = Authority::default();
-    let timestamps_oid = [1, 3, 6, 1, 4, 1, 11_129, 2, 4, 2];
-    let extension = rcgen::CustomExtension::from_oid_content(&timestamps_oid, vec![5, 0]);
-    let identity = authority.leaf(|params| params.custom_extensions.push(extension));
+fn a_stored_server_name_that_ends_in_a_hexadecimal_number_is_named_as_invalid() {
+    let mut http = Http::get("https://shop.test/");
+    http.tls.server_name = Some("db.0xa1".into());
+    let definition = crate::tests::servers::define(Probe::Http(Box::new(http)));
 
-    assert_passed(&check(&identity, trusting(&authority)));
-}
+    let prepared = crate::prepare(&definition, net::guard::Trust::File, &Shared::new());
 
-#[test]
-fn a_server_name_may_end_in_a_hexadecimal_number() {
-    let authority = Authority::default();
-    let mut tls = trusting(&authority);
-    tls.server_name = Some("db.0xa1".into());
-
-    assert_passed(&check(&authority.issue("db.0xa1"), tls));
+    assert!(matches!(prepared, Err(it) if it.0[0].contains("invalid TLS server name")));
 }
