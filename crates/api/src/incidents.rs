@@ -20,8 +20,7 @@ pub struct Incident {
     /// Identifies the incident when its note or exclusion is set. Opaque.
     pub id: String,
     /// outage, gap (the target could not be checked), node (a lost node), zone (a lost zone) or uplink (a node
-    /// lost a network path). An older node omits it, and lists only outages.
-    #[serde(default = "outage")]
+    /// lost a network path).
     pub kind: String,
     /// The name of the target; for the kinds node, uplink and zone, that of the node or zone.
     pub target: String,
@@ -86,10 +85,6 @@ pub struct IncidentNoteDraft {
     pub text: String,
 }
 
-fn outage() -> String {
-    "outage".to_owned()
-}
-
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
 #[serde(default)]
 pub struct IncidentObservation {
@@ -121,7 +116,7 @@ pub struct IncidentNotification {
     pub sink: String,
     /// Whether it reported the end of the incident.
     pub recovery: bool,
-    /// Shared by the incidents that this sink received as one group. Absent if an older release notified it.
+    /// Shared by the incidents that this sink received as one group. Absent if that was not recorded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
 }

@@ -95,7 +95,7 @@ pub struct Link {
     pub transport: String,
     /// The node that relays.
     pub via: Option<String>,
-    /// The round-trip time; null until it is measured, and for an older release.
+    /// The round-trip time; null until it is measured.
     pub rtt_ms: Option<f64>,
 }
 

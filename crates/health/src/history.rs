@@ -5,24 +5,23 @@
 //!
 //! A [`Cell`] holds one target's observations in one period. The owner records the cells (`record.rs`) in a file
 //! (`cell_store.rs`), and its standbys keep copies (`replication.rs`). These nodes are the target's *replicas*, and a
-//! query merges their copies (`query.rs`). Cells also have uptime and the marks of gaps (`gaps.rs`), because older
-//! releases read these after a rollback. Each hour also keeps its slowest check (`slowest.rs`). The caller provides
-//! the files and the network. See `docs/internals/history.md`.
+//! query merges their copies (`query.rs`). Cells also have the time up and down, which weights their percentiles and
+//! decides merges. Each hour also keeps its slowest check (`slowest.rs`). The caller provides the files and the
+//! network. See `docs/internals/history.md`.
 
 mod accumulator;
 mod block;
 mod cell;
 mod cell_store;
 mod clock;
-mod compat;
 pub(crate) mod event_log;
-mod gaps;
 pub mod journal;
 mod last_run;
 mod layout;
 pub mod ledger;
 mod merge;
 mod message;
+pub mod migrations;
 mod pager;
 mod phases;
 mod query;
@@ -42,9 +41,8 @@ use base::{Duration, Slot, Time, Wall};
 
 pub use crate::view::LastRun;
 pub use accumulator::{Seen, Terms};
-pub use block::BLOCK;
+pub use block::{BLOCK, is_history};
 pub use cell::{Cell, RANKS, Sum};
-pub use compat::Format;
 pub use layout::Layout;
 pub use merge::{Merged, merge};
 pub use message::{Message, Record, Slice};
@@ -61,7 +59,6 @@ use accumulator::Accumulator;
 use cell_store::CellStore;
 use clock::Clock;
 pub(crate) use event_log::{EventLog, SavedEvents};
-use gaps::Gaps;
 use ledger::Ledger;
 use query::{PendingQuery, mark_partial};
 use replication::Replication;
@@ -132,8 +129,8 @@ pub struct HistoryTotals {
     pub expired_before: Option<Wall>,
     /// Incidents that ended before this time are no longer kept.
     pub incidents_expired_before: Option<Wall>,
-    /// The history of an older release has yet to be added to the ledger.
-    pub has_older: bool,
+    /// Time that only the buckets have recorded has yet to be added to the ledger.
+    pub has_unconverted: bool,
 }
 
 /// Bugs that tests inject to prove that an invariant detects them.
@@ -180,7 +177,6 @@ const CLEANUP_EVERY: Duration = Duration::from_hours(6);
 pub struct History {
     cell_store: CellStore,
     replication: Replication,
-    gaps: Gaps,
     ledger: Option<Ledger>,
     last_run: Option<LastRun>,
     clock: Clock,
@@ -210,7 +206,7 @@ pub struct History {
 }
 
 impl History {
-    /// Opens and verifies a file of the current format. `seed` must differ between starts.
+    /// Opens and verifies a file. `seed` must differ between starts.
     #[must_use]
     pub fn new(pages: Box<dyn Pages>, wall: Wall, seed: u64) -> Self {
         Self::with_defect(pages, wall, seed, None)
@@ -227,7 +223,6 @@ impl History {
         let mut cell_store = CellStore::open(pages, wall, defect);
         let last_run = LastRun::read(&mut cell_store, wall);
         let mut history = Self {
-            gaps: Gaps::new(last_run::stopped_at(last_run, &cell_store, wall), wall),
             ledger: None,
             last_run,
             losses: cell_store.pager.damaged,
@@ -274,7 +269,6 @@ impl History {
             self.resync();
         }
 
-        let silence = now.since(self.now);
         (self.now, self.local_wall, self.wall) = (now, wall, self.clock.correct(wall));
         if let Some(ledger) = &mut self.ledger {
             ledger.set_time(now, self.wall);
@@ -285,7 +279,6 @@ impl History {
         }
         self.cell_store.pager.now = self.wall;
 
-        self.note_absence(silence);
         // Notes describe past events, which may belong to a period that has ended. Record the notes before
         // that period is closed.
         if !matches!(input, Input::Notes(_)) {
@@ -297,9 +290,6 @@ impl History {
             Input::Received(peer, bytes) => self.receive(&peer, &bytes),
             Input::Request(question) => self.start_query(question),
             Input::Layout(layout) => self.set_layout(layout),
-            // The gaps from this node's downtime are not stored yet. Keep the previous process's stop time
-            // instead of writing a new `LastRun`, so that those gaps can be found again after a crash.
-            Input::Running(_) if self.has_unstored_absence() => self.keep_first_absence(),
             Input::Running(was_current) => {
                 let until = self.wall;
                 let marker = self.ledger.as_mut().map(Ledger::marker);
@@ -314,7 +304,6 @@ impl History {
             Input::Checkpoint => {
                 self.checkpoint(self.wall);
                 self.save_all_slowest();
-                self.store_gaps(true);
                 self.end_log(self.wall);
                 let ledger = self.ledger.iter_mut();
                 ledger.for_each(|it| it.save_marks(Duration::ZERO));
@@ -374,7 +363,7 @@ impl History {
             last_run: self.last_run,
             expired_before: ledger.and_then(Ledger::expired_before),
             incidents_expired_before: ledger.and_then(Ledger::incidents_expired_before),
-            has_older: ledger.is_some_and(Ledger::has_older),
+            has_unconverted: ledger.is_some_and(Ledger::has_unconverted),
         }
     }
 
@@ -397,10 +386,9 @@ impl History {
             let periods = (self.wall.0 - NOTES_LAG).rem_euclid(CHECKPOINT_EVERY.as_millis() as i64);
             self.checkpoint_at =
                 now + (CHECKPOINT_EVERY - Duration::from_millis(periods.unsigned_abs()));
-            self.checkpoint_unless_waiting(Wall(self.wall.0 - NOTES_LAG));
+            self.checkpoint(Wall(self.wall.0 - NOTES_LAG));
         }
 
-        self.store_gaps(false);
         if let Some(block) = self.cell_store.next_roll_up() {
             self.cell_store.roll_up(block);
         }

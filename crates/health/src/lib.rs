@@ -60,6 +60,7 @@ pub use history::journal;
 pub use membership::State as MemberState;
 pub use model::*;
 pub use node::input::{Input, Output};
+pub use node::migrations::convert_standalone_records;
 pub use node::recorder::Recorder;
 pub use node::{Config, ConfigError, Node};
 pub use outcome::Probed;

@@ -38,6 +38,7 @@ mod keys;
 pub(crate) mod leftovers;
 mod lifecycle;
 pub(crate) mod log_limiter;
+pub(crate) mod migrations;
 pub(crate) mod orphans;
 pub(crate) mod recorder;
 pub(crate) mod saved;
@@ -853,19 +854,6 @@ impl Node {
         model::definition::is_stored_as(encoded, stored).then(|| Arc::clone(stored))
     }
 
-    /// Whether some node has yielded this target, and no node is known to have checked it recently.
-    pub(crate) fn is_passed_around(&self, row: &Row) -> bool {
-        let is_stale = || {
-            let owned = self.shared.staging.owned(row.slot);
-            match owned.carried.get() {
-                Some(at) => self.view().is_stale(row, Some(at.age(self.shared.now))),
-                // After a restart, the last check's time is unknown, so wait until every node has tried.
-                None => owned.is_yielded_by_all,
-            }
-        };
-        self.is_yielded(row) && is_stale()
-    }
-
     /// Whether the target's maintenance window is over, but no result has confirmed its failure
     /// since. That time does not count as downtime. `has_failed` is whether the caller has a failed
     /// result, which may still be waiting for a test of the uplink and so has not ended the wait
@@ -883,11 +871,6 @@ impl Node {
     /// Whether this node's checks show the target as up, even if that status is not stored yet.
     pub(crate) fn is_up_by_own_checks(&self, slot: Slot) -> bool {
         self.shared.active[slot.index()].counters.state == model::State::Up
-    }
-
-    /// Whether any node has yielded this target.
-    pub(crate) fn is_yielded(&self, row: &Row) -> bool {
-        self.verdicts.yields().nodes(row.name()).next().is_some()
     }
 }
 

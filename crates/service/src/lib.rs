@@ -11,6 +11,7 @@ pub mod error;
 pub mod format;
 pub mod incidents;
 pub mod items;
+pub mod migrations;
 mod parameters;
 pub mod published;
 pub mod random;

@@ -1,9 +1,7 @@
 //! All figures of uptime: reports for a month or a range of dates, and the windows that end now (`uptime.rs`).
 //!
 //! Start reading at [`generate`]. The figures come from the ledger, and `draft.rs` adds them up.
-//! `compat.rs` supplies the time from before the ledger.
 
-pub mod compat;
 pub mod coverage;
 mod draft;
 mod page;
@@ -30,7 +28,6 @@ use crate::error::{Error, ErrorKind};
 use crate::incidents::exclusions::Exclusions;
 use crate::parameters::Parameters;
 use crate::state::Service;
-use compat::Conversion;
 use draft::Draft;
 use request::{DefaultMonth, Request};
 
@@ -83,7 +80,7 @@ fn latest_before(handle: &NodeHandle, mut request: Request) -> Option<Report> {
     let status = handle.history().with_ledger(|it| it.status()).ok()?;
     let months = status.months.iter().map(|it| it.start().0);
     let first = months
-        .chain(status.older.iter().map(|it| it.0.from))
+        .chain(status.unconverted.iter().map(|it| it.0.from))
         .min()?;
     for _ in 0..MONTHS_BACK {
         if request.range.from <= first {
@@ -117,15 +114,7 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
     });
 
     let mut timelines = read(handle, request, &status, &rows)?;
-    let mut silent = BTreeSet::from_iter(status.silent.iter().cloned());
-    silent.extend(Conversion::add_pending(
-        handle,
-        &view,
-        &status,
-        range,
-        &rows,
-        &mut timelines,
-    )?);
+    let silent = silent(handle, &status, range);
     if timelines.is_full() {
         return Err(Error::malformed(
             message!(
@@ -173,6 +162,14 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
     Ok(draft.finish(&status, &silent))
 }
 
+/// The nodes whose records of `range` may be missing. That includes this one until the ledger has all of that time.
+fn silent(handle: &NodeHandle, status: &Status, range: Span) -> BTreeSet<Arc<str>> {
+    let own = status
+        .awaits_conversion(range)
+        .then(|| &handle.identity().name);
+    status.silent.iter().chain(own).cloned().collect()
+}
+
 /// Reads the months of a report. `rows` are the present targets that it selects.
 fn read(
     handle: &NodeHandle,
@@ -205,7 +202,11 @@ fn read(
 }
 
 /// The journal's outages that overlap a span, by the name of the target or of the zone's check, and oldest first.
-fn outages(handle: &NodeHandle, view: &View, span: Span) -> BTreeMap<Arc<str>, Vec<Incident>> {
+pub(crate) fn outages(
+    handle: &NodeHandle,
+    view: &View,
+    span: Span,
+) -> BTreeMap<Arc<str>, Vec<Incident>> {
     let selection = Selection {
         kind: Some(IncidentKind::Outage),
         since: Some(Wall(span.from)),
@@ -226,6 +227,6 @@ fn outages(handle: &NodeHandle, view: &View, span: Span) -> BTreeMap<Arc<str>, V
     by_target
 }
 
-fn unreadable(why: impl Display) -> Error {
+pub(crate) fn unreadable(why: impl Display) -> Error {
     Error::unavailable(why.to_string())
 }

@@ -2,19 +2,13 @@
 //!
 //! Start reading at [`adapt`]. Paths are relative to the repository unless a name says otherwise.
 
-use std::fs;
 use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
-use crate::process::root;
-
 /// The only page of the book that is outside docs/.
 pub(super) const CHANGELOG: &str = "CHANGELOG.md";
-
-/// How a page begins that remains only for the sake of released links. No book includes it.
-const MOVED: &str = "This page has moved to";
 
 /// A link in Markdown, with its positions in bytes.
 struct Link {
@@ -84,8 +78,7 @@ fn is_relative(destination: &str) -> bool {
 
 /// Where a link on `page` leads in the book, or `None` if it becomes plain text.
 fn destination_in_book(page: &Path, destination: &str, source_url: Option<&str>) -> Option<String> {
-    let target = Target::new(page, destination);
-    let Target { file, fragment } = target.successor().unwrap_or(target);
+    let Target { file, fragment } = Target::new(page, destination);
 
     // The sidebar replaces this page.
     if file.ends_with("SUMMARY.md") {
@@ -128,14 +121,6 @@ impl Target {
             file,
             fragment: fragment.to_owned(),
         }
-    }
-
-    /// The new place of a page that has moved.
-    fn successor(&self) -> Option<Self> {
-        let markdown = fs::read_to_string(root().join(&self.file)).ok()?;
-        let (_title, body) = markdown.split_once("\n\n")?;
-        let links = relative_links(body.strip_prefix(MOVED)?);
-        Some(Self::new(&self.file, &links.first()?.destination))
     }
 }
 
@@ -189,11 +174,5 @@ mod tests {
 
         let from_changelog = adapt(Path::new(CHANGELOG), "[a](docs/guides/sites.md)", None);
         assert_eq!(from_changelog, "[a](guides/sites.md)");
-    }
-
-    #[test]
-    fn a_link_to_a_moved_page_leads_to_its_new_place() {
-        let adapted = in_guide("[a](undo.md)", None);
-        assert!(adapted.starts_with("[a](changes.md"), "{adapted}");
     }
 }

@@ -113,9 +113,11 @@ fn describe(tree: &Path, product: &Product, version: &Version) -> Result<()> {
     let conffiles = read(Command::new("sh").args(["-c", conffiles]).current_dir(tree))?;
     write(&control.join("conffiles"), conffiles)?;
 
-    for script in ["postinst", "prerm", "postrm"] {
+    for script in ["preinst", "postinst", "prerm", "postrm"] {
         let from = product.source("debian").join(script);
-        put(&from, &control.join(script), 0o755)?;
+        if from.exists() {
+            put(&from, &control.join(script), 0o755)?;
+        }
     }
     debug_assert!(!files(&control)?.is_empty());
     Ok(())
@@ -223,9 +225,98 @@ mod tests {
         assert_eq!(fs::read(&config).unwrap(), b"targets: []\n");
         assert_eq!(fs::read(&token).unwrap(), secret);
         assert!(state.exists());
+        let backup = machine.join("var/backups/roundsman/1.2.3+git1000.backup");
+        assert!(
+            fs::read(&backup)
+                .unwrap()
+                .starts_with(b"backup - --data-dir")
+        );
         dpkg(&machine, &["--purge", "roundsman"]);
         for gone in ["etc/roundsman", "var/lib/roundsman"] {
             assert!(!machine.join(gone).exists(), "{gone}");
         }
+        assert!(backup.exists());
+    }
+
+    /// A machine with data, whose `roundsman` and `systemctl` log their arguments. A backup fails if the variable
+    /// `FAILS` names its kind.
+    fn machine_with_node(is_running: bool) -> tempfile::TempDir {
+        let machine = tempfile::tempdir().unwrap();
+        let root = machine.path();
+        let program = r#"kind=online; [ "$2" = - ] && kind=offline
+            echo $kind >> "$DPKG_ROOT/calls"
+            case "$FAILS" in *$kind*) echo torn; exit 1 ;; esac
+            if [ $kind = online ]; then echo $kind > "$2"; else echo $kind; fi"#;
+        let systemctl = format!(
+            r#"[ "$2" = is-active ] && exec {is_running}; echo "$1" >> "$DPKG_ROOT/calls""#
+        );
+        for (name, script) in [("roundsman", program), ("systemctl", &systemctl)] {
+            write(&root.join(name), format!("#!/bin/sh\n{script}\n")).unwrap();
+            put(&root.join(name), &root.join("usr/bin").join(name), 0o755).unwrap();
+        }
+        write(&root.join("var/lib/roundsman/store.redb"), "statuses").unwrap();
+        fs::create_dir_all(root.join("run/systemd/system")).unwrap();
+        machine
+    }
+
+    fn preinst(root: &Path, action: &str, variable: (&str, &str)) -> std::process::Output {
+        let mut command = Command::new("sh");
+        command.arg(ROUNDSMAN.source("debian/preinst"));
+        command.args([action, "0.5.0", "0.6.0"]);
+        command.env("PATH", format!("{}/usr/bin:/usr/bin:/bin", root.display()));
+        command.env("DPKG_ROOT", root).envs([variable]);
+        command.output().unwrap()
+    }
+
+    #[test]
+    fn an_upgrade_takes_a_private_backup_or_stops() {
+        use std::os::unix::fs::PermissionsExt;
+        for (is_running, fails, calls, content) in [
+            (true, "", "online", Some("online\n")),
+            (false, "", "offline", Some("offline\n")),
+            (
+                true,
+                "online",
+                "online stop offline start",
+                Some("offline\n"),
+            ),
+            (true, "online offline", "online stop offline start", None),
+            (false, "offline", "offline", None),
+        ] {
+            let machine = machine_with_node(is_running);
+            let root = machine.path();
+            let output = preinst(root, "upgrade", ("FAILS", fails));
+
+            let called = fs::read_to_string(root.join("calls")).unwrap();
+            assert_eq!(called.trim().replace('\n', " "), calls);
+            let folder = root.join("var/backups/roundsman");
+            let backup = folder.join("0.5.0.backup");
+            assert_eq!(fs::read_to_string(&backup).ok().as_deref(), content);
+            assert_eq!(output.status.success(), content.is_some(), "{output:?}");
+            if content.is_some() {
+                assert_eq!(backup.metadata().unwrap().permissions().mode() & 0o077, 0);
+                assert!(String::from_utf8_lossy(&output.stdout).contains(backup.to_str().unwrap()));
+            } else {
+                assert_eq!(fs::read_dir(folder).unwrap().count(), 0);
+                assert!(
+                    String::from_utf8_lossy(&output.stderr).contains("ROUNDSMAN_SKIP_BACKUP=1")
+                );
+                assert!(
+                    preinst(root, "upgrade", ("ROUNDSMAN_SKIP_BACKUP", "1"))
+                        .status
+                        .success()
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn the_data_that_a_removed_package_has_left_is_archived_before_an_installation() {
+        let machine = machine_with_node(false);
+        let root = machine.path();
+        fs::remove_file(root.join("usr/bin/roundsman")).unwrap();
+        assert!(preinst(root, "install", ("FAILS", "")).status.success());
+        let archive = fs::read(root.join("var/backups/roundsman/0.5.0.tar")).unwrap();
+        assert!(String::from_utf8_lossy(&archive).contains("statuses"));
     }
 }

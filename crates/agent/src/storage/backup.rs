@@ -12,10 +12,7 @@ use thiserror::Error;
 /// The start of every backup. The number of its format follows.
 pub const HEAD: &[u8] = b"roundsman backup ";
 /// The format of this version's backups; one with a higher number is refused.
-pub const FORMAT: u32 = 2;
-/// The number for clients of version 0.1.0, the first release of which rejects any other. The records
-/// stay the same: that release ignores those of the history, and all later ones restore them.
-pub const FIRST_FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 /// The key length that marks the trailer.
 const END: u32 = u32::MAX;
 /// A longer key indicates corruption.
@@ -27,10 +24,10 @@ pub type Pair = (Vec<u8>, Vec<u8>);
 /// A piece of the history file with its offset.
 pub type Piece = (u64, Vec<u8>);
 
-/// Since format 2, a record whose key is this and an offset holds a [`Piece`]. No store key starts so.
+/// A record whose key is this and an offset holds a [`Piece`]. No store key starts so.
 const HISTORY: &[u8] = b"\xffhistory";
 
-/// A record with this key holds chunks of the ledger. Older releases store it, and never read it.
+/// A record with this key holds chunks of the ledger.
 pub(crate) const LEDGER: &[u8] = b"\xffledger";
 
 pub(crate) fn history_record((at, bytes): Piece) -> Pair {
@@ -71,14 +68,10 @@ pub enum InvalidBackup {
 ///
 /// # Errors
 /// If reading a record or writing fails. The output is then incomplete.
-pub fn write(
-    format: u32,
-    records: impl Iterator<Item = io::Result<Pair>>,
-    out: impl Write,
-) -> io::Result<u64> {
+pub fn write(records: impl Iterator<Item = io::Result<Pair>>, out: impl Write) -> io::Result<u64> {
     let mut out = Hashing::new(out);
     out.write_all(HEAD)?;
-    out.write_all(format!("{format}\n").as_bytes())?;
+    out.write_all(format!("{FORMAT}\n").as_bytes())?;
 
     let mut count = 0_u64;
     for record in records {
@@ -235,7 +228,7 @@ mod tests {
 
     fn written() -> Vec<u8> {
         let mut bytes = Vec::new();
-        write(FORMAT, pairs().into_iter().map(Ok), &mut bytes).unwrap();
+        write(pairs().into_iter().map(Ok), &mut bytes).unwrap();
         bytes
     }
 

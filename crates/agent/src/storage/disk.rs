@@ -319,20 +319,7 @@ impl Writer {
             None if self.store.syncs.has_failed.load(Relaxed) => self.store.rewrite()?,
             None => self.store.reopen()?,
         };
-        let mut write = database.begin_write()?;
-        // With one phase, damage to the last commit looks like a torn write after a crash, and the
-        // database silently rolls back acknowledged writes.
-        write.set_two_phase_commit(true);
-        {
-            let mut table = write.open_table(RECORDS)?;
-            for (key, value) in &self.pending {
-                match value {
-                    Some(value) => drop(table.insert(key.as_slice(), value.as_slice())?),
-                    None => drop(table.remove(key.as_slice())?),
-                }
-            }
-        }
-        write.commit()?;
+        file::commit(&database, &self.pending)?;
         self.store.database = Some(database);
         Ok(())
     }

@@ -31,8 +31,8 @@ use excerpts::Excerpts;
 use inbox::{Command, Inbox};
 use worker::Worker;
 
-pub(crate) use file::FILE;
 pub use file::at_rest;
+pub(crate) use file::{FILE, HistoryFile, STAND_IN};
 pub use restore::RestoredHistory;
 pub(crate) use restore::StagedHistory;
 

@@ -1,10 +1,9 @@
 //! `ack`: stops the reminders and the escalation of open alerts.
 
-use api::{Acknowledged, Acknowledgement, AcknowledgementRequest, SilenceId};
+use api::{Acknowledged, AcknowledgementRequest};
 use clap::Args;
-use serde_json::Value;
 
-use crate::client::{Client, RequestError, segment};
+use crate::client::Client;
 use crate::commands::silence::current_user;
 use crate::failure::Failure;
 use crate::out;
@@ -46,42 +45,12 @@ pub(crate) fn run(node: &Client, ack: &Ack) -> Result<(), Failure> {
         by: ack.by.clone().unwrap_or_else(current_user),
         why: ack.why.clone().unwrap_or_default(),
     };
-    let response: Acknowledged = match node.post_json("/v1/ack", &request) {
-        Err(RequestError::Problem { status: 404, .. }) if lacks_route(node) => {
-            return on_older_node(node, request);
-        }
-        response => response?,
-    };
+    let response: Acknowledged = node.post_json("/v1/ack", &request)?;
     print(&response);
     if response.more {
         return Err(Failure::Other(
             "further alerts are not acknowledged yet; run the command again".into(),
         ));
-    }
-    Ok(())
-}
-
-/// A node that has the route responds to `GET` with status 405.
-fn lacks_route(node: &Client) -> bool {
-    matches!(
-        node.get::<Value>("/v1/ack"),
-        Err(RequestError::Problem { status: 404, .. })
-    )
-}
-
-fn on_older_node(node: &Client, request: AcknowledgementRequest) -> Result<(), Failure> {
-    if request.together || request.key.is_some() {
-        return Err(Failure::Other(
-            "this node is too old for --key and --together; name each target".into(),
-        ));
-    }
-    let body = Acknowledgement {
-        by: request.by,
-        why: request.why,
-    };
-    for name in &request.names {
-        node.post_json::<SilenceId>(&format!("/v1/targets/{}/ack", segment(name)), &body)?;
-        out::print_line(format!("acknowledged {}: {UNTIL_RECOVERY}", plain(name)));
     }
     Ok(())
 }

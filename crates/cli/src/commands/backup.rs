@@ -5,7 +5,7 @@ use std::io::{self, BufReader, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use agent::storage::backup::{FORMAT, InvalidBackup};
+use agent::storage::backup::InvalidBackup;
 use agent::storage::disk::{self, RestoreError, RestoreOptions, Restored};
 use agent::storage::history::{self, RestoredHistory};
 use base::Wall;
@@ -73,7 +73,7 @@ pub(crate) fn offline(directory: &Path, file: &Path) -> Result<(), Failure> {
     write(file, |to| {
         let history = history::at_rest(directory)?;
         let ledger = history::ledger::at_rest(directory);
-        snapshot.write(FORMAT, history, ledger, to).map(drop)
+        snapshot.write(history, ledger, to).map(drop)
     })
 }
 

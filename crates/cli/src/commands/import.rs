@@ -143,10 +143,6 @@ fn apply(node: &Client, source: Source, options: &Import) -> Result<(), Failure>
         return Err(Failure::Other(plain(why)));
     }
 
-    if items.iter().any(|it| it.settings.0.contains_key("notify")) {
-        require_routing(node)?;
-    }
-
     let result = send(node, items, options.dry_run)?;
 
     let summary = report.summary(&result);
@@ -170,23 +166,6 @@ fn apply(node: &Client, source: Source, options: &Import) -> Result<(), Failure>
         return Err(Failure::Other(format!(
             "a notification cannot be added without {APPRISE_URL}"
         )));
-    }
-    Ok(())
-}
-
-/// Fails for release 0.3.0, whose response has no `warnings`. It would refuse the targets but save the
-/// windows and pages, which would then silence and publish its own targets with those names.
-fn require_routing(node: &Client) -> Result<(), Failure> {
-    let empty = ImportRequest {
-        items: Vec::new(),
-        dry_run: true,
-    };
-    if node.upload("/v1/import", &empty)?.get("warnings").is_none() {
-        return Err(Failure::Other(
-            "the node's release is too old for this import, so nothing is saved; upgrade all \
-             nodes, or run the command of the node's release"
-                .to_owned(),
-        ));
     }
     Ok(())
 }

@@ -56,16 +56,11 @@ fn time(text: &str) -> Result<String, String> {
     (ago.or_else(|| parse_rfc3339(text).map(rfc3339))).ok_or_else(|| expected.to_owned())
 }
 
-fn fetch(
-    node: &Client,
-    arguments: &Incidents,
-    kind: Option<&String>,
-) -> Result<Value, RequestError> {
-    let kind = kind.cloned();
+fn fetch(node: &Client, arguments: &Incidents) -> Result<Value, RequestError> {
     let limit = Some(arguments.limit.to_string());
     let parameters = [
         ("target", &arguments.target),
-        ("kind", &kind),
+        ("kind", &arguments.kind),
         ("since", &arguments.since),
         ("until", &arguments.until),
         ("limit", &limit),
@@ -76,27 +71,7 @@ fn fetch(
 }
 
 pub(crate) fn incidents(node: &Client, arguments: &Incidents) -> Result<(), Failure> {
-    let document = match fetch(node, arguments, arguments.kind.as_ref()) {
-        // An older node rejects the parameter, and stores only outages.
-        Err(RequestError::Problem {
-            status: 400,
-            detail,
-            ..
-        }) if detail.contains("'kind'") => {
-            if arguments.kind.as_deref() != Some("outage") {
-                let text = "the node is too old to store incidents other than outages; upgrade it";
-                return Err(Failure::Other(text.to_owned()));
-            }
-            fetch(node, arguments, None)?
-        }
-        Err(RequestError::Problem { status: 404, .. }) => {
-            let text =
-                "the node is too old to store incidents; upgrade it, or use `roundsman events`";
-            return Err(Failure::Other(text.to_owned()));
-        }
-        other => other?,
-    };
-
+    let document = fetch(node, arguments)?;
     let found: api::Incidents = node.decode(&document)?;
     if let (Some(name), []) = (&arguments.target, &found.items[..]) {
         // A misspelled name must not look like a target without outages.

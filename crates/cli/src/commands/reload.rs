@@ -8,12 +8,7 @@ use crate::out;
 use crate::table::{plain, thousands};
 
 pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<(), Failure> {
-    // Older releases reject the parameter, so send it only when needed.
-    let diff = node.post_with_long_timeout(if force {
-        "/-/reload?force=true"
-    } else {
-        "/-/reload"
-    })?;
+    let diff = node.post_with_long_timeout(&format!("/-/reload?force={force}"))?;
 
     if json {
         out::json(&diff);

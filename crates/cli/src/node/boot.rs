@@ -9,6 +9,7 @@ use agent::driver::{
 };
 use agent::handle::NodeHandle;
 use agent::handle::running::RestartSettings;
+use agent::migrations;
 use agent::storage::disk::{self, Disk};
 use base::{Duration, NodeId, Origin};
 use config::{Config, DeferredTargets};
@@ -55,16 +56,26 @@ impl Boot {
 
         let address = self.handle.identity().address;
         let data_dir = self.options.data_dir();
-        let (store, records) = disk::open(&data_dir)?;
+        let (store, mut records) = disk::open(&data_dir)?;
         let is_member = self.config.cluster.listen.is_some();
         if is_member {
             disk::admit(&store, &records, &self.config.cluster.label)?;
         }
 
+        migrations::run(migrations::Directory {
+            path: &data_dir,
+            store: &store,
+            records: &mut records,
+            node: &self.config.node.name,
+            origin: Origin(entropy(self.handle.clock())),
+            now: self.handle.clock().wall(),
+        })
+        .map_err(disk::OpenError::from)?;
+
         service::edits::import::spool::prepare(&self.handle, &data_dir);
         self.handle.set_awaits_peers(is_member);
         self.runtime
-            .spawn(service::reports::compat::keep_converting(Arc::clone(
+            .spawn(service::migrations::keep_converting(Arc::clone(
                 &self.handle,
             )));
         service::access::generated_token::start(&self.runtime, &self.handle, &data_dir);

@@ -4,7 +4,7 @@ use serde_json::json;
 use testkit::fixtures::TempFile;
 use testkit::http::{Server, response};
 
-use crate::support::process::{Exit, roundsman, roundsman_with};
+use crate::support::process::{Exit, roundsman};
 
 #[test]
 fn import_prints_each_cause_once_and_the_config_names_every_affected_target() {
@@ -242,17 +242,4 @@ endpoints: [{ name: a, url: 'http://a', conditions: ['[STATUS] == 200'], alerts:
     for exit in [import("gatus", gatus), import("kuma", &kuma.to_string())] {
         assert_in_order(&exit.out, &["alerts:\n  - name", "topic: \"7\""]);
     }
-}
-
-#[test]
-fn import_sends_no_item_to_a_release_without_ticks() {
-    let node = Server::start(|_| response(200, "application/json", json!({ "items": [] })));
-    let file = TempFile::new("external-endpoints: [{ name: job, token: a }]");
-    let variables = [
-        ("ROUNDSMAN_API", &*node.url),
-        ("ROUNDSMAN_TOKEN", "for-tests-only"),
-    ];
-    roundsman_with(&["import", "gatus", file.path(), "--apply"], &variables)
-        .assert_error(1, "too old");
-    assert_eq!(node.requests().len(), 1);
 }

@@ -75,12 +75,6 @@ fn resolves(source: &Path, link: &str) -> bool {
     fs::read_to_string(target).is_ok_and(|markdown| anchors(&markdown).contains(anchor))
 }
 
-/// Whether a page only says where its content is now.
-fn has_moved(markdown: &str) -> bool {
-    let body = markdown.split_once("\n\n").map(|(_title, body)| body);
-    body.is_some_and(|body| body.starts_with("This page has moved to"))
-}
-
 #[test]
 fn links_lead_to_existing_files_and_headings() {
     let Some(git) = testkit::program("ROUNDSMAN_TEST_GIT", "git") else {
@@ -107,20 +101,7 @@ fn links_lead_to_existing_files_and_headings() {
 }
 
 #[test]
-fn released_links_still_resolve() {
-    let readme = root().join("README.md");
-    let broken: Vec<&str> = include_str!("released_links.txt")
-        .lines()
-        .filter(|line| !line.starts_with('#') && !resolves(&readme, line))
-        .collect();
-    assert!(
-        broken.is_empty(),
-        "releases link to {broken:#?}; keep each page or heading, with a link to its new place"
-    );
-}
-
-#[test]
-fn every_page_is_in_a_summary_unless_it_has_moved() {
+fn every_page_is_in_a_summary() {
     let mut listed: BTreeSet<PathBuf> = BTreeSet::new();
     for summary in SUMMARIES {
         for link in links(&page(summary)) {
@@ -128,15 +109,11 @@ fn every_page_is_in_a_summary_unless_it_has_moved() {
         }
     }
 
-    for (path, markdown) in pages() {
+    for (path, _) in pages() {
         if !path.starts_with("docs/") || SUMMARIES.contains(&path.as_str()) {
             continue;
         }
         let is_listed = listed.contains(Path::new(&path));
-        if has_moved(&markdown) {
-            assert!(!is_listed, "{path} has moved; remove it from SUMMARY.md");
-        } else {
-            assert!(is_listed, "{path} is in no book; add it to a SUMMARY.md");
-        }
+        assert!(is_listed, "{path} is in no book; add it to a SUMMARY.md");
     }
 }

@@ -262,8 +262,8 @@ impl Scenario {
         self.writer.set_paused(false);
     }
 
-    /// Checks the invariants of the whole run.
-    pub(crate) fn end(mut self) {
+    /// Checks the invariants of the whole run, and returns the fleet.
+    pub(crate) fn end(mut self) -> Fleet {
         let written = self.writer.end();
         self.fleet.wait_agreement(Instant::now());
         let (alarms, polls) = self.monitor.end();
@@ -308,5 +308,6 @@ impl Scenario {
         self.report
             .note(&format!("the machine stalled for {worst} ms at most"));
         self.report.end();
+        self.fleet
     }
 }

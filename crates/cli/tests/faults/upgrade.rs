@@ -1,4 +1,4 @@
-//! A rolling upgrade from the real program of the last release, and a rollback, during outages.
+//! A rolling upgrade from the real program of the last release during outages, and the way back from a backup.
 //!
 //! The test follows the procedure in the manual, and observes only the targets, a webhook and
 //! the API. [`Scenario`] checks that no healthy target is reported as down, and that the targets that
@@ -16,67 +16,101 @@ use crate::loopback::GAP_MAX;
 use crate::network::{NODES, Network};
 use crate::scenario::{Outage, SHORT, Scenario};
 use crate::support::client::{list, request};
+use crate::support::node::Node;
 use crate::support::process::{released, run};
 use crate::support::targets::Mode;
 
 /// The target that is silenced, and down during the whole upgrade.
 const SILENCED: usize = SHORT.targets - 1;
-/// The same for the rollback, with a silence from the new version.
-const SILENCED_LATER: usize = SHORT.targets - 2;
-/// The target whose outage is notified before the rollback, and ends after it.
-const OPEN: usize = SHORT.targets - 3;
-/// The same for the upgrade.
-const OPEN_EARLIER: usize = SHORT.targets - 4;
+/// The target whose outage is notified before the upgrade, and ends after it.
+const OPEN: usize = SHORT.targets - 2;
 
 #[test]
 #[ignore = "builds the released program"]
 fn from_the_last_release_and_back() {
     let mut upgrade = Upgrade::start();
-    upgrade.silence(SILENCED);
-    upgrade.begin_a_lasting_outage(OPEN_EARLIER);
-    let recorded_by_old = upgrade.record_an_outage();
+    let api_sink = Webhook::default();
+    let token = upgrade.create_items(&api_sink);
+    let silence = upgrade.silence(SILENCED);
+    upgrade.begin_a_lasting_outage(OPEN);
+    let outage = upgrade.record_an_outage();
     upgrade.scenario.fail(SILENCED);
+    let known = Known {
+        items: upgrade.read_items(outage.target),
+        token,
+        silence,
+        outage,
+    };
+    let backup = upgrade.scenario.fleet.nodes[0].backup();
 
     upgrade.replace_all(testkit::roundsman!(), "upgraded");
 
-    upgrade.expect_silences();
-    upgrade.expect_history(&recorded_by_old);
-    upgrade.restore(OPEN_EARLIER);
-
-    let api_sink = Webhook::default();
-    let token = upgrade.create_items(&api_sink);
-    upgrade.silence(SILENCED_LATER);
-    upgrade.scenario.fail(SILENCED_LATER);
-    upgrade.begin_a_lasting_outage(OPEN);
-    let recorded_by_new = upgrade.record_an_outage();
-    let outages = [recorded_by_old.target, recorded_by_new.target, OPEN];
-    let items = upgrade.read_items(outages);
-
-    upgrade.roll_back();
-
-    for (path, pointer, before) in &items {
-        let lost = upgrade.on_each_node(path, |after| after.pointer(pointer) == Some(before));
-        upgrade
-            .scenario
-            .report
-            .none(&format!("changes of {path}#{pointer}"), &lost);
-    }
-    let bearer = format!("Bearer {token}");
-    for node in &upgrade.scenario.fleet.nodes {
-        let response = request(
-            "GET",
-            &node.url("/v1/tokens"),
-            &[("Authorization", bearer.as_str())],
-            "",
-        );
-        assert_eq!(response.status, 200, "{}: {response:?}", node.name);
-    }
-    upgrade.expect_silences();
-    upgrade.expect_history(&recorded_by_old);
-    upgrade.expect_history(&recorded_by_new);
+    known.assert_on(&upgrade.scenario.fleet);
     upgrade.restore(OPEN);
-    upgrade.end();
+    let old = upgrade.old.clone();
+    let mut fleet = upgrade.end();
     assert_eq!(api_sink.outages(&format!("t{OPEN}")), (1, 1));
+
+    go_back(&mut fleet, old, &backup);
+
+    known.assert_on(&fleet);
+}
+
+/// Follows "Going back to the previous release" in `docs/guides/backup.md`.
+fn go_back(fleet: &mut Fleet, old: String, backup: &str) {
+    for node in &mut fleet.nodes {
+        node.stop();
+        std::fs::remove_dir_all(node.data()).expect("a data directory");
+    }
+    let mut restore = Command::new(&old);
+    restore.args(["restore", backup, "--data-dir"]);
+    run(restore.arg(fleet.nodes[0].data())).success();
+
+    fleet.program = old;
+    (0..NODES).for_each(|nth| fleet.start_one(nth, &[]));
+    fleet.nodes.iter().for_each(Node::wait_ready);
+    fleet.wait_agreement(Instant::now());
+}
+
+/// What the released nodes knew before the upgrade.
+struct Known {
+    /// See [`Upgrade::read_items`].
+    items: Vec<(String, String, Value)>,
+    token: String,
+    /// The ID of the silence.
+    silence: Value,
+    outage: RecordedOutage,
+}
+
+impl Known {
+    fn assert_on(&self, fleet: &Fleet) {
+        for node in &fleet.nodes {
+            for (path, pointer, before) in &self.items {
+                let after = node.get(path);
+                assert_eq!(
+                    after.pointer(pointer),
+                    Some(before),
+                    "{}: {path}#{pointer}",
+                    node.name
+                );
+            }
+
+            let headers = [("Authorization", &*format!("Bearer {}", self.token))];
+            let response = request("GET", &node.url("/v1/tokens"), &headers, "");
+            assert_eq!(response.status, 200, "{}: {response:?}", node.name);
+
+            let silences = node.get("/api/v2/silences");
+            let is_kept =
+                |it: &Value| it["id"] == self.silence && it["status"]["state"] == "active";
+            assert!(
+                list(&silences).iter().any(is_kept),
+                "{}: {silences}",
+                node.name
+            );
+
+            self.outage.assert_on(node);
+        }
+    }
 }
 
 /// What the API reported about a finished outage.
@@ -84,6 +118,22 @@ struct RecordedOutage {
     target: usize,
     transitions: Vec<[Value; 3]>,
     down_ms: i64,
+}
+
+impl RecordedOutage {
+    fn assert_on(&self, node: &Node) {
+        let target = self.target;
+        let history = node.get(&format!("/v1/targets/t{target}/history"));
+        assert_eq!(transitions(&history), self.transitions, "{}", node.name);
+
+        let uptime = node.get(&format!("/v1/targets/t{target}/uptime?over=24h"));
+        let report = node.get(&format!("/v1/report?from=2020-01-01&target=t{target}"));
+        for figures in [&uptime, &report["total"]["without_maintenance"]] {
+            let down_ms = figures["down_ms"].as_i64().expect("a number");
+            let context = format!("{}: {} ms, then {figures}", node.name, self.down_ms);
+            assert!(down_ms.abs_diff(self.down_ms) <= 200, "{context}");
+        }
+    }
 }
 
 /// Sorts notifications into expected ones, duplicates and the rest.
@@ -121,7 +171,6 @@ struct Upgrade {
     notifications: Notifications,
     /// The released program.
     old: String,
-    silence_ids: Vec<Value>,
 }
 
 impl Upgrade {
@@ -137,7 +186,6 @@ impl Upgrade {
             scenario: Scenario::observe("upgrade", fleet, SHORT),
             notifications,
             old: old.to_owned(),
-            silence_ids: Vec::new(),
         };
         for target in (0..SHORT.targets).filter(|target| always_fails(*target)) {
             upgrade.notified(target, "down");
@@ -182,7 +230,8 @@ impl Upgrade {
         }
     }
 
-    fn silence(&mut self, target: usize) {
+    /// Returns the silence's ID.
+    fn silence(&self, target: usize) -> Value {
         let time = |offset| SystemTime::now() + Duration::from_secs(offset);
         let time = |offset| humantime::format_rfc3339_seconds(time(offset)).to_string();
         let body = json!({
@@ -195,17 +244,7 @@ impl Upgrade {
         let node = &self.scenario.fleet.nodes[0];
         let created = node.post_json("/api/v2/silences", &body).expect("it runs");
         assert_eq!(created.status, 200, "{created:?}");
-        self.silence_ids.push(created.json()["silenceID"].clone());
-    }
-
-    fn expect_silences(&mut self) {
-        let lost = self.on_each_node("/api/v2/silences", |silences| {
-            let mut active = list(silences);
-            active.retain(|it| it["status"]["state"] == "active");
-            let is_active = |id: &Value| active.iter().any(|it| it["id"] == *id);
-            self.silence_ids.iter().all(is_active)
-        });
-        self.scenario.report.none("lost silences", &lost);
+        created.json()["silenceID"].clone()
     }
 
     /// Creates a paused target, a sink, a notice and a token, and returns the token's value.
@@ -227,9 +266,9 @@ impl Upgrade {
         created["token"].as_str().expect("a value").to_owned()
     }
 
-    /// Returns the path, JSON pointer and value of fields of those items and of these targets'
-    /// outages. Whole responses would differ, because a release adds fields.
-    fn read_items(&self, outages: [usize; 3]) -> Vec<(String, String, Value)> {
+    /// Returns the path, JSON pointer and value of fields of those items and of this target's
+    /// outage. Whole responses would differ, because a release adds fields.
+    fn read_items(&self, target: usize) -> Vec<(String, String, Value)> {
         let mut items = Vec::new();
         let mut read = |path: &str, parent: &str, keys: &[&str]| {
             let response = self.scenario.fleet.nodes[0].get(path);
@@ -245,28 +284,9 @@ impl Upgrade {
         read("/v1/pauses", "/items/0", &["target", "since", "until"]);
         read("/v1/sinks/kept", "", &["settings"]);
         read("/v1/notices", "/items/0", &["title", "updates/0/text"]);
-        for target in outages {
-            let path = format!("/v1/incidents?target=t{target}");
-            read(&path, "/items/0", &["began_at", "ended_at", "reason"]);
-        }
+        let path = format!("/v1/incidents?target=t{target}");
+        read(&path, "/items/0", &["began_at", "ended_at", "reason"]);
         items
-    }
-
-    /// Follows the downgrade steps in `docs/reference/compatibility.md`.
-    fn roll_back(&mut self) {
-        let old = self.old.clone();
-        let validate = |file: String| {
-            let mut command = Command::new(&old);
-            run(command.arg("validate").arg(file).env("NODE_NAME", "n0")).success();
-        };
-        let nodes = &self.scenario.fleet.nodes;
-        nodes[0].backup();
-        validate(nodes[0].write("export.yaml", nodes[0].cli(&["export"]).success()));
-        for node in nodes {
-            validate(node.config());
-            node.cli(&["reload"]).success();
-        }
-        self.replace_all(&old, "rolled back");
     }
 
     fn record_an_outage(&mut self) -> RecordedOutage {
@@ -315,42 +335,7 @@ impl Upgrade {
         }
     }
 
-    /// Returns the responses to `path` that are not as expected.
-    fn on_each_node(&self, path: &str, is_expected: impl Fn(&Value) -> bool) -> Vec<String> {
-        let nodes = self.scenario.fleet.nodes.iter();
-        let responses = nodes.map(|node| (&node.name, node.get(path)));
-        responses
-            .filter(|(_, response)| !is_expected(response))
-            .map(|(name, response)| format!("{name}: {response}"))
-            .collect()
-    }
-
-    fn expect_history(&mut self, recorded: &RecordedOutage) {
-        let target = format!("/v1/targets/t{}", recorded.target);
-        let lost = self.on_each_node(&format!("{target}/history"), |history| {
-            transitions(history) == recorded.transitions
-        });
-        self.scenario.report.none("changed state histories", &lost);
-
-        let before = recorded.down_ms;
-        // The history is stored in tenths of a second.
-        let lost = self.on_each_node(&format!("{target}/uptime?over=24h"), |uptime| {
-            let after = uptime["down_ms"].as_i64();
-            after.is_some_and(|after| (after - before).abs() <= 200)
-        });
-        let what = format!("downtimes other than {before} ms");
-        self.scenario.report.none(&what, &lost);
-        let report = format!("/v1/report?from=2020-01-01&target=t{}", recorded.target);
-        let lost = self.on_each_node(&report, |report| {
-            let after = report["total"]["without_maintenance"]["down_ms"].as_i64();
-            after.is_some_and(|after| (after - before).abs() <= 200)
-        });
-        self.scenario
-            .report
-            .none(&format!("reported {what}"), &lost);
-    }
-
-    fn end(mut self) {
+    fn end(mut self) -> Fleet {
         // A notification can be held back for this long, to be grouped with others.
         self.scenario.sleep(Duration::from_secs(15));
         self.notifications.receive();
@@ -363,7 +348,7 @@ impl Upgrade {
         self.scenario
             .report
             .none(what, &self.notifications.unexpected);
-        self.scenario.end();
+        self.scenario.end()
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use testkit::webhook::Webhook;
 
 use crate::cluster::Cluster;
-use crate::support::client::{TOKEN, column};
+use crate::support::client::column;
 use crate::support::node::Node;
 
 const TARGET: &str = "{\"tcp\": \"127.0.0.1:9\", \"interval\": \"1h\"}";
@@ -131,22 +131,4 @@ fn a_restored_node_notifies_an_open_outage_again() {
     std::thread::sleep(std::time::Duration::from_secs(60));
     node.recover(&file);
     node.wait("it is notified again", || count() == 2);
-}
-
-#[test]
-fn a_client_of_the_first_release_gets_a_format_that_it_reads_with_all_data() {
-    let mut node = Node::start("");
-    node.create("kept", TARGET);
-    let request = ureq::get(node.url("/v1/backup"))
-        .header("User-Agent", "roundsman/0.1.0")
-        .header("Authorization", format!("Bearer {TOKEN}"));
-    let bytes = request.call().unwrap().body_mut().read_to_vec().unwrap();
-    assert!(bytes.starts_with(b"roundsman backup 1\n"));
-    let file = node.write("backup", bytes);
-    node.kill();
-    std::fs::remove_dir_all(node.data()).unwrap();
-    node.restore(&file, &[]).success();
-    assert!(node.data().join("history").exists());
-    node.boot();
-    assert_eq!(names(&node), ["kept"]);
 }

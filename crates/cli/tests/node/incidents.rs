@@ -11,7 +11,6 @@ use crate::cluster::Cluster;
 use crate::support::assert_has;
 use crate::support::client::{TOKEN, column, list};
 use crate::support::node::Node;
-use crate::support::process::roundsman;
 use crate::support::targets::{Mode, Targets, shop};
 
 const ERROR: &str = "status 503: expected 200-299";
@@ -352,14 +351,6 @@ fn an_old_ongoing_incident_comes_first_and_the_pages_list_every_other_once() {
 }
 
 #[test]
-fn the_command_says_that_a_node_without_the_route_is_too_old() {
-    let problem = json!({ "title": "Not Found", "status": 404, "detail": "no such route" });
-    let old = Server::start(move |_| response(404, "application/problem+json", &problem));
-    let api = format!("http://{}", old.address);
-    roundsman(&["incidents", "--api", &api]).assert_error(1, "too old");
-}
-
-#[test]
 fn a_heartbeat_page_shows_the_last_run_and_the_next_deadline() {
     let node =
         Node::start("targets: [{ name: job, push: { every: 1d, grace: 1h }, interval: 1s }]");
@@ -441,26 +432,6 @@ fn a_lost_zone_is_listed_with_its_node_and_its_gap_but_counts_in_no_report() {
         &printed,
         &["eu1 could not be checked for", "can be checked again"],
     );
-}
-
-#[test]
-fn the_incidents_of_a_node_that_knows_no_kinds_are_outages() {
-    let old = Server::start(|request| {
-        if request.line.contains("kind=") {
-            let problem = json!({ "title": "Bad Request", "status": 400, "detail": "unknown parameter 'kind'; did you mean 'limit'?" });
-            response(400, "application/problem+json", &problem)
-        } else {
-            response(
-                200,
-                "application/json",
-                json!({ "items": [{ "target": "shop" }] }),
-            )
-        }
-    });
-    let api = format!("http://{}", old.address);
-    let outages = roundsman(&["incidents", "--api", &api, "--kind", "outage", "--full"]);
-    assert_has(&outages.success(), &["shop has been down"]);
-    roundsman(&["incidents", "--api", &api, "--kind", "gap"]).assert_error(1, "too old");
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn a_restore_merges_a_conversion_and_sets_it_aside() {
     let file = |name| node.data().join(name);
     fs::rename(file("history"), file("history.converted")).unwrap();
     fs::write(file("history"), "roundsman hist 1").unwrap();
-    assert_says(&restore(&node), &["history.converted.former"]);
+    assert_says(&restore(&node), &["history.former"]);
     assert!(!file("history.converted").exists());
     node.boot();
     assert!(millis(&node, "t0", "down_ms") >= down);

@@ -277,11 +277,9 @@ fn opens_whole(
         daemon.add_events("db", CRASH);
         node.wait_shows("/v1/targets/db/history", "container_out_of_memory");
     }
-    assert!(
-        !node.log().contains("store_records_skipped"),
-        "{}",
-        node.log()
-    );
+    for event in ["store_records_skipped", "history_lost", "history_damaged"] {
+        assert!(!node.log().contains(event), "{}", node.log());
+    }
     Some((node, known, webhook))
 }
 

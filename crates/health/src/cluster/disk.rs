@@ -7,10 +7,9 @@ use std::sync::Arc;
 pub enum Key {
     /// The ID of the node's event log, and the log's last sequence number.
     Origin,
-    /// A target's streak counters, with the status that the target had when the streak began. In older
-    /// releases, a standalone node kept all its statuses here.
+    /// A target's streak counters, with the status that the target had when the streak began.
     Status(Arc<str>),
-    /// A target created through the API. Only standalone nodes of older releases wrote this record.
+    /// A target created through the API. The migrations move it to the replicated store.
     Definition(Arc<str>),
     /// The node's id, and the members that it knew.
     Members,
@@ -18,8 +17,7 @@ pub enum Key {
     Store(Vec<u8>),
     /// A published event, by its position in the ring buffer of the event log.
     Event(u64),
-    /// An alert record of an older release's standalone node, a record of the journal that a restore has kept,
-    /// or [`Self::RESTORED`]. The boot removes all of them.
+    /// A record of the journal that a restore has kept, or [`Self::RESTORED`]. The boot removes them.
     Alert(Vec<u8>),
     /// The tag of the reset of origins from which the store descends, if any. Only the agent uses it.
     Reset,

@@ -55,17 +55,8 @@ pub(super) struct Accumulator {
     is_owner: bool,
     /// The last check does not count towards uptime: it was inconclusive or during maintenance.
     is_excluded: bool,
-    /// The time in this period that was not counted because checks were inconclusive.
-    omitted_ms: u32,
-    /// The time of the last valid result; `None` while this node does not have to check the target.
-    checked: OptionalWall,
     /// The last check passed.
     has_passed: bool,
-    /// No result was expected at the last check.
-    is_excused: bool,
-    /// What this node last saved and shared with peers: (period number, observed milliseconds). A save does
-    /// not update this field if the last check result had already expired.
-    shared: Option<(u32, u32)>,
     /// When the state inherited from the previous owner expires. Time in that state is not counted yet. If
     /// the target's history has recent data, `trust` moves this value to `until`, which starts the count.
     inherited: OptionalWall,
@@ -99,11 +90,7 @@ impl Accumulator {
             content_ns: nanos(terms.content),
             is_owner: false,
             is_excluded: false,
-            omitted_ms: 0,
-            checked: OptionalWall::NONE,
             has_passed: false,
-            is_excused: false,
-            shared: None,
             inherited: OptionalWall::NONE,
             counted: Counted::default(),
             saved: Counted::default(),
@@ -129,10 +116,7 @@ impl Accumulator {
     }
 
     /// Applies the settings of an edited target.
-    pub(super) fn set_terms(&mut self, terms: Terms, now: Wall) {
-        if nanos(terms.good_for) != self.good_for_ns {
-            self.renew(now);
-        }
+    pub(super) fn set_terms(&mut self, terms: Terms) {
         self.good_for_ns = nanos(terms.good_for);
         self.content_ns = nanos(terms.content);
     }
@@ -161,7 +145,7 @@ impl Accumulator {
     pub(super) fn move_to(&mut self, now: Wall) {
         let by = now.0 - self.at.0;
         let shift = |time: Wall| Wall(time.0.saturating_add(by));
-        for optional in [&mut self.inherited, &mut self.saved_at, &mut self.checked] {
+        for optional in [&mut self.inherited, &mut self.saved_at] {
             *optional = optional.get().map(shift).into();
         }
         for time in [
@@ -175,17 +159,6 @@ impl Accumulator {
     }
 
     pub(super) fn seen(&mut self, seen: &Seen) {
-        if self.is_owner && self.is_excluded && !self.is_excused && self.state == State::Up {
-            // The last check was inconclusive, so the time since then counts as neither up nor down. Mark the
-            // period as partial once such time exceeds 1.5 times the validity of a result (`good_for`).
-            let span = (seen.at.0 - self.until.0).clamp(0, millis(self.terms().good_for));
-            self.omitted_ms = self
-                .omitted_ms
-                .saturating_add(u32::try_from(span).unwrap_or(0));
-            self.counted.is_partial |=
-                i64::from(self.omitted_ms) > millis(self.terms().good_for) * 3 / 2;
-        }
-
         self.advance(seen.at);
         self.is_owner = true;
         self.is_excluded = !seen.counts;
@@ -193,13 +166,6 @@ impl Accumulator {
         self.has_passed = seen.passed.is_some();
         self.enter(seen.state);
 
-        // A result that leaves the state unknown adds no uptime, so it does not end a gap in the history.
-        if seen.counts && seen.state != State::Unknown
-            || seen.is_excused
-            || self.checked.get().is_none()
-        {
-            self.expect(seen.at, seen.is_excused);
-        }
         let expiry = Wall(seen.at.0.saturating_add(millis(self.terms().good_for)));
         self.excused_until = if seen.is_excused { expiry } else { Wall(0) };
 
@@ -240,48 +206,7 @@ impl Accumulator {
         self.terms().content * 4
     }
 
-    /// Expects another result before the result from time `checked` expires. If none arrives, a gap begins.
-    fn expect(&mut self, checked: Wall, is_excused: bool) {
-        self.checked = (self.state != State::Paused).then_some(checked).into();
-        self.is_excused = is_excused;
-    }
-
-    /// Takes over the time of the previous owner's last check, unless this node has a result of its own.
-    pub(super) fn resume(&mut self, checked: Wall, is_excused: bool) {
-        if self.checked.get().is_none() {
-            self.checked = Some(checked).into();
-            self.is_excused = is_excused;
-        }
-    }
-
-    /// Treats the last result as if it had arrived at `now`, which postpones the start of a gap.
-    pub(super) fn renew(&mut self, now: Wall) {
-        self.checked = self.checked.get().map(|checked| checked.max(now)).into();
-    }
-
-    /// Records that results are expected, because maintenance has ended or a job has sent its first
-    /// heartbeat. From now on, an expired result causes a gap.
-    pub(super) const fn expect_results(&mut self) {
-        self.is_excused = false;
-    }
-
-    /// The time of the last result, if the result has expired by `now`.
-    pub(super) fn expired(&self, now: Wall) -> Option<Wall> {
-        let checked = self.checked.get().filter(|_| !self.is_excused)?;
-        let expiry = Wall(checked.0.saturating_add(millis(self.terms().good_for)));
-        (expiry < now).then_some(checked)
-    }
-
-    /// How many observed milliseconds of a period this node has sent to peers; `None` before any save.
-    pub(super) fn shared(&self, period: u32) -> Option<u64> {
-        let (last, seen_ms) = self.shared.filter(|(last, _)| *last <= period)?;
-        Some(if last == period { seen_ms.into() } else { 0 })
-    }
-
     fn enter(&mut self, state: State) {
-        if state == State::Paused {
-            self.checked = OptionalWall::NONE;
-        }
         if std::mem::replace(&mut self.state, state) != state {
             self.since = self.at;
             self.saved_at = OptionalWall::NONE;
@@ -321,10 +246,6 @@ impl Accumulator {
         (std::mem::replace(&mut self.phase, phase) != phase).then_some((since, phase))
     }
 
-    pub(super) const fn is_owner(&self) -> bool {
-        self.is_owner
-    }
-
     pub(super) const fn is_waiting(&self) -> bool {
         self.inherited.get().is_some()
     }
@@ -351,14 +272,12 @@ impl Accumulator {
         self.is_owner = false;
         self.until = self.at;
         self.inherited = OptionalWall::NONE;
-        self.checked = OptionalWall::NONE;
         self.excused_until = Wall(0);
     }
 
     /// Stops counting uptime and downtime until the next check, because check results were dropped.
     pub(super) const fn interrupt(&mut self) {
         (self.until, self.excused_until) = (self.at, Wall(0));
-        self.counted.is_partial |= self.is_owner;
     }
 
     /// The counted durations. An outage counts as at least 1 ms, so that it is stored as soon as it begins.
@@ -380,11 +299,8 @@ impl Accumulator {
         })
     }
 
-    /// Records that `cell` was stored for `period` at `now`.
-    pub(super) fn saved(&mut self, now: Wall, period: u32, cell: Cell) {
-        if now <= self.until {
-            self.shared = Some((period, cell.up_ms.saturating_add(cell.down_ms)));
-        }
+    /// Records that everything counted so far was stored.
+    pub(super) fn saved(&mut self) {
         self.saved = self.durations();
         self.saved_at = Some(self.at).into();
     }
@@ -442,7 +358,6 @@ impl Accumulator {
     pub(super) fn reset(&mut self) -> bool {
         (self.saved, self.has_outage, self.content) = (Counted::default(), false, (0, 0));
         self.times.clear();
-        self.omitted_ms = 0;
         !std::mem::take(&mut self.counted).cell().is_empty()
     }
 
@@ -499,8 +414,8 @@ mod tests {
     }
 
     #[test]
-    fn an_accumulator_fills_a_block_of_160_bytes() {
-        assert_eq!(size_of::<Accumulator>(), 160);
+    fn an_accumulator_takes_at_most_136_bytes() {
+        assert!(size_of::<Accumulator>() <= 136);
     }
 
     /// A target that has been up since its first check at time 0.

@@ -6,6 +6,7 @@
 use base::{Wall, hash64};
 
 use super::cell::BYTES;
+use super::pager::{Broken, Pages};
 use super::ring::Ring;
 
 pub(super) const MAGIC: &[u8; 16] = b"roundsman hist 2";
@@ -30,7 +31,6 @@ pub(super) enum Key {
     /// The cells of a group's targets for one period: (group number, resolution, period number).
     Cells(u32, Ring, u32),
     /// The slowest checks of a group's targets in two hours: (group number, number of the first hour / 2).
-    /// Older releases read such a block as `Free`, and may overwrite it.
     Slowest(u32, u32),
 }
 
@@ -48,7 +48,7 @@ pub(super) const fn offset(position: u32) -> u64 {
 pub(super) fn encode(key: Key, entries: &Entries) -> [u8; BLOCK] {
     let numbers = match key {
         Key::Free => [5, 0, 0],
-        // Older releases ignore the other two numbers of a free block. An unknown kind would count as damage.
+        // This shares its kind with `Free`, whose group is zero.
         Key::Slowest(group, pair) => [5, group.saturating_add(1), pair],
         Key::Names(group, copy) => [4, group, copy],
         Key::Cells(group, ring, period) => [ring as u32, group, period],
@@ -60,6 +60,27 @@ pub(super) fn encode(key: Key, entries: &Entries) -> [u8; BLOCK] {
     block[20..BLOCK - 8].copy_from_slice(entries.as_flattened());
     seal(&mut block);
     block
+}
+
+/// Whether a file has this format, although it may be damaged or empty.
+///
+/// # Errors
+/// If the file cannot be read.
+pub fn is_history(pages: &mut dyn Pages) -> Result<bool, Broken> {
+    let start = start_of(pages)?;
+    Ok(has_blocks(&start) || start.starts_with(MAGIC) || pages.size() < MAGIC.len() as u64)
+}
+
+/// As much of a file as it takes to recognize its format, even if the header is damaged.
+pub(super) fn start_of(pages: &mut dyn Pages) -> Result<Vec<u8>, Broken> {
+    let mut start = vec![0; pages.size().clamp(8_192, 1 << 20) as usize];
+    pages.read(0, &mut start)?;
+    Ok(start)
+}
+
+pub(super) fn has_blocks(start: &[u8]) -> bool {
+    let (blocks, _) = start[offset(0) as usize..].as_chunks::<BLOCK>();
+    blocks.iter().any(|block| key(block).is_some())
 }
 
 /// The key of a block, unless the key itself is damaged.
@@ -134,7 +155,7 @@ fn unseal(bytes: &[u8]) -> Option<&[u8]> {
     (hash64(content).to_le_bytes() == *sum).then_some(content)
 }
 
-/// Encodes a name's hash and a checksum as an entry of a `Names` block. File format 1 has the same entries.
+/// Encodes a name's hash and a checksum as an entry of a `Names` block.
 pub(super) fn entry_of(name: u64) -> [u8; BYTES] {
     let mut entry = [0; BYTES];
     entry[..8].copy_from_slice(&name.to_le_bytes());

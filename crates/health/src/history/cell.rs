@@ -25,7 +25,8 @@ pub struct Cell {
     pub score: u8,
     /// The response times at [`RANKS`], measured while the target was up.
     pub steps: [Step; 5],
-    /// Results of this period are known to be missing.
+    /// Results of this period are known to be missing. A node sets this only when it reads, but stored cells and
+    /// those of peers may have it too.
     pub is_partial: bool,
     /// An outage in this period may have been left out on purpose, as during maintenance.
     pub has_exclusion: bool,
@@ -125,7 +126,7 @@ impl Cell {
         }
     }
 
-    /// Encodes the cell for messages and for file format 1. Unlike `pack`, this omits the header, and uses the
+    /// Encodes the cell for messages. Unlike `pack`, this omits the header, and uses the
     /// first byte for a tag that is derived from the period number.
     pub(super) fn encode(&self, ring: Ring, period: u32) -> [u8; BYTES] {
         let mut bytes = self.pack(ring);

@@ -95,7 +95,7 @@ impl CellStore {
             }
         }
 
-        // An older release deletes a target without its slowest checks.
+        // A stored file may still have the slowest checks of a deleted target.
         for (group, filled) in with_slowest {
             for location in locations_of(group) {
                 if filled >> location.1 & 1 == 1 && !names.contains_key(&location) {

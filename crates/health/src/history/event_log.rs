@@ -12,22 +12,22 @@ use model::{Event, Reason, State, Status, Transition};
 
 use crate::cluster::{Key, Write, status_key};
 use crate::context::Context;
-use crate::targets::encoding::{self, SavedStreak};
+use crate::targets::encoding;
 use crate::targets::{Row, StatusEntry};
 
 /// How many events are kept.
-const KEPT: u64 = 8_192;
+pub(crate) const KEPT: u64 = 8_192;
 /// A new node emits events only for state changes at most this many milliseconds before its boot. Nodes that
 /// start together then miss no events, but a node that joins later does not report old changes as new.
 const BEFORE_BOOT_MS: i64 = 60_000;
 
 /// The disk key of the event with the number `seq`. Keys are reused after [`KEPT`] events.
-const fn place(seq: u64) -> Key {
+pub(crate) const fn place(seq: u64) -> Key {
     Key::Event(seq % KEPT)
 }
 
 /// The recent transitions stored in a status, as events.
-fn recent(name: &Arc<str>, status: &Status) -> Vec<Event> {
+pub(crate) fn recent(name: &Arc<str>, status: &Status) -> Vec<Event> {
     let event = |transition: &Transition| Event {
         target: Arc::clone(name),
         transition: *transition,
@@ -102,69 +102,27 @@ impl EventLog {
         self.emitted.remove(name);
     }
 
-    /// Restores the event counter from disk, and returns the events to replay, migrated if necessary.
+    /// Restores the event counter from disk, and returns the events to replay.
     pub(crate) fn restore(
         &mut self,
         cx: &Context<'_>,
         saved: SavedEvents,
-        statuses: &BTreeMap<Arc<str>, (Status, SavedStreak)>,
         is_first_boot: bool,
     ) -> Vec<Event> {
-        let origin = self.version.origin;
-        let events = saved.events;
         if let Some(version) = saved.counter {
             (self.version, self.written) = (version, version);
+            return saved.events;
         }
 
-        if saved.is_ring_whole {
-            return events;
-        }
-        if is_first_boot {
-            return self.start_ring(cx, events, statuses);
-        }
-
-        // Early releases with clustering stored a counter that does not match their events. Drop the events.
-        let removals = events
-            .iter()
-            .map(|it| Write::Remove(place(it.transition.seq)));
-        self.effects.extend(removals.map(Effect::Write));
-        self.version = Version { origin, seq: KEPT };
-        Vec::new()
-    }
-
-    /// Initialises the ring buffer and returns its events. Older standalone releases kept events only inside
-    /// the targets' statuses, so those events are imported too.
-    fn start_ring(
-        &mut self,
-        cx: &Context<'_>,
-        stored: Vec<Event>,
-        statuses: &BTreeMap<Arc<str>, (Status, SavedStreak)>,
-    ) -> Vec<Event> {
-        if self.version.seq == 0 && !cx.members().is_sole {
-            // Start at `KEPT`, so that the lower numbers are free for earlier events that peers report later.
+        // The numbers of events mean nothing without the counter's origin.
+        let places = saved.events.iter().map(|it| place(it.transition.seq));
+        self.effects
+            .extend(places.map(Write::Remove).map(Effect::Write));
+        if !is_first_boot || !cx.members().is_sole {
+            // Start at `KEPT`, so that the lower numbers are free for earlier events in the statuses.
             self.version.seq = KEPT;
         }
-
-        let of = |event: Event| (event.transition.seq, event);
-        let mut past: BTreeMap<u64, Event> = stored.into_iter().map(of).collect();
-        let mut complete_after = self.version.seq.saturating_sub(KEPT);
-        for (name, (status, ..)) in statuses {
-            // A status keeps only its latest transitions. If older ones were dropped, the event log is
-            // complete only from the oldest remaining transition on.
-            let lost = usize::try_from(status.transition).is_ok_and(|n| n > status.recent.len());
-            if let Some(oldest) = status.recent.first().filter(|_| lost) {
-                complete_after = complete_after.max(oldest.seq.saturating_sub(1));
-            }
-            past.extend(recent(name, status).into_iter().map(of));
-        }
-
-        let kept = past.split_off(&(complete_after + 1));
-        let removals = past.keys().map(|seq| Write::Remove(place(*seq)));
-        let set =
-            |(seq, event): (&u64, &Event)| Write::Set(place(*seq), encoding::encode_event(event));
-        self.effects
-            .extend(removals.chain(kept.iter().map(set)).map(Effect::Write));
-        kept.into_values().collect()
+        Vec::new()
     }
 
     /// Emits those of a status's recent transitions that are new to this node.
@@ -334,6 +292,4 @@ fn older_transitions<'a>(
 pub(crate) struct SavedEvents {
     pub(crate) counter: Option<Version>,
     pub(crate) events: Vec<Event>,
-    /// Whether the disk's ring buffer of events is complete. Older releases kept some only in the statuses.
-    pub(crate) is_ring_whole: bool,
 }

@@ -1,8 +1,8 @@
 //! Stores the last time at which the node was running, so that it can compute its downtime after a crash.
 //!
 //! The time is stored like the history of a target, under a reserved name: the latest period's start plus
-//! that period's "uptime" gives the time. This way it shares a disk page with cells that are saved anyway, is
-//! part of backups, and is ignored by older releases. It is not replicated. The times of some peers are stored
+//! that period's "uptime" gives the time. This way it shares a disk page with cells that are saved anyway, and is
+//! part of backups. It is not replicated. The times of some peers are stored
 //! in the same way, for the ledger.
 
 use std::ops::{Range, RangeInclusive};
@@ -95,7 +95,7 @@ pub(super) fn write_peers(cell_store: &mut CellStore, peers: impl Iterator<Item 
     }
 }
 
-/// Returns the time at which the previous process stopped. A file from an older release has no `last_run`, so
+/// Returns the time at which the previous process stopped. If the file has no `last_run`,
 /// the end of the file's last five-minute period is used. For a new file, returns the Unix epoch.
 pub(super) fn stopped_at(last_run: Option<LastRun>, cell_store: &CellStore, now: Wall) -> Wall {
     let end = |key: &Key| match *key {

@@ -7,8 +7,6 @@ use std::sync::Arc;
 pub struct Layout {
     /// Whether this node has joined: it knows the cluster's targets and has taken its share of them.
     pub(super) is_joined: bool,
-    /// Whether some member is unresponsive. Such a member may be checking targets without this node knowing.
-    pub(super) lacks_members: bool,
     /// Whether at most half of the members respond, including this node.
     pub(super) is_cut_off: bool,
     /// This node's zone.
@@ -58,7 +56,6 @@ impl Layout {
 
         Self {
             is_joined,
-            lacks_members: false,
             is_cut_off: false,
             zone: Arc::default(),
             peers,

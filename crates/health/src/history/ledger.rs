@@ -59,7 +59,7 @@ const MONTHS_MIN: u32 = 12;
 const WRITE_SPACING: Duration = Duration::from_millis(250);
 /// How often a log gets a chunk although nothing has changed, and one month's file is verified.
 const HOURLY: Duration = Duration::from_hours(1);
-/// How often folds, marks, failed writes and the releases of peers are reviewed.
+/// How often folds, marks and failed writes are reviewed.
 const REVIEW_EVERY: Duration = Duration::from_secs(1);
 /// The longest time that a starting node waits for its peers' chunks.
 const READY_WITHIN: Duration = Duration::from_mins(5);
@@ -85,16 +85,22 @@ pub struct Status {
     pub settled_until: Wall,
     /// The live peers whose chunks this node may lack.
     pub silent: Vec<Arc<str>>,
-    /// The times in which an older release ran, and whose history has not been converted. Each is given with
-    /// the value for its [`Record::Converted`], which is `None` while the release still runs.
-    pub older: Vec<(Span, Option<Wall>)>,
+    /// The times that only the buckets have recorded, each with the value for its [`Record::Converted`].
+    pub unconverted: Vec<(Span, Wall)>,
     /// The same for the checks of single zones, with the value for [`Record::ZonesConverted`].
-    pub older_zones: Vec<(Span, Option<Wall>)>,
+    pub unconverted_zones: Vec<(Span, Wall)>,
     /// Whether this node is the one that converts them.
     pub is_first: bool,
 }
 
 impl Status {
+    /// Whether the ledger still lacks a part of `range` that the buckets have.
+    #[must_use]
+    pub fn awaits_conversion(&self, range: Span) -> bool {
+        let mut spans = self.unconverted.iter().chain(&self.unconverted_zones);
+        spans.any(|(span, _)| !span.within(range).is_empty())
+    }
+
     /// The months to read for a range. The one before it shows which targets existed when the range began.
     #[must_use]
     pub fn months_of(&self, range: Span) -> &[Month] {
@@ -117,8 +123,6 @@ pub struct Ledger {
     gossip: Gossip,
     now: Time,
     wall: Wall,
-    /// When this log began, by both clocks.
-    began: (Time, Wall),
     written_at: Time,
     review_at: Time,
     hourly_at: Time,
@@ -150,7 +154,6 @@ impl Ledger {
             gossip: Gossip::default(),
             now: Time::ZERO,
             wall: Wall(0),
-            began: (Time::ZERO, Wall(0)),
             written_at: Time::ZERO,
             review_at: Time::ZERO,
             hourly_at: Time::ZERO + HOURLY,
@@ -197,13 +200,13 @@ impl Ledger {
             settled_until: Wall(reached.0 - NOTES_LAG - REVIEW_EVERY.as_millis() as i64),
             marks,
             silent: self.gossip.silent(self.now),
-            older: self.older(|index| &index.converted),
-            older_zones: self.older(|index| &index.zones_converted),
+            unconverted: self.unconverted(|index| &index.converted),
+            unconverted_zones: self.unconverted(|index| &index.zones_converted),
             is_first: self.is_first(),
         }
     }
 
-    /// Stores records that were derived from an older release's history.
+    /// Stores records that were derived from the buckets.
     pub fn add_converted(&mut self, records: BTreeMap<Month, Vec<Record>>) {
         for (month, records) in records {
             self.append(month, records);
@@ -275,7 +278,6 @@ impl Ledger {
     /// Continues as a new log. [`Self::begin`] must follow.
     pub(super) fn restart(&mut self, id: u64) {
         self.log.restart(id);
-        self.began = (self.now, self.wall);
     }
 
     /// Begins the log's part of a month at the time `at`, with the phases that have been restated.
@@ -338,8 +340,8 @@ impl Ledger {
         }
     }
 
-    pub(super) fn note_release(&mut self, peer: &str, has_ledger: bool) {
-        self.gossip.note_release(peer, has_ledger);
+    pub(super) fn note_heard(&mut self, peer: &str) {
+        self.gossip.note_heard(peer);
     }
 
     pub(super) fn list_targets(&mut self, view: &View) {
@@ -405,7 +407,6 @@ impl Ledger {
             self.review_at = now + REVIEW_EVERY;
             self.log.end_folds(Wall(self.wall.0 - NOTES_LAG), false);
             self.save_marks(self.gossip.timeout());
-            self.review_releases();
             self.log_cut_off(self.wall);
             self.archive.flush();
             if let Some(first) = self.first_month() {
@@ -448,8 +449,8 @@ impl Ledger {
         self.log.has_pending() || self.gossip.is_unshared(self.log.mark(self.wall))
     }
 
-    /// Whether the history of an older release has yet to be converted.
-    pub(super) fn has_older(&self) -> bool {
+    /// Whether some time in the buckets has yet to be converted.
+    pub(super) fn has_unconverted(&self) -> bool {
         let index = self.archive.index(Month::UNDATED);
         index.is_some_and(|it| it.older.len() > it.converted.len().min(it.zones_converted.len()))
     }
@@ -554,38 +555,7 @@ impl Ledger {
         if last.0 + NOTES_LAG >= at.0 { at } else { last }
     }
 
-    /// Records when peers run an older release. Only their history shows the targets that they own.
-    fn review_releases(&mut self) {
-        let older = self.archive.index(Month::UNDATED).map(|it| &it.older);
-        let open = older
-            .into_iter()
-            .flatten()
-            .filter(|(_, until)| until.is_none());
-        let open = Vec::from_iter(open.map(|(at, _)| *at));
-        let has_just_begun = self.now.since(self.began.0) < STALLED * 6;
-
-        match self.gossip.has_older_peer() {
-            Some(true) if open.is_empty() => {
-                let at = if has_just_begun {
-                    Wall(self.began.1.0 - 1)
-                } else {
-                    Wall(self.wall.0 - NOTES_LAG)
-                };
-                self.append(Month::UNDATED, [Record::Older(at, None)]);
-            }
-            Some(false) if self.is_ready && !open.is_empty() => {
-                let until = Some(self.wall);
-                let ends = open.into_iter().map(|at| Record::Older(at, until));
-                self.append(Month::UNDATED, ends);
-            }
-            _ => return,
-        }
-
-        // Nodes that see different peers must not keep contradicting each other at once.
-        self.review_at = self.now + 5 * REVIEW_EVERY;
-    }
-
-    fn older(&self, converted: fn(&Index) -> &BTreeSet<Wall>) -> Vec<(Span, Option<Wall>)> {
+    fn unconverted(&self, converted: fn(&Index) -> &BTreeSet<Wall>) -> Vec<(Span, Wall)> {
         let Some(index) = self.archive.index(Month::UNDATED) else {
             return Vec::new();
         };
@@ -595,11 +565,10 @@ impl Ledger {
                 from: self.unrecorded_since(*at).0,
                 until: until.unwrap_or(self.wall).0,
             };
-            (span, until.map(|_| *at))
+            (span, *at)
         });
-        let is_converted =
-            |key: &Option<Wall>| key.is_some_and(|at| converted(index).contains(&at));
-        let (done, mut pending): (Vec<_>, Vec<_>) = spans.partition(|it| is_converted(&it.1));
+        let (done, mut pending): (Vec<_>, Vec<_>) =
+            spans.partition(|(_, at)| converted(index).contains(at));
 
         // A second conversion would see other targets, windows and incidents than the first, so only deleted months get one.
         let stored_from = self.stored_from();

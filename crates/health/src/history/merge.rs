@@ -6,7 +6,7 @@
 use base::Wall;
 
 use super::cell_store::CellStore;
-use super::{Broken, Format, History, LastRun, Pages, Ring, last_run};
+use super::{Broken, History, LastRun, Pages, Ring, is_history, last_run};
 
 /// A time from its start to its end.
 type Span = (Wall, Wall);
@@ -50,7 +50,7 @@ impl Side {
 }
 
 /// Writes the history of `backup` and of the `existing` files to the empty file `new`. The sources may be
-/// damaged or in format 1, and should refuse writes.
+/// damaged, and should refuse writes.
 ///
 /// # Errors
 /// If `new` cannot be written completely, or cannot hold all targets.
@@ -98,7 +98,7 @@ fn covered_until(cell_store: &mut CellStore, now: Wall) -> Wall {
 }
 
 impl History {
-    const fn is_written(&self) -> Result<(), Broken> {
+    pub(super) const fn is_written(&self) -> Result<(), Broken> {
         match self.cell_store.pager.failures + self.cell_store.pager.refused {
             0 => Ok(()),
             _ => Err(Broken),
@@ -112,25 +112,12 @@ impl History {
         known_until: Wall,
         side: &mut Side,
     ) -> Result<Option<u64>, Broken> {
-        let (damaged, lost) = match Format::of(&mut *file) {
-            Ok(Format::Current) if file.size() > 0 => {
-                let mut source = CellStore::open(file, self.wall, None);
-                side.covered = hull([side.covered, self.copy(&mut source, known_until)?]);
-                (Some(source.pager.damaged), source.pager.header.gap)
-            }
-            Ok(Format::One) => {
-                let is_whole = self.import(&mut *file).is_ok();
-                let pager = &mut self.cell_store.pager;
-                if !is_whole {
-                    pager.damaged += 1;
-                    pager.lose(None);
-                }
-                let damaged = std::mem::take(&mut pager.damaged);
-                (Some(damaged), pager.header.gap.take())
-            }
-            Ok(Format::Current | Format::Unknown) | Err(Broken) => {
-                (None, Some((Wall(0), self.wall)))
-            }
+        let (damaged, lost) = if is_history(&mut *file) == Ok(true) && file.size() > 0 {
+            let mut source = CellStore::open(file, self.wall, None);
+            side.covered = hull([side.covered, self.copy(&mut source, known_until)?]);
+            (Some(source.pager.damaged), source.pager.header.gap)
+        } else {
+            (None, Some((Wall(0), self.wall)))
         };
 
         side.lost = hull([side.lost, lost]);
@@ -167,8 +154,7 @@ impl History {
             self.is_written()?;
         }
 
-        // A file that began after the backup has not marked the time in between as unchecked. The node does that
-        // if it finds that it last ran at the time of the backup.
+        // If the file began after the backup, the node last ran with the restored statuses at the time of the backup.
         if let Some(mut run) = LastRun::read(source, self.wall).filter(|_| first <= known_until) {
             // The restored statuses may be older than this record.
             run.was_current = false;

@@ -1,7 +1,6 @@
 //! History messages between nodes.
 //!
-//! A message is one tagged field, optionally followed by an [`Extension`]. Unknown tags are skipped. Older
-//! releases ignore the extension, so they treat a request to compare checksums as a query for no targets.
+//! A message is one tagged field, followed by an [`Extension`] unless it is a query. Unknown tags are skipped.
 
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
@@ -47,8 +46,6 @@ pub type Slice = (Ring, u32, u32);
 pub enum Message {
     /// Cells to store.
     Cells(Vec<Record>),
-    /// Requests history from a peer of an older release. Each entry is (target's name hash, first hour).
-    Pull(Vec<(u64, u32)>),
     /// A query for history, as (request number, ranges of periods, name hashes of the targets). If the
     /// message's extension carries checksums, the receiver compares those with its own instead.
     Request(u64, Vec<Slice>, Vec<u64>),
@@ -56,7 +53,7 @@ pub enum Message {
     Response(u64, Vec<Record>),
 }
 
-/// An appendix to a message, which older releases ignore. It holds the sender's replication state.
+/// An appendix to a message, which holds the sender's replication state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Extension {
     /// The request number, which the response repeats.
@@ -78,8 +75,6 @@ pub(super) struct Extension {
     pub(super) wanted: Vec<(u64, Ring)>,
     /// In the response to a read: the targets for which the sender's copy is incomplete.
     pub(super) incomplete: Vec<u64>,
-    /// Whether the sender keeps a ledger, which older releases do not.
-    pub(super) has_ledger: bool,
 }
 
 impl Extension {
@@ -101,9 +96,8 @@ impl Extension {
                 w.signed(until.0);
             });
         }
-        if self.has_ledger {
-            w.field_bytes(7, &[]);
-        }
+        // Without this field, release 0.5.0 assumes that the sender keeps no ledger.
+        w.field_bytes(7, &[]);
         self.copied
             .iter()
             .for_each(|share| w.field_number(1, *share));
@@ -160,7 +154,6 @@ impl Extension {
                     }
                 }
                 6 => this.gap = Some((Wall(r.signed()?), Wall(r.signed()?))),
-                7 => this.has_ledger = true,
                 8 => get_slowest(r, records)?,
                 _ => {}
             }
@@ -186,12 +179,6 @@ impl Message {
         let mut w = Writer::new();
         match self {
             Self::Cells(records) => w.field(1, |w| put_records(w, records)),
-            Self::Pull(names) => w.field(2, |w| {
-                for (name, since) in names {
-                    w.raw(&name.to_le_bytes());
-                    w.number(u64::from(*since));
-                }
-            }),
             Self::Request(number, slices, names) => w.field(3, |w| {
                 w.raw(&number.to_le_bytes());
                 w.number(slices.len() as u64);
@@ -213,7 +200,7 @@ impl Message {
     pub(super) fn encode_with(&self, extension: &Extension) -> Vec<u8> {
         let records = match self {
             Self::Cells(records) | Self::Response(_, records) => &records[..],
-            Self::Pull(_) | Self::Request(..) => &[],
+            Self::Request(..) => &[],
         };
         let mut w = Writer::new();
         w.raw(&self.encode());
@@ -237,13 +224,6 @@ impl Message {
 
         let mut message = match tag {
             1 => Self::Cells(get_records(&mut r)?),
-            2 => {
-                let mut names = Vec::new();
-                while !r.is_empty() {
-                    names.push((fixed(&mut r)?, r.small("since")?));
-                }
-                Self::Pull(names)
-            }
             3 => {
                 let number = fixed(&mut r)?;
                 let count = r.small::<usize>("slices")?;
@@ -269,14 +249,9 @@ impl Message {
 
         let records = match &mut message {
             Self::Cells(records) | Self::Response(_, records) => &mut records[..],
-            Self::Pull(_) | Self::Request(..) => &mut [],
+            Self::Request(..) => &mut [],
         };
         let Some((EXTENSION, r)) = fields.field()? else {
-            // A message without an extension comes from an older release. Such a release does not record
-            // whether maintenance excluded an outage from a period, so assume an exclusion in every period.
-            records
-                .iter_mut()
-                .for_each(|record| record.cell.has_exclusion = true);
             return Ok(Some((message, None)));
         };
 
@@ -359,7 +334,6 @@ mod tests {
 
     fn extension() -> Extension {
         Extension {
-            has_ledger: true,
             number: 1,
             session: 2,
             wall: Wall(3),
@@ -394,7 +368,6 @@ mod tests {
         ];
         vec![
             Message::Cells(records.clone()),
-            Message::Pull(vec![(u64::MAX, 3), (4, 0)]),
             Message::Request(9, vec![(Ring::Days, 1, 30)], vec![5, 6]),
             Message::Response(7, records),
         ]
@@ -404,10 +377,6 @@ mod tests {
     fn decoding_restores_every_known_kind_of_message_and_skips_an_unknown_kind() {
         for message in messages() {
             let bytes = message.encode_with(&extension());
-            assert!(
-                bytes.starts_with(&message.encode()),
-                "older releases read the first field"
-            );
             assert_eq!(
                 Message::decode(&bytes),
                 Ok(Some((message, Some(extension()))))
@@ -416,6 +385,13 @@ mod tests {
         let mut w = Writer::new();
         w.field_bytes(9, b"of tomorrow");
         assert_eq!(Message::decode(&w.finish()), Ok(None));
+    }
+
+    #[test]
+    fn every_extension_says_that_the_sender_keeps_a_ledger() {
+        let mut w = Writer::new();
+        Extension::default().put(&mut w, &[]);
+        assert!(w.finish()[5..].starts_with(&[7, 0]));
     }
 
     #[test]

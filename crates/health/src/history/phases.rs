@@ -6,7 +6,7 @@ use super::ledger::{Ledger, Month};
 use super::{History, Ring, last_run};
 
 impl History {
-    /// Starts to keep a ledger. Call this before the first input, and after any import.
+    /// Starts to keep a ledger. Call this before the first input.
     pub fn keep_ledger(&mut self, mut ledger: Ledger) {
         ledger.set_time(self.now, self.wall);
         let buckets = last_run::buckets(self.last_run, &mut self.cell_store, self.wall);

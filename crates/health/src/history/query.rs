@@ -99,26 +99,6 @@ impl History {
         records
     }
 
-    /// Like [`Self::read_local`], but marks the result as partial if the target has a gap not yet stored.
-    fn read(&mut self, name: u64, slices: &[Slice]) -> Vec<Record> {
-        let records = self.read_local(name, slices);
-        if !self.has_pending_gap(name) {
-            return records;
-        }
-        let cells = records.iter().map(|it| ((it.ring, it.period), it.cell));
-        let mut history: TargetHistory = cells.collect();
-        for (ring, _, last) in slices {
-            history.entry((*ring, *last)).or_default().is_partial = true;
-        }
-        let record = |((ring, period), cell)| Record {
-            name,
-            ring,
-            period,
-            cell,
-        };
-        history.into_iter().map(record).collect()
-    }
-
     fn is_complete(&self, name: u64, slices: &[Slice]) -> bool {
         let is_lost = |(ring, first, _): &Slice| {
             self.cell_store
@@ -135,7 +115,7 @@ impl History {
         let mut histories = Vec::new();
         let mut complete = Vec::new();
         for (name, replicas) in &query.targets {
-            let records = self.read(*name, &query.slices).into_iter();
+            let records = self.read_local(*name, &query.slices).into_iter();
             histories.push(
                 records
                     .map(|record| ((record.ring, record.period), record.cell))
@@ -172,7 +152,7 @@ impl History {
         let mut records = Vec::new();
         let mut extension = self.extension(peer);
         for name in names.iter().take(NAMES_MAX) {
-            records.extend(self.read(*name, slices));
+            records.extend(self.read_local(*name, slices));
             if !self.is_complete(*name, slices) {
                 extension.incomplete.push(*name);
             }
@@ -186,9 +166,9 @@ impl History {
         peer: &Arc<str>,
         number: u64,
         records: Vec<Record>,
-        extension: Option<&Extension>,
+        extension: &Extension,
     ) {
-        let is_skewed = extension.is_some_and(|extension| extension.is_skewed(self.wall));
+        let is_skewed = extension.is_skewed(self.wall);
         let Some(mut pending) = self.pending_queries.remove(&number) else {
             return;
         };
@@ -198,8 +178,7 @@ impl History {
         for (at, (name, replicas)) in pending.query.targets.iter().enumerate() {
             if replicas.contains(peer) {
                 indexes.insert(*name, at);
-                pending.complete[at] |=
-                    extension.is_none_or(|extension| !extension.incomplete.contains(name));
+                pending.complete[at] |= !extension.incomplete.contains(name);
                 if is_skewed {
                     mark_partial(&mut pending.histories[at], &pending.query.slices);
                 }

@@ -22,19 +22,6 @@ pub enum Note {
     /// A takeover, as (slot, time, previous owner's state, limit). If the target has recent history, that
     /// state is trusted and recorded until this node's first check, but for no longer than the limit.
     Trusted(Slot, Wall, State, Duration),
-    /// Checks of a target resume on this node, which has become its owner. The target was checked before.
-    Resumed {
-        /// The target.
-        slot: Slot,
-        /// The time of the takeover.
-        at: Wall,
-        /// The time of the target's last transition.
-        since: Wall,
-        /// Whether the target is excused from having results, as in maintenance; see [`Seen::is_excused`].
-        is_excused: bool,
-    },
-    /// The target keeps being yielded from node to node, and has had no valid result for some time.
-    Unchecked(Slot),
     /// The target with this name hash changed its state.
     StateChanged(u64, Wall, State),
     /// This node no longer owns the target.
@@ -51,43 +38,9 @@ impl History {
             Note::Terms(slot, terms) => self.define(slot, terms),
             Note::Seen(slot, seen) => {
                 let at = self.corrected_time(seen.at);
-                if let Some(accumulator) = self.at(slot).filter(|_| !seen.is_excused) {
-                    accumulator.expect_results();
-                }
                 let seen = Seen { at, ..seen };
                 self.update(slot, at, |accumulator| accumulator.seen(&seen));
                 self.note_slowest(slot, &seen);
-
-                if let Some(name) = self.at(slot).filter(|_| seen.counts).map(|it| it.name) {
-                    self.gaps.checked(name, self.period);
-                }
-            }
-            Note::Resumed {
-                slot,
-                at,
-                since,
-                is_excused,
-            } => {
-                let at = self.corrected_time(at);
-                let good_for = self
-                    .at(slot)
-                    .map(|it| it.terms().good_for)
-                    .unwrap_or_default();
-                let checked = self
-                    .gaps
-                    .estimate_last_check(at, good_for)
-                    .max(since)
-                    .min(at);
-
-                if let Some(accumulator) = self.at(slot) {
-                    accumulator.resume(checked, is_excused);
-                }
-                self.find_gap(slot, at);
-            }
-            Note::Unchecked(slot) => {
-                if let Some(name) = self.at(slot).map(|it| it.name) {
-                    self.mark_gap(name, self.period);
-                }
             }
             Note::Trusted(slot, at, state, span) => {
                 let at = self.corrected_time(at);
@@ -170,13 +123,8 @@ impl History {
         self.accumulators.get_mut(slot.index())?.as_deref_mut()
     }
 
-    pub(super) fn accumulator_of(&mut self, name: u64) -> Option<&mut Accumulator> {
-        self.at(*self.by_name.get(&name)?)
-    }
-
     fn update(&mut self, slot: Slot, at: Wall, change: impl FnOnce(&mut Accumulator)) {
         self.close_ended_periods(at);
-        self.find_gap(slot, at);
         self.follow_phase(slot, at);
         let Some(accumulator) = self.at(slot) else {
             return;
@@ -199,9 +147,8 @@ impl History {
             self.unsaved_slowest.resize(slot.index() + 1, Slowest::NONE);
         }
         let fresh = || Box::new(Accumulator::new(terms, wall));
-        self.find_gap(slot, wall);
         let accumulator = self.accumulators[slot.index()].get_or_insert_with(fresh);
-        accumulator.set_terms(terms, wall);
+        accumulator.set_terms(terms);
         self.by_name.insert(terms.name, slot);
     }
 
@@ -254,26 +201,11 @@ impl History {
 
     /// Saves the time that all targets have accumulated until `at`.
     pub(super) fn checkpoint(&mut self, at: Wall) {
-        self.save_all(at, |_, _| true);
-    }
-
-    /// Like [`Self::checkpoint`], but skips targets with a gap that a peer's history may still fill. A merge
-    /// of two copies of a period keeps the one with more observed time, so saving now could override the
-    /// peer's copy.
-    pub(super) fn checkpoint_unless_waiting(&mut self, at: Wall) {
-        self.save_all(at, |this, name| !this.awaits_cover(name));
-    }
-
-    fn save_all(&mut self, at: Wall, is_saved: impl Fn(&Self, u64) -> bool) {
         for slot in (0..).map(Slot).take(self.accumulators.len()) {
             if let Some(accumulator) = self.at(slot) {
                 accumulator.advance(at);
-                let name = accumulator.name;
-                self.find_gap(slot, at);
                 self.follow_phase(slot, at);
-                if is_saved(self, name) {
-                    self.save(slot);
-                }
+                self.save(slot);
             }
         }
     }
@@ -294,7 +226,7 @@ impl History {
         let cell =
             accumulator.added_to(self.cell_store.get(location, Ring::Minutes, period), period);
         if !Defect::CheckpointsAddUp.is_in(self.defect) {
-            accumulator.saved(self.wall, period, cell);
+            accumulator.saved();
         }
         if self.cell_store.put(location, Ring::Minutes, period, cell) {
             self.replicate(location, name, period);

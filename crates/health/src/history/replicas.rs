@@ -97,7 +97,6 @@ impl<'a> Replicas<'a> {
 
         let (seen, known) =
             cluster_view.map_or((0, 0), |cluster_view| cluster_view.seen_of_known());
-        layout.lacks_members = seen < known;
         layout.is_cut_off = seen < known && 2 * seen <= known;
 
         let own = self

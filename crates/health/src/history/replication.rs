@@ -25,8 +25,6 @@ const POLL: Duration = Duration::from_millis(150);
 pub const STALLED: Duration = Duration::from_secs(10);
 /// A starting node reports that it is ready after this time, even if its history is still being copied.
 const READY_WITHIN: Duration = Duration::from_mins(5);
-/// The request number for cells that are sent to an older release, which does not acknowledge them.
-const UNNUMBERED: u64 = 0;
 
 #[derive(Debug, Default)]
 pub(super) struct Replication {
@@ -47,8 +45,7 @@ pub(super) struct Replication {
 #[derive(Debug, Default)]
 struct Link {
     /// The peer's session ID, which changes when the peer may have lost data. `None` until the ID is known.
-    /// `Some(None)` if the peer runs an older release, which has no sessions, checksums or acknowledgements.
-    session: Option<Option<u64>>,
+    session: Option<u64>,
     /// A checksum of the peer's share: the names of the targets whose history the peer must keep.
     share: u64,
     /// The targets whose checksums are to be sent to the peer, in file order so that each block is read once.
@@ -63,15 +60,12 @@ struct Link {
     gap: Option<(Wall, Wall)>,
     can_repair: bool,
     poll_at: Time,
-    /// The next name hash to request from a peer with an older release, which does not push its history.
-    pull_from: u64,
 }
 
 #[derive(Debug)]
 struct Request {
     number: u64,
     bytes: Vec<u8>,
-    offered: Vec<u64>,
     is_poll: bool,
     /// The request belongs to a bulk copy of existing history, not to the routine sending of new cells.
     is_copy: bool,
@@ -102,7 +96,7 @@ impl Link {
     }
 
     fn unsettle(&mut self) {
-        (self.is_settled, self.pull_from, self.poll_at) = (false, 0, Time::ZERO);
+        (self.is_settled, self.poll_at) = (false, Time::ZERO);
     }
 }
 
@@ -157,13 +151,9 @@ impl History {
             ledger.set_layout(&layout);
         }
         let old = std::mem::replace(&mut this.layout, layout);
-        if (&old.peers, old.lacks_members) != (&this.layout.peers, this.layout.lacks_members) {
-            self.gaps.unsettle(self.now);
-        }
         if this.layout.peers.len() > old.peers.len() {
             // A peer has returned. Send the current period now, to show the peer that checks continued.
             self.checkpoint_at = self.now;
-            self.gaps.peer_returned(self.wall);
         }
 
         this.links
@@ -262,7 +252,7 @@ impl History {
             let mut request = link
                 .request
                 .take()
-                .unwrap_or_else(|| self.next_request(&peer, &mut link, extension));
+                .unwrap_or_else(|| self.next_request(&mut link, extension));
             request.retry_at = now + now.since(request.sent_at).clamp(RETRY, RETRY_MAX);
             self.outputs
                 .push_back(Output::Send(Arc::clone(&peer), request.bytes.clone()));
@@ -294,17 +284,12 @@ impl History {
         this.is_ready |= this.ready_by().is_some_and(|limit| is_done || now >= limit);
     }
 
-    fn next_request(
-        &mut self,
-        peer: &Arc<str>,
-        link: &mut Link,
-        mut extension: Extension,
-    ) -> Request {
+    fn next_request(&mut self, link: &mut Link, mut extension: Extension) -> Request {
         let number = self.next_number();
         let is_poll = link.backlog() == 0;
 
         // Requests alternate between checksums to compare (an offer) and history data. The first request is
-        // always an offer, because the response shows whether the peer runs an older release.
+        // always an offer, because its response has the peer's session.
         let is_offer = link.session.is_none()
             || link.wanted.is_empty()
                 && (link.recent.is_empty() || !link.offers.is_empty() && !link.has_just_offered);
@@ -315,8 +300,7 @@ impl History {
             !link.wanted.is_empty()
         };
 
-        let mut message = Message::Request(number, Vec::new(), Vec::new());
-        if is_offer {
+        let message = if is_offer {
             let window = |ring: Ring| {
                 let last = ring.period_at(self.wall);
                 (ring, last.saturating_sub(ring.count() - 1), last)
@@ -327,22 +311,15 @@ impl History {
                     .digests
                     .push((name, windows.map(|slice| self.digest(name, slice))));
             }
-            message = Message::Request(number, windows.to_vec(), Vec::new());
-        } else if link.session == Some(None) {
-            // The peer runs an older release, which does not acknowledge history data. Send the data now, and
-            // then the empty query in `message`. The response to that query serves as the acknowledgement.
-            let cells = Message::Response(UNNUMBERED, self.next_records(link));
-            self.outputs
-                .push_back(Output::Send(Arc::clone(peer), cells.encode()));
+            Message::Request(number, windows.to_vec(), Vec::new())
         } else {
-            message = Message::Cells(self.next_records(link));
-        }
+            Message::Cells(self.next_records(link))
+        };
 
         extension.number = number;
         Request {
             number,
             bytes: message.encode_with(&extension),
-            offered: extension.digests.iter().map(|(name, _)| *name).collect(),
             is_poll,
             is_copy,
             sent_at: self.now,
@@ -363,7 +340,6 @@ impl History {
             // Send all periods of the ring: if either node's clock is wrong, a time range would miss some.
             records.extend(self.stored(name, (ring, 0, u32::MAX)));
         }
-        self.gaps.note_sent(&records);
         records
     }
 
@@ -376,7 +352,7 @@ impl History {
     }
 
     /// A checksum of the flags and durations in a target's cells. It omits response times, which replicas may
-    /// aggregate differently, and the slowest checks, which older releases lack.
+    /// aggregate differently, and the slowest checks, which are stored later.
     fn digest(&mut self, name: u64, slice: Slice) -> u64 {
         let location = self.cell_store.find(name);
         let cells = location.map(|location| self.cell_store.cells(location, slice, None));
@@ -403,7 +379,6 @@ impl History {
                 .map(|link| link.share),
             gap: header.gap,
             can_repair: header.is_replica && header.gap.is_none(),
-            has_ledger: self.ledger.is_some(),
             ..Extension::default()
         }
     }
@@ -424,12 +399,9 @@ impl History {
             return;
         };
 
-        // Every release sends a query without an extension, so a query does not reveal the release.
-        if let Some(ledger) = self.ledger.as_mut().filter(|_| !Message::is_read(bytes)) {
-            ledger.note_release(peer, extension.as_ref().is_some_and(|it| it.has_ledger));
-        }
         if let Some(extension) = &extension {
-            self.set_session(peer, Some(extension.session));
+            self.ledger.iter_mut().for_each(|it| it.note_heard(peer));
+            self.set_session(peer, extension.session);
         }
 
         match (message, extension) {
@@ -441,30 +413,20 @@ impl History {
                     &self.extension(peer),
                 );
             }
-            (Message::Cells(records) | Message::Response(UNNUMBERED, records), _) => {
-                self.store(records)
-            }
+            (Message::Cells(records), None) => self.store(records),
             (Message::Request(_, windows, _), Some(offer)) => self.compare(peer, &windows, &offer),
             (Message::Request(number, slices, names), None) => {
                 self.serve(peer, number, &slices, &names)
             }
-            (Message::Response(number, records), extension) => {
-                self.collect(peer, number, records, extension.as_ref());
+            (Message::Response(number, records), Some(extension)) => {
+                self.collect(peer, number, records, &extension);
                 self.acknowledged(peer, number, extension);
             }
-            (Message::Pull(names), _) => {
-                if let Some(link) = self.replication.links.get_mut(peer) {
-                    link.offers.extend(
-                        names
-                            .into_iter()
-                            .filter_map(|(name, _)| Some((self.cell_store.find(name)?, name))),
-                    );
-                }
-            }
+            (Message::Response(..), None) => {}
         }
     }
 
-    fn set_session(&mut self, peer: &Arc<str>, session: Option<u64>) {
+    fn set_session(&mut self, peer: &Arc<str>, session: u64) {
         let link = self.replication.links.get_mut(peer);
         if link
             .and_then(|link| link.session.replace(session))
@@ -482,7 +444,6 @@ impl History {
             };
             let mut is_changed = false;
             for record in records {
-                self.note_recorded_elsewhere(location, record);
                 is_changed |=
                     self.cell_store
                         .put(location, record.ring, record.period, record.cell);
@@ -515,7 +476,7 @@ impl History {
         );
     }
 
-    fn acknowledged(&mut self, peer: &Arc<str>, number: u64, response: Option<Extension>) {
+    fn acknowledged(&mut self, peer: &Arc<str>, number: u64, response: Extension) {
         let now = self.now;
         let this = &mut self.replication;
         let Some(link) = this.links.get_mut(peer) else {
@@ -528,42 +489,13 @@ impl History {
         let is_stalled = this.is_ready && now.since(this.progress_at) > STALLED;
         link.poll_at = now + if is_stalled { POLL * 8 } else { POLL };
 
-        if let Some(response) = response {
-            link.wanted
-                .extend(response.wanted.into_iter().take(4 * GROUP).rev());
-            link.is_settled |= response.copied == Some(this.share);
-            (link.gap, link.can_repair) = (response.gap, response.can_repair);
-            // Sample the peer's clock only from a prompt response. A late response has an outdated reading.
-            if now.since(request.sent_at) < RETRY_MAX
-                && !Defect::TrustsLocalClock.is_in(self.defect)
-            {
-                self.clock.sample(peer, now, response.wall);
-            }
-            return;
+        link.wanted
+            .extend(response.wanted.into_iter().take(4 * GROUP).rev());
+        link.is_settled |= response.copied == Some(this.share);
+        (link.gap, link.can_repair) = (response.gap, response.can_repair);
+        // Sample the peer's clock only from a prompt response. A late response has an outdated reading.
+        if now.since(request.sent_at) < RETRY_MAX && !Defect::TrustsLocalClock.is_in(self.defect) {
+            self.clock.sample(peer, now, response.wall);
         }
-
-        link.wanted.extend(
-            request
-                .offered
-                .iter()
-                .flat_map(|name| Ring::ALL.map(|ring| (*name, ring))),
-        );
-
-        let lacking: Vec<(u64, u32)> = this
-            .incoming
-            .range(link.pull_from..)
-            .take(GROUP)
-            .map(|name| (*name, 0))
-            .collect();
-        link.is_settled |= lacking.is_empty();
-        if let Some((last, _)) = lacking.last() {
-            (link.pull_from, this.progress_at) = (last.saturating_add(1), now);
-            self.outputs.push_back(Output::Send(
-                Arc::clone(peer),
-                Message::Pull(lacking).encode(),
-            ));
-        }
-
-        self.set_session(peer, None);
     }
 }

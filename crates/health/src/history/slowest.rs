@@ -65,7 +65,7 @@ pub struct SlowestCheck {
 impl SlowestCheck {
     /// The check that has the longest response time in these periods, if its details are known.
     ///
-    /// The details may be missing, or belong to another check, after a crash or if an older release has recorded
+    /// The details may be missing, or belong to another check, after a crash or if only the cell has recorded
     /// some of the time. They are therefore returned only if they agree with the cells.
     #[must_use]
     pub fn within(history: &TargetHistory, (ring, first, last): Slice) -> Option<Self> {

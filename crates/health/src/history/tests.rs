@@ -162,25 +162,6 @@ impl Keeper {
         }
     }
 
-    /// Joins `nodes` and takes over target 0, which has been up since `BEGIN`. A result is valid for 10 s.
-    fn take_over(mut self, me: &str, nodes: &[&str]) -> Self {
-        self.set_layout(me, nodes, 0..1);
-        let terms = Terms {
-            name: 0,
-            good_for: Duration::from_secs(10),
-            content: Duration::ZERO,
-        };
-        let (slot, at, since) = (Slot(0), self.wall, Wall(BEGIN));
-        let resumed = Note::Resumed {
-            slot,
-            at,
-            since,
-            is_excused: false,
-        };
-        self.handle(Input::Notes(vec![Note::Terms(slot, terms), resumed]));
-        self
-    }
-
     fn set_layout(&mut self, me: &str, nodes: &[&str], targets: std::ops::Range<u64>) {
         let nodes: Vec<Arc<str>> = nodes.iter().map(|node| Arc::from(*node)).collect();
         self.handle(Input::Layout(Layout::new(
@@ -356,7 +337,8 @@ fn a_damaged_file_loses_at_most_one_period_per_damaged_block() {
             .iter_mut()
             .for_each(|byte| *byte = if most == 1 { !*byte } else { 0 });
         let mut file = File::of(bytes);
-        assert_eq!(Format::of(&mut file), Ok(Format::Current));
+        assert_eq!(is_history(&mut file), Ok(true));
+        assert_eq!(migrations::is_format_1(&mut file), Ok(false));
         let mut damaged = Keeper::open(file, node.wall);
         damaged.handle(Input::Tick);
         assert!(damaged.history.totals().damaged > 0, "{range:?}");
@@ -411,35 +393,6 @@ fn a_node_with_an_unresponsive_peer_becomes_ready_with_partial_history_after_ten
 }
 
 #[test]
-fn history_is_copied_to_and_from_an_older_release() {
-    let (mut node, mut received) = (Keeper::after_a_year(), 0);
-    let record = Record {
-        name: 1,
-        ring: Ring::Days,
-        period: Ring::Days.period_at(node.wall) - 3,
-        cell: cell(5_000, 7_000),
-    };
-    node.set_layout("a", &[], 0..2);
-    node.set_layout("a", &["a", "old"], 0..2);
-    for _ in 0..10 {
-        while let Some(bytes) = node.sent() {
-            let response = match Message::decode(&bytes).unwrap().unwrap().0 {
-                Message::Request(number, ..) => Message::Response(number, Vec::new()),
-                Message::Pull(_) => Message::Response(0, vec![record]),
-                Message::Cells(records) | Message::Response(_, records) => {
-                    received += records.len();
-                    continue;
-                }
-            };
-            node.handle(Input::Received("old".into(), response.encode()));
-        }
-        node.advance(100);
-    }
-    assert!(received >= 340 && node.history.totals().backlog == 0);
-    assert_eq!(node.sum(1, Ring::Weeks), (5, 7, false));
-}
-
-#[test]
 fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
     let (mut old, mut expected) = (File::default(), TargetHistory::new());
     old.write(16, &Ring::Hours.period_at(Wall(BEGIN)).to_le_bytes())
@@ -468,11 +421,10 @@ fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
         ("????", 0),
     ] {
         old.write(0, magic.as_bytes()).unwrap();
-        assert_eq!(Format::of(&mut old), Ok(Format::One));
-        let mut node = Keeper::new().restarted(skew);
-        node.history.import(&mut old).unwrap();
-        let read_history = node
-            .restarted(-skew)
+        assert_eq!(migrations::is_format_1(&mut old), Ok(true));
+        let new = File::default();
+        migrations::convert(&mut old, Box::new(new.clone()), Wall(BEGIN + skew)).unwrap();
+        let read_history = Keeper::open(new, Wall(BEGIN))
             .read_history(7, &Ring::ALL)
             .into_iter();
         assert_eq!(
@@ -571,12 +523,13 @@ fn the_previous_owners_state_counts_as_uptime_only_if_the_target_has_recent_hist
 }
 
 #[test]
-fn dropped_check_results_mark_the_history_as_partial() {
+fn no_uptime_is_counted_after_check_results_were_dropped() {
     let mut node = Keeper::new();
     node.check(0..1, State::Up, 10);
+    node.handle(Input::Checkpoint);
     node.handle(Input::Notes(vec![Note::Dropped]));
     node.advance(600_000);
-    assert!(node.restarted(0).sum(0, Ring::Weeks).2);
+    assert_eq!(node.restarted(0).sum(0, Ring::Weeks).0, 10);
 }
 
 #[test]
@@ -623,102 +576,4 @@ fn all_resolutions_report_the_same_uptime_across_a_week_boundary() {
         let sum = Sum::of(node.read_history(0, &[ring]).into_values());
         assert_eq!(sum.up_ms, 3_000_000, "{ring:?}");
     }
-}
-
-/// A standalone node that has checked target 0 for 50 s, and has not saved any of those results.
-fn standalone_node() -> Keeper {
-    let mut node = Keeper::new().take_over("a", &[]);
-    node.run_checks(50, PASSED);
-    node
-}
-
-#[test]
-fn a_crash_or_sleep_marks_history_partial_only_if_a_result_may_have_expired() {
-    // Each case is (seconds away, partial after a sleep, partial after a crash). A result is valid for 10 s.
-    // After a crash, 8 s suffice, because the node assumes that its last check ran one interval earlier.
-    for (seconds, after_sleep, after_crash) in [
-        (0, false, false),
-        (5, false, false),
-        (8, false, true),
-        (12, true, true),
-        (400_000, true, true),
-    ] {
-        let mut asleep = standalone_node();
-        asleep.advance(seconds * 1_000);
-        let restarted = standalone_node().restarted(seconds.cast_signed() * 1_000);
-        let restarted = restarted.take_over("a", &[]);
-        for (mut node, is_partial) in [(asleep, after_sleep), (restarted, after_crash)] {
-            node.run_checks(5, PASSED);
-            let mut node = node.restarted(0);
-            for ring in Ring::ALL {
-                assert_eq!(node.sum(0, ring).2, is_partial, "{seconds} s, {ring:?}");
-            }
-        }
-    }
-}
-
-#[test]
-fn inconclusive_checks_mark_history_partial_but_pauses_and_maintenance_do_not() {
-    let inconclusive = Seen {
-        counts: false,
-        ..PASSED
-    };
-    let maintained = Seen {
-        is_excused: true,
-        ..inconclusive
-    };
-    let paused = Seen {
-        state: State::Paused,
-        ..PASSED
-    };
-    for (seen, is_partial) in [(inconclusive, true), (maintained, false), (paused, false)] {
-        let mut node = standalone_node();
-        node.run_checks(20, seen);
-        assert_eq!(node.sum(0, Ring::Hours).2, is_partial, "{seen:?}");
-        node.advance(600_000);
-        node.run_checks(1, seen);
-        node.run_checks(4_500, PASSED);
-        assert_eq!(node.sum(0, Ring::Hours).2, is_partial, "{seen:?}");
-        let hour_ago = Ring::Minutes.period_at(node.wall) - 12;
-        let last_hour = node
-            .read_history(0, &[Ring::Minutes])
-            .split_off(&(Ring::Minutes, hour_ago));
-        assert!(!Sum::of(last_hour.into_values()).is_partial);
-    }
-}
-
-#[test]
-fn a_nodes_downtime_leaves_no_gap_if_a_peer_took_over() {
-    for is_covered in [true, false] {
-        let mut a = standalone_node()
-            .restarted(100_000)
-            .take_over("a", &["a", "b"]);
-        let mut b = Keeper::new().restarted(50_000);
-        b.check(
-            0..1,
-            if is_covered {
-                State::Up
-            } else {
-                State::Unknown
-            },
-            100,
-        );
-        b.handle(Input::Checkpoint);
-        assert!(a.sum(0, Ring::Hours).2);
-        exchange(&mut a, &mut b, 1);
-        a.run_checks(60, PASSED);
-        assert_eq!(a.restarted(0).sum(0, Ring::Hours).2, !is_covered);
-    }
-}
-
-#[test]
-fn an_upgrade_does_not_mark_the_history_of_an_older_release_partial() {
-    let mut old = Keeper::new();
-    old.check(0..1, State::Up, 100);
-    old.check(0..1, State::Paused, 4_000);
-    old.check(0..1, State::Up, 170);
-    let mut node = old.restarted(3_000).take_over("a", &[]);
-    node.run_checks(5, PASSED);
-    assert!(!node.sum(0, Ring::Days).2);
-    assert_eq!(node.history.totals().targets, 1);
 }

@@ -1,12 +1,9 @@
-//! Boots a node: passes the records from its disk to the components, and migrates those of older
-//! releases.
+//! Boots a node: passes the records from its disk to the components.
 //!
 //! The boot has two steps. `Node::restore` receives the disk's *records*, and `Node::load` receives
 //! the first config file. No check runs in between.
 //!
-//! Most records make up the replicated *store*, whose *entries* all nodes share. Older standalone
-//! releases had no store, and kept each status, definition and alert in a record of its own. The
-//! boot *migrates* such a record: it writes the content to the store, and removes the record.
+//! Most records make up the replicated *store*, whose *entries* all nodes share.
 //!
 //! A *streak* is a run of check results that has not changed a target's status yet. A *transition*
 //! is a change of state. A *revision* is one version of the cluster-wide config. A node *yields* a
@@ -19,22 +16,22 @@ use std::sync::Arc;
 
 use base::Wall;
 use model::definition::phase;
-use model::{Definition, File, Source, Status, definition};
+use model::{Definition, File, Source, Status};
 
 use super::Node;
 use super::keys::{Kind, kind_of};
+use super::orphans::Orphans;
 use super::saved::Saved;
 use crate::alerts;
-use crate::cluster::{Key, Record, Write, definition_key, status_key};
+use crate::cluster::{Key, Record, Write};
 use crate::history::SavedEvents;
-use crate::targets::StatusEntry;
 use crate::targets::encoding::SavedStreak;
 
 impl Node {
     /// Begins the boot by restoring the node's state from the `records` on its disk.
     pub(super) fn restore(&mut self, records: Vec<Record>) {
-        let mut saved = Saved::decode(records, &self.config_sync);
-        // A disk without a list of members is new, or comes from a release without clusters.
+        let mut saved = Saved::decode(records);
+        // A disk without a list of members is new, or has never been in a cluster.
         let is_first_boot = saved.members.is_none();
         self.lifecycle.mark_restored();
         self.shared.is_booting = true;
@@ -44,13 +41,13 @@ impl Node {
 
         // A node without saved members may have run standalone. Its oldest status shows since when.
         let standalone_since = if is_first_boot {
-            saved.oldest_status(&self.shared.cluster)
+            Saved::oldest_status(&self.shared.cluster)
         } else {
             None
         };
 
         self.restore_events_and_statuses(saved.log, saved.statuses, is_first_boot);
-        self.restore_store(saved.definitions);
+        self.restore_store();
         self.restore_config_file_state(standalone_since);
 
         // Define the targets of the config that the cluster shares.
@@ -80,10 +77,9 @@ impl Node {
         statuses: BTreeMap<Arc<str>, (Status, SavedStreak)>,
         is_first_boot: bool,
     ) {
-        let past_events =
-            self.with_events(|events, cx| events.restore(cx, log, &statuses, is_first_boot));
+        let past_events = self.with_events(|events, cx| events.restore(cx, log, is_first_boot));
         for (name, (status, streak)) in statuses {
-            self.restore_status(name, status, streak);
+            self.restore_streak(&name, &status, streak);
         }
         self.with_events(|events, cx| events.replay(cx, past_events));
     }
@@ -99,54 +95,19 @@ impl Node {
         self.shared.staging.open.writes.push(Write::Remove(key));
     }
 
-    /// Handles the disk record that holds a target's streak, and the `status` that the streak
-    /// belongs to. The streak goes to the scheduler, and the record is removed if the streak is
-    /// empty. An older release kept no other copy of the status, so it is migrated to the store if
-    /// that has none.
-    fn restore_status(&mut self, name: Arc<str>, status: Status, streak: SavedStreak) {
+    /// Passes a target's streak, which belongs to `status`, to the scheduler. Removes its record if it is empty.
+    fn restore_streak(&mut self, name: &Arc<str>, status: &Status, streak: SavedStreak) {
         let is_record_needed = self.with_scheduler(|scheduler, cx| {
-            scheduler.restore_streak(cx, &name, status.transition, streak)
+            scheduler.restore_streak(cx, name, status.transition, streak)
         });
         if !is_record_needed {
-            self.remove_record(Key::Status(Arc::clone(&name)));
+            self.remove_record(Key::Status(Arc::clone(name)));
         }
-
-        // Before its first transition, a target has no status that is worth migrating.
-        if status.transition > 0 {
-            self.migrate_status(name, status);
-        }
-    }
-
-    /// Copies a target's `status` from an older release's disk record to the store. A status that
-    /// is already in the store takes precedence.
-    fn migrate_status(&mut self, name: Arc<str>, status: Status) {
-        let cluster = &mut self.shared.cluster;
-        let (in_store, _concurrent_writes) = cluster.held_status(&name);
-        if in_store.is_some() {
-            return;
-        }
-
-        let entry = StatusEntry {
-            status: status.clone(),
-            by: Arc::clone(&cluster.members().name),
-            votes: None,
-            // This node has observed the status itself, and not chosen it among concurrent writes.
-            is_chosen: false,
-        };
-        cluster.write(self.shared.now, status_key(&name), Some(entry.encode()));
-
-        // Keep a copy in memory, in case the target is defined before the write can be read back.
-        self.orphans.keep_migrated(name, status);
     }
 
     /// Passes the entries of the replicated store to the components, and defines the targets of the API.
-    /// `older_definitions` are those that an older release kept in records of their own.
-    fn restore_store(&mut self, older_definitions: Vec<Arc<Definition>>) {
+    fn restore_store(&mut self) {
         let mut definitions = self.distribute_store_entries();
-
-        for definition in older_definitions {
-            definitions.extend(self.migrate_definition(definition));
-        }
 
         // Define the targets in the order in which they are checked, so that consecutive checks
         // touch adjacent memory. A target's `phase` is the offset of its checks within its
@@ -156,24 +117,6 @@ impl Node {
         for definition in definitions {
             self.set_definition(&Arc::clone(&definition.name), Source::Api, definition);
         }
-    }
-
-    /// Moves a `definition` from an older release's disk record to the store, and returns it. If
-    /// the store already has an API definition of that name, only removes the record and returns
-    /// `None`.
-    fn migrate_definition(&mut self, definition: Arc<Definition>) -> Option<Arc<Definition>> {
-        let name = &definition.name;
-        self.remove_record(Key::Definition(Arc::clone(name)));
-        if self.api_definition(name).is_some() {
-            return None;
-        }
-
-        let key = definition_key(Source::Api, name);
-        let content = definition::encode(&definition);
-        self.shared
-            .cluster
-            .write(self.shared.now, key, Some(content));
-        Some(definition)
     }
 
     /// Passes the store's entries to their components at boot. Returns the definitions that were
@@ -206,14 +149,13 @@ impl Node {
         self.with_config_sync(|sync, cx| sync.stored_definition(cx, Source::Api, name))
     }
 
-    /// Moves the alert state from disk records, each a key and a value, to the store. Such records
-    /// come from an older release or from a restored backup.
+    /// Handles the disk records that a restore has added, each a key and a value.
     fn restore_alerts(&mut self, records: Vec<(Vec<u8>, Vec<u8>)>) {
         // Restoring a backup marks the disk with a record whose key is empty (`Key::RESTORED`).
         let is_from_backup = records.iter().any(|(key, _)| key.is_empty());
 
         for (key, value) in records {
-            self.copy_alert_record_to_store(&key, value);
+            self.copy_journal_record_to_store(&key, value);
             self.remove_record(Key::Alert(key));
         }
 
@@ -224,16 +166,11 @@ impl Node {
         }
     }
 
-    /// Copies a disk record of the alerts or of the journal of incidents to the store. An entry
-    /// that is already in the store takes precedence.
-    fn copy_alert_record_to_store(&mut self, key: &[u8], value: Vec<u8>) {
-        if self.shared.cluster.store.get(key).is_some() {
-            return;
-        }
-
-        if let Some(alert_key) = alerts::Key::of(key) {
-            self.write_entry(alert_key, Some(value));
-        } else if let Some(Kind::Journal(id)) = kind_of(key) {
+    /// Copies a record of the journal of incidents to the store, unless that has it already.
+    fn copy_journal_record_to_store(&mut self, key: &[u8], value: Vec<u8>) {
+        if let Some(Kind::Journal(id)) = kind_of(key)
+            && self.shared.cluster.store.get(key).is_none()
+        {
             self.journal.add(&mut self.shared.context(), id, value);
         }
     }
@@ -258,7 +195,7 @@ impl Node {
                 self.sync_status_with_pause(slot);
             }
             self.with_scheduler(|scheduler, cx| scheduler.delete_undefined_streaks(cx));
-            for (name, status) in self.orphans.end_boot(&self.shared.context()) {
+            for (name, status) in Orphans::end_boot(&self.shared.context()) {
                 self.events.mark_emitted(name, &status);
             }
         }

@@ -36,8 +36,6 @@ pub(crate) struct Orphans {
     left_to_owner: BTreeMap<Arc<str>, Time>,
     /// Since when each target name has had heartbeat or warning entries that no definition needs.
     entries: BTreeMap<Arc<str>, Time>,
-    /// Statuses in an older release's format, kept during the boot until their targets are defined.
-    migrated: BTreeMap<Arc<str>, Status>,
     /// The number of targets that have a status, but are missing because the config file has no targets at
     /// all. Their statuses are kept. The number is always 0 on a node that has ever had peers.
     statuses_awaiting_file: usize,
@@ -53,28 +51,16 @@ impl Orphans {
         cx.is_booting || self.statuses_awaiting_file > 0
     }
 
-    pub(crate) fn keep_migrated(&mut self, name: Arc<str>, status: Status) {
-        self.migrated.insert(name, status);
-    }
-
-    pub(crate) fn take_migrated(&mut self, name: &str) -> Option<Status> {
-        self.migrated.remove(name)
-    }
-
     /// Ends the boot, and returns the stored statuses that have no definition.
-    pub(crate) fn end_boot(&mut self, cx: &Context<'_>) -> Vec<(Arc<str>, Status)> {
-        self.migrated.clear();
-        self.undefined_names(cx)
+    pub(crate) fn end_boot(cx: &Context<'_>) -> Vec<(Arc<str>, Status)> {
+        Self::undefined_names(cx)
             .into_iter()
             .filter_map(|name| stored_status(cx, &name).map(|status| (name, status)))
             .collect()
     }
 
-    fn undefined_names(&self, cx: &Context<'_>) -> BTreeSet<Arc<str>> {
-        let names = cx
-            .cluster
-            .names_under(status_key(""))
-            .chain(self.migrated.keys().cloned());
+    fn undefined_names(cx: &Context<'_>) -> BTreeSet<Arc<str>> {
+        let names = cx.cluster.names_under(status_key(""));
         names.filter(|name| cx.known(name).is_none()).collect()
     }
 
@@ -113,7 +99,7 @@ impl Orphans {
             return Vec::new();
         }
 
-        let names = self.undefined_names(cx);
+        let names = Self::undefined_names(cx);
         if !has_targets_key {
             // The file may have been truncated by accident, so keep the statuses until the next
             // file.
@@ -124,19 +110,11 @@ impl Orphans {
         self.statuses_awaiting_file = 0;
         let mut deleted = Vec::new();
         for name in names {
-            if let Some(status) = self.take_status(cx, &name) {
-                deleted.push((name, status));
-            }
+            let status = stored_status(cx, &name);
+            cx.cluster.write(cx.now, status_key(&name), None);
+            deleted.extend(status.map(|status| (name, status)));
         }
         deleted
-    }
-
-    /// Deletes a target's status from the store, and returns it.
-    fn take_status(&mut self, cx: &mut Context<'_>, name: &Arc<str>) -> Option<Status> {
-        // The store does not show a status from an older release until its migration is on disk.
-        let status = stored_status(cx, name).or_else(|| self.migrated.remove(name));
-        cx.cluster.write(cx.now, status_key(name), None);
-        status
     }
 
     /// Deletes the statuses whose targets have been undefined for [`ORPHAN_TTL`]. Returns each

@@ -9,8 +9,7 @@
 //! has failed.
 //!
 //! A *slot* is a target's index on this node, and its *row* holds its definition and status. The
-//! *view* is the copy of the rows that readers see, which lags behind until changes are on disk. A
-//! node *yields* a target that it cannot check, which passes it to the next node.
+//! *view* is the copy of the rows that readers see, which lags behind until changes are on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -116,24 +115,6 @@ fn is_maintained_or_held(node: &Node, row: &Row, is_maintained: &impl Fn(&Row) -
     node.is_held_after_maintenance(row.slot, has_new_failure) || is_maintained(row)
 }
 
-/// The time since which a node that takes a target over is responsible for its checks. If a node
-/// has yielded the target, its last check is assumed to have had no result, so the time goes back
-/// by one check interval.
-fn responsible_since(node: &Node, row: &Row, taken_over_at: Wall) -> Wall {
-    if !node.is_yielded(row) {
-        return taken_over_at;
-    }
-    let (interval, _timeout) = row.interval_and_timeout();
-    Wall(taken_over_at.0 - i64::try_from(interval.as_millis()).unwrap_or(0))
-}
-
-/// Whether some node has been checking the target: it has a status, and is not paused.
-fn was_being_checked(row: &Row) -> bool {
-    let has_status = row.transition() > 0;
-    let is_paused = row.state() == State::Paused || row.is_paused();
-    has_status && !is_paused
-}
-
 /// A target's row as readers see it. Slots are reused, so this returns `None` if the view still
 /// shows a deleted target in the slot.
 fn row_in_view(node: &Node, slot: Slot) -> Option<&Row> {
@@ -154,11 +135,8 @@ impl Recorder {
             let noted = self.noted_ownership.entry(slot).or_default();
             let trusted_for = longest_wait_for_result(definition);
             noted.trusted_for_ms = u32::try_from(trusted_for.as_millis()).unwrap_or(u32::MAX);
+            self.maybe_moved.insert(slot);
         }
-
-        // Queue the target for `note_ownership_change`. A standalone node needs that too, to note
-        // that the target's checks resume.
-        self.maybe_moved.insert(slot);
     }
 
     /// Handles [`crate::Output::Undefine`].
@@ -281,57 +259,22 @@ impl Recorder {
         };
         let is_owner = node.owns(slot);
 
-        // Only the nodes of a cluster note ownership.
-        if let Some(noted) = self.noted_ownership.get_mut(&slot) {
-            if noted.is_owner == is_owner {
-                return;
-            }
-            noted.is_owner = is_owner;
+        let noted = self.noted_ownership.get_mut(&slot);
+        let Some(noted) = noted.filter(|noted| noted.is_owner != is_owner) else {
+            return;
+        };
+        noted.is_owner = is_owner;
 
-            let counts_uptime = is_owner && !is_maintained_or_held(node, row, is_maintained);
-            self.notes.push(if counts_uptime {
-                // A new owner has no result yet, so it trusts the state that the previous one left.
-                let inherited_state = state_for_uptime(row.state(), row.is_outage());
-                let trusted_for = Duration::from_millis(noted.trusted_for_ms.into());
-                Note::Trusted(slot, at, inherited_state, trusted_for)
-            } else {
-                // Stop counting: the target has another owner, or its time is excused by
-                // maintenance.
-                Note::Left(slot)
-            });
-        }
-
-        // The checks resume after a takeover, and also after the restart of a standalone node.
-        if is_owner && was_being_checked(row) {
-            self.note_resumed_checks(node, row, at, is_maintained);
-        }
-    }
-
-    /// Tells the uptime history that this node has taken up the checks of a target, so that the
-    /// history can account for the time in which the target went unchecked.
-    fn note_resumed_checks(
-        &mut self,
-        node: &Node,
-        row: &Row,
-        taken_over_at: Wall,
-        is_maintained: &impl Fn(&Row) -> bool,
-    ) {
-        let slot = row.slot;
-        let last_transition_at = row.since();
-        let is_excluded_by_maintenance = is_maintained_or_held(node, row, is_maintained);
-        self.notes.push(Note::Resumed {
-            slot,
-            at: responsible_since(node, row, taken_over_at),
-            since: last_transition_at,
-            // No result is expected from a job that has yet to send its first heartbeat.
-            is_excused: is_excluded_by_maintenance || row.awaits_first_heartbeat(),
+        let counts_uptime = is_owner && !is_maintained_or_held(node, row, is_maintained);
+        self.notes.push(if counts_uptime {
+            // A new owner has no result yet, so it trusts the state that the previous one left.
+            let inherited_state = state_for_uptime(row.state(), row.is_outage());
+            let trusted_for = Duration::from_millis(noted.trusted_for_ms.into());
+            Note::Trusted(slot, at, inherited_state, trusted_for)
+        } else {
+            // Stop counting: the target has another owner, or its time is excused by maintenance.
+            Note::Left(slot)
         });
-
-        // A target that keeps being passed from node to node goes unchecked. Record that now,
-        // because no node owns the target for long enough to notice.
-        if node.is_passed_around(row) && !is_excluded_by_maintenance {
-            self.notes.push(Note::Unchecked(slot));
-        }
     }
 
     /// Whether the notes must be passed to the history at once: one is urgent, or there are `limit` or more.

@@ -1,7 +1,4 @@
-//! Decodes the records that a node reads from its disk at boot, including the formats of older releases.
-//!
-//! Nearly everything is in the replicated store. Older standalone nodes kept statuses, definitions, events
-//! and alerts in separate records. The boot migrates these to the store and to the ring buffer of events.
+//! Decodes the records that a node reads from its disk at boot.
 //!
 //! A *streak* is a run of check results that has not changed a target's status yet. The *members*
 //! are this node's ID and the peers that it remembers ([`Known`]).
@@ -10,10 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::Wall;
-use model::{Definition, Status, definition};
+use model::Status;
 
 use crate::cluster::{Cluster, ClusterConfig, Key, Known, LogEvent, Record, status_key};
-use crate::config::ConfigSync;
 use crate::history::SavedEvents;
 use crate::targets::encoding::{self, SavedStreak};
 
@@ -23,19 +19,17 @@ pub(crate) struct Saved {
     pub(crate) members: Option<Known>,
     store: Vec<store::Record>,
     pub(crate) log: SavedEvents,
-    /// Each target's status and streak counters, and when they were saved. Older releases kept no other copy
-    /// of the status.
+    /// Each target's streak, with the status that it belongs to.
     pub(crate) statuses: BTreeMap<Arc<str>, (Status, SavedStreak)>,
-    pub(crate) definitions: Vec<Arc<Definition>>,
     pub(crate) alerts: Vec<(Vec<u8>, Vec<u8>)>,
     pub(crate) unreadable: u64,
 }
 
 impl Saved {
-    pub(crate) fn decode(records: Vec<Record>, config: &ConfigSync) -> Self {
+    pub(crate) fn decode(records: Vec<Record>) -> Self {
         let mut saved = Self::default();
         for record in records {
-            if saved.add(record, config).is_none() {
+            if saved.add(record).is_none() {
                 saved.unreadable += 1;
             }
         }
@@ -43,7 +37,7 @@ impl Saved {
     }
 
     /// Decodes and adds one record. Returns `None` if it is unreadable.
-    fn add(&mut self, Record { key, value }: Record, config: &ConfigSync) -> Option<()> {
+    fn add(&mut self, Record { key, value }: Record) -> Option<()> {
         match key {
             Key::Members => self.members = Some(Known::decode(&value).ok()?),
             Key::Store(key) => {
@@ -56,13 +50,7 @@ impl Saved {
             Key::Alert(key) => self.alerts.push((key, value)),
             // Only the agent uses these records.
             Key::Reset | Key::Reads => {}
-            // The counter that numbers the events, and whether the ring buffer on disk has all
-            // recent events.
-            Key::Origin => {
-                let (counter, is_ring_whole) = encoding::decode_version(&value).ok()?;
-                self.log.counter = Some(counter);
-                self.log.is_ring_whole = is_ring_whole;
-            }
+            Key::Origin => self.log.counter = Some(encoding::decode_version(&value).ok()?.0),
             Key::Event(_) => self.log.events.push(encoding::decode_event(&value).ok()?),
             Key::Status(name) => {
                 // The record holds a status, followed by the run of results since then (the
@@ -71,11 +59,8 @@ impl Saved {
                 let streak = SavedStreak::decode(&value, counters);
                 self.statuses.insert(name, (status, streak));
             }
-            Key::Definition(name) => {
-                let definition = definition::decode(&value).ok();
-                let valid = definition.filter(|definition| config.is_valid(&name, definition))?;
-                self.definitions.push(Arc::new(valid));
-            }
+            // The migrations leave only those that they cannot decode.
+            Key::Definition(_) => return None,
         }
         Some(())
     }
@@ -110,17 +95,12 @@ impl Saved {
     }
 
     /// The oldest `since` of any status, which estimates when this node began to check targets.
-    pub(crate) fn oldest_status(&self, cluster: &Cluster) -> Option<Wall> {
+    pub(crate) fn oldest_status(cluster: &Cluster) -> Option<Wall> {
         let in_store = cluster.names_under(status_key("")).filter_map(|name| {
             let (entry, _siblings) = cluster.held_status(&name);
             Some(entry?.status.since)
         });
-        let in_older_records = self
-            .statuses
-            .values()
-            .filter(|(status, _)| status.transition > 0)
-            .map(|(status, _)| status.since);
-        in_store.chain(in_older_records).min()
+        in_store.min()
     }
 }
 

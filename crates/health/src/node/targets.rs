@@ -210,11 +210,7 @@ impl Node {
         let name = &winner.definition.name;
         let bytes = shared_or_encoded_definition(&self.shared.cluster.store, winner);
 
-        // Begin with a status from an older release's records, or else with `unknown`.
-        let status = self
-            .orphans
-            .take_migrated(name)
-            .unwrap_or_else(|| Status::new(self.shared.context().wall()));
+        let status = Status::new(self.shared.context().wall());
         let no_votes = None;
         let mut new_row = Row::new(slot, bytes, provenance(winner), &status, &no_votes);
 

@@ -12,7 +12,7 @@ use model::{Event, Onset, Reason, State, Status, Transition};
 use super::streak::Counters;
 
 /// Encodes the node's event counter with the flag `is_ring_whole` set. The flag says that the ring buffer on
-/// disk has all recent events. Standalone nodes of older releases kept some events only in their statuses.
+/// disk has all recent events. The migrations rebuild a ring buffer without it.
 pub(crate) fn encode_version(version: Version) -> Vec<u8> {
     with_version(version, true)
 }

@@ -8,7 +8,6 @@ use base::Wall;
 use health::View;
 use health::history::ledger::{Course, Span, Spans, Status, Timelines};
 
-use super::compat::Conversion;
 use crate::incidents::exclusions::Exclusions;
 
 /// What the ledger says about some targets in a range.
@@ -55,17 +54,11 @@ impl Past {
             return Self::unreadable(handle);
         };
 
-        let mut silent = BTreeSet::from_iter(status.silent.iter().cloned());
-        let converted =
-            Conversion::add_pending(handle, view, &status, range, &rows, &mut timelines);
+        let mut silent = super::silent(handle, &status, range);
         // If this node's clock is wrong, so is the range.
-        if converted.is_err()
-            || timelines.is_full()
-            || handle.history().totals().clock_offset_ms != 0
-        {
+        if timelines.is_full() || handle.history().totals().clock_offset_ms != 0 {
             silent.insert(Arc::clone(&handle.identity().name));
         }
-        silent.extend(converted.into_iter().flatten());
 
         let exclusions = Exclusions::of(&handle.items());
         Self {

@@ -21,7 +21,6 @@ use service::edits::import::{JSON_MAX, Origin, Outcomes, Turn, import, own_files
 use super::common::form::Field;
 use super::common::{assets, format};
 use super::{Form, Viewer};
-use crate::extract::Query;
 use crate::problem::Problem;
 use crate::state::submissions::Effect;
 use choices::{Choices, has_questions};
@@ -44,15 +43,9 @@ const FILE: Field = Field::new(
      you copy kuma.db from its data directory, or its latest changes will be missing.",
 );
 
-/// `GET /new-targets/import`: the form, or the result to which a node with release 0.3.0 redirects.
-pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
-    let number = |key| query.get(key)?.parse().ok();
-    let Some((added, existing)) = number("added").zip(number("existing")) else {
-        return page(&viewer, &Form::default());
-    };
-    let content =
-        html! { p #summary { (summary::counts(added, existing, Stage::Saved)) } (done()) };
-    viewer.page(Form::default().status(), TITLE, &content)
+/// `GET /new-targets/import`.
+pub(super) async fn show(viewer: Viewer) -> Response {
+    page(&viewer, &Form::default())
 }
 
 /// `POST /new-targets/import`: shows the preview of a file, or saves the items of a preview.

@@ -433,7 +433,7 @@ async fn an_upload_of_an_export_or_a_backup_says_what_it_is_and_how_to_use_it() 
     let export = user.get("/access/export").await.text;
     let mut backup = Vec::new();
     let records = [Ok((b"key".to_vec(), vec![0xff; 9]))].into_iter();
-    agent::storage::backup::write(agent::storage::backup::FORMAT, records, &mut backup).unwrap();
+    agent::storage::backup::write(records, &mut backup).unwrap();
 
     let of_export = upload(&user, export.as_bytes()).await;
     let of_backup = upload(&user, &backup).await;

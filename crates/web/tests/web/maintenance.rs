@@ -229,9 +229,10 @@ async fn the_form_writes_schedules_and_selectors_and_points_out_mistakes() {
         ("day:Mon", "on"),
         ("time", "04:30"),
         ("zone", "Asia/Tokyo"),
-        ("scope", "labels"),
+        ("scope", "only"),
         ("label:team=pay", "on"),
-        ("labels", "team=infra\nzone=eu-1"),
+        ("label:team=infra", "on"),
+        ("label:zone=eu-1", "on"),
         ("text", "${x} <b>"),
     ];
     assert_eq!(submit(&otto, "/maintenance/new", &fields).await.status, 303);
@@ -253,19 +254,22 @@ async fn the_form_writes_schedules_and_selectors_and_points_out_mistakes() {
         (&[("start", "")], "start", "required"),
         (&[("zone", "Mars")], "zone", "Unknown time zone"),
         (&[("repeat", "weekly")], "days", "at least one day"),
-        (&[("scope", "targets")], "targets", "No targets are chosen"),
         (
-            &[("scope", "targets"), ("targets", "shop-eu-0000\nshpo")],
+            &[
+                ("scope", "only"),
+                ("target:shop-eu-0000", "on"),
+                ("target:shpo", "on"),
+            ],
             "scope",
             "no target 'shpo'",
         ),
         (
-            &[("scope", "groups"), ("groups", "bew")],
+            &[("scope", "only"), ("group:bew", "on")],
             "scope",
             "no group 'bew'",
         ),
         (
-            &[("scope", "labels"), ("labels", "team=x")],
+            &[("scope", "only"), ("label:team=x", "on")],
             "scope",
             "No target has",
         ),
@@ -282,7 +286,7 @@ async fn the_form_writes_schedules_and_selectors_and_points_out_mistakes() {
         );
         assert_eq!(reply.text.contains("Save anyway"), field == "scope");
     }
-    let later = [("scope", "targets"), ("targets", "later"), ("anyway", "on")];
+    let later = [("scope", "only"), ("target:later", "on"), ("anyway", "on")];
     assert_eq!(submit(&otto, "/maintenance/new", &later).await.status, 303);
     otto.assert_sees("/maintenance", "no such target").await;
 }

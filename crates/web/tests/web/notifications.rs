@@ -131,7 +131,10 @@ async fn a_sink_named_new_can_be_edited_and_deleted() {
     let ((handle, router, admin), server) = (start().await, Server::start(|_| empty(200)));
     put(&router, "new", json!({ "slack": server.url })).await;
     let outdated = fields_of(&admin, "/notifications/new/edit").await;
-    let changes = [("match", "team: pay, infra"), ("state:down", "on")];
+    let changes = [
+        ("settings", "match: { team: [pay, infra] }"),
+        ("state:down", "on"),
+    ];
     assert_eq!(
         submit(&admin, "/notifications/new/edit", &changes)
             .await

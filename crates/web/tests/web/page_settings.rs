@@ -34,7 +34,7 @@ async fn one_form_publishes_the_ticked_targets_and_no_others() {
         ("title", "Acme"),
         ("target:shop-eu-0000", "on"),
         ("name:shop-eu-0000", "Web shop"),
-        ("groups", "Sales: Web shop"),
+        ("group:shop-eu-0000", "Sales"),
     ];
     assert_eq!(submit(&ada, "/page", &fields).await.status, 303);
     let saved = apply(&handle);
@@ -72,7 +72,7 @@ async fn one_form_publishes_the_ticked_targets_and_no_others() {
 }
 
 #[tokio::test]
-async fn a_large_fleet_has_a_bounded_list_and_accepts_the_released_text_fields() {
+async fn a_large_fleet_has_a_bounded_list() {
     let handle = fake::populated(1_000);
     configure(&handle, |_| {});
     fake::label(&handle, "shop-eu-0000", "status_page", "Shop");
@@ -82,16 +82,24 @@ async fn a_large_fleet_has_a_bounded_list_and_accepts_the_released_text_fields()
     let parts = ["checked disabled>shop-eu-0000", "The list is incomplete"];
     assert_text(&page, &parts, &[]);
     for (field, value, error) in [
-        ("targets", "shpo", "no target 'shpo'"),
-        ("groups", "A: Shop, Blog", "shown as 'Blog'"),
+        ("target:shpo", "on", "no target 'shpo'"),
+        (
+            "settings",
+            "groups: [{ name: A, services: [Shop, Blog] }]",
+            "shown as 'Blog'",
+        ),
         ("url", "a", "must be an http"),
     ] {
         let reply = submit(&ada, "/page", &[(field, value)]).await;
         assert!(reply.status == 422 && reply.text.contains(error), "{field}");
     }
     assert!(!page.contains("Select all"));
-    let typed = "shop-us-0008\nshop-eu-0000 = Web shop";
-    submit(&ada, "/page", &[("targets", typed)]).await;
+    let ticks = [
+        ("target:shop-us-0008", "on"),
+        ("target:shop-eu-0000", "on"),
+        ("name:shop-eu-0000", "Web shop"),
+    ];
+    submit(&ada, "/page", &ticks).await;
     let saved = apply(&handle);
     assert_eq!(saved.targets["shop-us-0008"], None);
     assert_eq!(saved.targets["shop-eu-0000"].as_deref(), Some("Web shop"));

@@ -48,7 +48,7 @@ async fn a_search_finds_any_target_keeps_the_input_and_saves_nothing() {
         for text in ["CAFÉ zeb", "us-2984"] {
             let fields = [
                 (&*tick, "on"),
-                ("scope", "targets"),
+                ("scope", "only"),
                 ("find:targets", text),
                 ("search:targets", "true"),
             ];
@@ -115,7 +115,7 @@ async fn a_sink_is_filtered_by_ticks_and_keeps_a_filter_that_they_cannot_hold() 
         &["name=\"group:web\""],
         &["name=\"match\""],
     );
-    notifications::submit(&ada, path, &[("scope", "groups"), ("group:web", "on")]).await;
+    notifications::submit(&ada, path, &[("scope", "only"), ("group:web", "on")]).await;
     assert_eq!(
         stored(&handle, "alerts", "chat")["match"],
         json!({ "group": "web" })
@@ -185,8 +185,6 @@ async fn the_groups_of_a_page_are_set_beside_its_targets_and_keep_their_order() 
             &[("target:login-eu-0001", ""), ("group:login-eu-0001", "")],
             "Z=Absent+Search, By label=",
         ),
-        // The form of an earlier release has all groups in one field.
-        (&[("keep_groups", "")], ""),
     ] {
         assert_eq!(
             submit(&ada, "/page", changes).await.status,

@@ -14,7 +14,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use roundsman_web as web;
 use serde_json::json;
-use service::reports::compat::{Evidence, Plan, summaries};
+use service::migrations::{Evidence, Plan, summaries};
 
 use crate::fake;
 use crate::schema::{assert_text, call, read, visit};

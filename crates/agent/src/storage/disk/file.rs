@@ -1,5 +1,6 @@
 //! Opens, verifies, reads and rewrites the store file. Every open checks the whole file.
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
@@ -8,12 +9,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use health::{Key, Record};
+use health::{Key, Record, Write};
 use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
 use thiserror::Error;
 
 use super::backend::{Overlay, Syncs, Watched};
 use super::{DEGRADED, loss};
+use crate::migrations::{self, MigrationError};
 
 pub(super) const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
 pub(super) const ABOUT: TableDefinition<'_, &str, u64> = TableDefinition::new("about");
@@ -35,6 +37,9 @@ pub enum OpenError {
         /// The cause.
         source: std::io::Error,
     },
+    /// The data directory has a format that this version cannot use.
+    #[error(transparent)]
+    Format(#[from] MigrationError),
     /// Another process has it open.
     #[error("{0} is in use by another process; give each node its own --data-dir")]
     InUse(PathBuf),
@@ -91,6 +96,7 @@ pub fn open(directory: &Path) -> Result<(Store, Vec<Record>), OpenError> {
         path: directory.to_owned(),
         source,
     })?;
+    migrations::format_of(directory)?;
     let path = path_in(directory);
     let corrupt = |why: &str| OpenError::Corrupt {
         path: path.clone(),
@@ -189,6 +195,19 @@ impl Store {
             database: None,
             syncs: Arc::default(),
         }
+    }
+
+    /// Commits `writes` together, before the writer thread runs, and returns all records.
+    pub(crate) fn commit(&self, writes: Vec<Write>) -> Result<Vec<Record>, redb::Error> {
+        let database = match &self.database {
+            Some(database) => database,
+            None => &self.reopen()?,
+        };
+        commit(
+            database,
+            &writes.into_iter().map(Write::into_bytes).collect(),
+        )?;
+        read_all(database)
     }
 
     fn open(&self) -> Result<Database, redb::Error> {
@@ -310,6 +329,27 @@ pub(super) fn begin(database: &Database) -> Result<(), redb::Error> {
     write.open_table(RECORDS)?;
     write.commit()?;
     Ok(())
+}
+
+/// Commits the latest value of each key. `None` deletes a record.
+pub(super) fn commit(
+    database: &Database,
+    writes: &BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+) -> Result<(), redb::Error> {
+    let mut write = database.begin_write()?;
+    // With one phase, damage to the last commit looks like a torn write after a crash, and the
+    // database silently rolls back acknowledged writes.
+    write.set_two_phase_commit(true);
+    {
+        let mut table = write.open_table(RECORDS)?;
+        for (key, value) in writes {
+            match value {
+                Some(value) => drop(table.insert(key.as_slice(), value.as_slice())?),
+                None => drop(table.remove(key.as_slice())?),
+            }
+        }
+    }
+    Ok(write.commit()?)
 }
 
 fn read_all(database: &Database) -> Result<Vec<Record>, redb::Error> {

@@ -65,7 +65,7 @@ pub(super) fn detect(store: &Path) -> Result<Option<&'static str>, &'static str>
         // Moving the file away is the documented way to start over.
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let was_marked = fs::remove_file(marker(store)).is_ok();
-            // Older releases wrote no marker.
+            // The marker may be missing, but a history file shows the same.
             let was_used = was_marked || store.with_file_name("history").exists();
             Ok(was_used.then_some("missing"))
         }
@@ -98,7 +98,7 @@ mod tests {
         assert!(store.database.is_some());
         drop(store);
 
-        // A damaged header in front of other pages is different, even without the marker of newer releases.
+        // A damaged header in front of other pages is different, even without the marker.
         fs::remove_file(marker(&path)).unwrap();
         let mut bytes = fs::read(&path).unwrap();
         bytes[..HEADER_BYTES].fill(0);
@@ -123,7 +123,7 @@ mod tests {
         fs::remove_file(&store).unwrap();
         assert_eq!(detect(&store).unwrap(), Some("missing"));
 
-        // A directory of an older release.
+        // A directory without the marker.
         fs::write(directory.join("history"), "").unwrap();
         assert_eq!(detect(&store).unwrap(), Some("missing"));
         fs::write(&store, "").unwrap();

@@ -18,6 +18,7 @@ use thiserror::Error;
 use super::amend::{self, Amendments, RestoredItems};
 use super::file::{AT_ONCE, OpenError, RECORDS, Store, begin, open, path_in, remove_if_exists};
 use super::reset::ResetTag;
+use crate::migrations;
 use crate::storage::backup::{self, InvalidBackup, Pair};
 use crate::storage::history::{RestoredHistory, StagedHistory, ledger};
 
@@ -127,6 +128,7 @@ pub fn restore(
         drop(fs::remove_file(&new));
         RestoreError::Unfinished(directory.to_owned(), error)
     };
+    migrations::repeat_at_next_start(directory).map_err(unfinished)?;
     restored.chunks = ledger::restore(directory, read().map_err(invalid)?).map_err(unfinished)?;
     if !matches!(restored.history, RestoredHistory::NotInBackup) {
         place_history(&staged, &mut restored.set_aside).map_err(unfinished)?;
@@ -284,13 +286,13 @@ pub(super) fn insert(database: &Database, pairs: &mut Vec<Pair>) -> Result<(), r
     Ok(())
 }
 
-/// Replaces the history file. Its companions go afterwards, when the new file holds their data.
+/// Replaces the history file. Its stand-in goes afterwards, when the new file holds that data.
 fn place_history(
     staged: &StagedHistory,
     set_aside: &mut Vec<(PathBuf, PathBuf)>,
 ) -> io::Result<()> {
     set_aside.extend(place(&staged.new, &staged.path, staged.path.exists())?);
-    for path in staged.companions() {
+    if let Some(path) = staged.stand_in() {
         let former = path.with_added_extension("former");
         fs::rename(&path, &former)?;
         set_aside.push((path, former));

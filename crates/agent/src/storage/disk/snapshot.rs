@@ -28,7 +28,6 @@ impl Snapshot {
     /// If reading the file or writing to `out` fails.
     pub fn write(
         &self,
-        format: u32,
         history: impl Iterator<Item = io::Result<Piece>>,
         ledger: impl Iterator<Item = io::Result<Vec<u8>>>,
         out: impl io::Write,
@@ -40,7 +39,7 @@ impl Snapshot {
         });
         let history = history.map(|piece| piece.map(history_record));
         let ledger = ledger.map(|chunks| Ok((LEDGER.to_vec(), chunks?)));
-        backup::write(format, pairs.chain(history).chain(ledger), out)
+        backup::write(pairs.chain(history).chain(ledger), out)
     }
 }
 

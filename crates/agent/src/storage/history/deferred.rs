@@ -92,8 +92,8 @@ impl<P: Pages> Deferred<P> {
         records.map(decode).collect()
     }
 
-    /// Identifies the file and its block at this offset. The inode does not suffice, because a restore or an
-    /// older release may change the file, and a new file may get the same inode.
+    /// Identifies the file and its block at this offset. The inode does not suffice, because a restore
+    /// may change the file, and a new file may get the same inode.
     fn fingerprint(&mut self, at: u64) -> Result<u64, Broken> {
         let mut bytes = vec![0; BLOCK];
         self.file.read(at, &mut bytes)?;

@@ -1,6 +1,6 @@
 //! Prepares the history file of a restore: the backup's history, merged with what the data directory holds.
 //!
-//! The existing files are only read. The caller replaces them once the new file is complete and synced.
+//! The existing files are only migrated and read. The caller replaces them once the new file is complete and synced.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
@@ -11,7 +11,8 @@ use std::sync::{Arc, OnceLock};
 use base::Wall;
 use health::history::{Broken, Merged, Pages, merge};
 
-use super::file::{CONVERTED, FILE, MIGRATING, ORIGINAL_SUM, conversion_of};
+use super::file::{FILE, STAND_IN};
+use crate::migrations;
 
 /// What a restore has done with the history.
 #[derive(Debug)]
@@ -61,23 +62,18 @@ impl StagedHistory {
         self.file.write_all_at(bytes, at)
     }
 
-    /// The existing files that belong to the history file, and are obsolete once that is replaced.
-    pub(crate) fn companions(&self) -> Vec<PathBuf> {
-        let all = [CONVERTED, MIGRATING, ORIGINAL_SUM].map(|it| self.path.with_extension(it));
-        all.into_iter().filter(|it| it.exists()).collect()
+    /// The file that a node has written while it could not read its history file, if there is one.
+    pub(crate) fn stand_in(&self) -> Option<PathBuf> {
+        Some(self.path.with_extension(STAND_IN)).filter(|it| it.exists())
     }
 
-    /// The existing files with history. A valid conversion holds all of its original.
+    /// The existing files with history.
     fn sources(&self) -> Vec<PathBuf> {
-        if let Some(converted) = conversion_of(&self.path) {
-            return vec![converted];
-        }
-        let beside = [CONVERTED, MIGRATING].map(|it| self.path.with_extension(it));
-        let beside = beside
-            .into_iter()
-            .filter(|it| fs::metadata(it).is_ok_and(|it| it.len() > 0));
+        let has_content = |path: &PathBuf| fs::metadata(path).is_ok_and(|it| it.len() > 0);
         let main = self.path.exists().then(|| self.path.clone());
-        main.into_iter().chain(beside).collect()
+        main.into_iter()
+            .chain(self.stand_in().filter(has_content))
+            .collect()
     }
 
     /// Completes [`Self::new`] once all pieces are written.
@@ -85,6 +81,10 @@ impl StagedHistory {
         if self.file.metadata()?.len() == 0 {
             return Ok(RestoredHistory::NotInBackup);
         }
+        migrations::history::upgrade(&self.path, now)?;
+        migrations::history::upgrade_copy(&self.new, now)?;
+        self.file = File::open(&self.new)?;
+
         let sources = self.sources();
         let restored = if sources.is_empty() {
             RestoredHistory::Copied

@@ -30,8 +30,6 @@ const SEARCH_EACH: Duration = Duration::from_micros(200);
 pub(super) struct Worker {
     history: History,
     path: PathBuf,
-    /// The converted file has yet to replace the one in format 1.
-    is_migrating: bool,
     post: Post,
     now: Time,
     wall: Wall,
@@ -57,8 +55,8 @@ impl Worker {
         (seed, post): (u64, Post),
     ) -> Self {
         let path = directory.join(FILE);
-        let is_missing = has_run && matches!(file::in_use(&path).try_exists(), Ok(false));
-        let (mut history, is_migrating) = file::load(&path, wall, seed);
+        let is_missing = has_run && matches!(path.try_exists(), Ok(false));
+        let mut history = file::load(&path, wall, seed);
         if is_missing {
             tracing::error!(event = "history_lost", path = %path.display(), "the history file is missing, although this node has run before; earlier response times are lost unless other nodes have them or a backup is restored");
             history.lost_file();
@@ -73,7 +71,6 @@ impl Worker {
         Self {
             history,
             path,
-            is_migrating,
             post,
             now: Time::ZERO,
             wall,
@@ -181,7 +178,7 @@ impl Worker {
                         "recent history could not be written before the shutdown"
                     );
                 }
-                sync(&file::in_use(&self.path));
+                sync(&self.path);
                 let _ = done.send(());
             }
         }
@@ -239,10 +236,6 @@ impl Worker {
     }
 
     fn maintain_file(&mut self) {
-        if self.is_migrating && self.history.totals().unwritten == 0 {
-            self.is_migrating = false;
-            file::finish_migration(&self.path);
-        }
         if self.now >= self.verify_at {
             self.verify_at = self.now + VERIFY_EVERY;
             self.feed(Input::Verify);
@@ -251,7 +244,7 @@ impl Worker {
             self.sync_at = self.now + SYNC_EVERY;
             // On another thread, because a slow disk may take longer than readers wait.
             let thread = std::thread::Builder::new().name("history-sync".into());
-            let path = file::in_use(&self.path);
+            let path = self.path.clone();
             self.syncing = thread.spawn(move || sync(&path)).ok();
         }
     }

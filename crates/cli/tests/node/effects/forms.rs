@@ -171,18 +171,18 @@ fn only_where_ticked_ticks_the_present_targets_and_names_the_others() {
         form.contains("name=\"notify:pager\" checked>")
     };
 
-    let review = browser.submit(&browser.open(path), path, &[("scope", "none")]);
+    let review = browser.submit(&browser.open(path), path, &[("group:shop", "")]);
     assert_has(
         &review,
         &[UNSAVED, "alerts of 'filed'. Targets of a config file"],
     );
     assert_eq!(groups(&node), ["shop"; 3]);
 
-    let restricted = [("scope", "none"), ("url", "http://127.0.0.2:9/")];
+    let restricted = [("group:shop", ""), ("url", "http://127.0.0.2:9/")];
     let refused = browser.submit(&review, path, &restricted);
     assert!(refused.contains("restricted address") && !is_ticked("cart"));
 
-    browser.submit(&review, path, &[("scope", "none")]);
+    browser.submit(&review, path, &[("group:shop", "")]);
     assert_eq!(node.get("/v1/sinks/pager")["settings"]["match"], "none");
     assert_eq!(["cart", "till", "wiki"].map(is_ticked), [true, true, false]);
 }
@@ -217,13 +217,14 @@ fn a_sink_for_some_kinds_of_alerts_is_not_ticked() {
     );
 
     let path = "/notifications/renewals/edit";
-    let review = browser.submit(&browser.open(path), path, &[("scope", "none")]);
+    let untick = [("label:alertname=CertificateEndsSoon", "")];
+    let review = browser.submit(&browser.open(path), path, &untick);
     assert_has(
         &review,
         &["'cart', 'till', 'wiki'. A tick would bring all alerts"],
     );
 
-    browser.submit(&review, path, &[("scope", "none")]);
+    browser.submit(&review, path, &untick);
     assert_eq!(node.get("/v1/sinks/renewals")["settings"]["match"], "none");
     assert!(!node.text("/v1/export").contains("notify"));
 }

@@ -26,7 +26,6 @@ fn history_from_before_the_ledger_keeps_its_figures_once_its_target_is_deleted()
     // An older release leaves the same files, except for the ledger.
     std::fs::remove_dir_all(node.path("data/ledger")).unwrap();
     boot_at(&mut node, &faketime, "2025-11-02 12:00:00");
-    assert_down(&lasting(&node, "--month 2025-10")[1], duration, 1);
     node.wait_log("ledger_converted");
     let first = lasting(&node, "--month 2025-10");
     assert_down(&first[1], duration, 1);
@@ -186,13 +185,16 @@ fn uptime_keeps_the_months_that_a_short_retention_removed_from_the_ledger_of_c1c
 
         for time in ["2025-10-05 13:00:00", "2025-10-05 14:00:00"] {
             boot_at(&mut node, &faketime, time);
+            node.wait("the months are converted", || {
+                let uptime = node.get("/v1/uptime?over=365d");
+                july.exists() && uptime["silent"].as_array().is_none_or(Vec::is_empty)
+            });
             let after = downtimes(&node);
             // Weekly buckets round downtime up to seconds, so the year may shrink, but it must include June.
             let [quarter, year] = after;
             let is_kept = quarter.abs_diff(before[0]) <= 500
                 && (quarter + 1_500..=before[1] + 500).contains(&year);
             assert!(is_kept, "{first_with_ledger}: {before:?}, then {after:?}");
-            node.wait("July is stored", || july.exists());
             node.stop();
         }
     }

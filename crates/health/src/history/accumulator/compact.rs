@@ -31,7 +31,6 @@ impl From<Option<Wall>> for OptionalWall {
 pub(super) struct Counted {
     pub(super) up_ms: u32,
     pub(super) down_ms: u32,
-    pub(super) is_partial: bool,
     pub(super) has_exclusion: bool,
 }
 
@@ -40,7 +39,6 @@ impl Counted {
         Cell {
             up_ms: self.up_ms,
             down_ms: self.down_ms,
-            is_partial: self.is_partial,
             has_exclusion: self.has_exclusion,
             ..Cell::default()
         }

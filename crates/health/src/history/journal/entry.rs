@@ -113,7 +113,7 @@ pub struct Notification {
     pub sink: Arc<str>,
     /// Whether it reported the end of the outage.
     pub is_recovery: bool,
-    /// The key of the incident's group at this sink. Releases up to 0.3.0 did not record it.
+    /// The key of the incident's group at this sink. A stored entry may lack it.
     pub group: Option<u64>,
 }
 

@@ -280,7 +280,7 @@ fn of_one_check(mut entries: Vec<Entry>, current: Option<u32>) -> Vec<Incident> 
     all
 }
 
-/// Adds a notification or an acknowledgement to its incident. An older release also records the recovery
+/// Adds a notification or an acknowledgement to its incident. Stored entries may also have the recovery
 /// of a gap like that of an outage, and then there is none.
 fn attach(all: &mut [Incident], entry: Entry) {
     // An alert continues the gap that preceded its outage, so it may have begun before its incident.

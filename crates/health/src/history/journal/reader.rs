@@ -178,7 +178,7 @@ impl Journal {
             let since = |name| view.get(name).filter(is_down).map(Row::since);
             ends.retain(|(began, name), end| end.0 < i64::MAX || since(*name) != Some(*began));
         } else {
-            // An older release may have declared an outage, and written no entry.
+            // A stored status may have an outage from before the journal.
             for row in view
                 .rows(None)
                 .take_while(|_| view.counts().down > 0)

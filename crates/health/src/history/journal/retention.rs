@@ -82,7 +82,7 @@ impl Retention {
     }
 }
 
-/// The ID of a record with gaps names only its pool, because older releases find it by that.
+/// The ID of a record with gaps names only its pool, because stored records are found by that.
 fn owner_of(id: RecordId, record: &[u8]) -> u64 {
     match id.target {
         RecordId::GAPS => {

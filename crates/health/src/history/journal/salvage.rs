@@ -2,7 +2,7 @@
 //!
 //! The disk records of a replicated store are valid only together, so they cannot be copied. The journal's
 //! records are saved outside it instead, and the node writes them anew when it boots. They are immutable, so
-//! that conflicts with no peer. Older releases delete them.
+//! that conflicts with no peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 

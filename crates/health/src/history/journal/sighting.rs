@@ -89,7 +89,7 @@ pub(super) struct SightingEntry {
 }
 
 impl SightingEntry {
-    /// The first three values are those of every entry, so that an older release can skip this one.
+    /// The first three values are those of every entry, so that a reader of incidents can skip this one.
     pub(super) fn encode(&self) -> Vec<u8> {
         let (topic, began) = &self.id;
         let tag = match self.fact {

@@ -58,7 +58,7 @@ pub(super) struct Part {
     pub(super) resets: Vec<Wall>,
     /// Its [`Record::Holds`], by the number of their chunk.
     pub(super) holds: BTreeMap<u32, (Wall, Option<u64>)>,
-    /// `None` if release 0.3.0 wrote the log.
+    /// `None` if the log does not state it.
     pub(super) zone: Option<Arc<str>>,
 }
 

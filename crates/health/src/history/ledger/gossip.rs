@@ -36,8 +36,8 @@ const CHUNKS: u64 = 8;
 
 #[derive(Debug, Default)]
 struct Peer {
-    /// Whether it keeps a ledger; `None` until it has sent a message.
-    has_ledger: Option<bool>,
+    /// Whether it has sent a message. Until then, it gets no digests and is not waited for at a shutdown.
+    is_heard: bool,
     /// Its log, as of its last digest.
     log: Option<Mark>,
     /// The marks of its last digest. They are taken once the chunks before them have arrived.
@@ -72,26 +72,14 @@ impl Gossip {
         }
     }
 
-    pub(super) fn note_release(&mut self, name: &str, has_ledger: bool) {
+    pub(super) fn note_heard(&mut self, name: &str) {
         if let Some(peer) = self.peers.get_mut(name) {
-            self.has_news |= peer.has_ledger.replace(has_ledger) != Some(has_ledger);
+            self.has_news |= !std::mem::replace(&mut peer.is_heard, true);
         }
     }
 
-    /// Whether a peer keeps no ledger; `None` while that is not known.
-    pub(super) fn has_older_peer(&self) -> Option<bool> {
-        let has = |value| self.peers.values().any(|it| it.has_ledger == value);
-        (has(Some(false)) || !has(None)).then(|| has(Some(false)))
-    }
-
-    /// The peers that may keep a ledger.
-    fn current(&self) -> impl Iterator<Item = (&Arc<str>, &Peer)> {
-        let peers = self.peers.iter();
-        peers.filter(|(_, it)| it.has_ledger != Some(false))
-    }
-
     pub(super) fn is_first(&self, me: &str) -> bool {
-        self.current().next().is_none_or(|(name, _)| me < &**name)
+        self.peers.keys().next().is_none_or(|name| me < &**name)
     }
 
     /// How long a log's mark may take to arrive.
@@ -105,7 +93,7 @@ impl Gossip {
             it.copied_at
                 .is_some_and(|at| now.since(at) < self.timeout())
         };
-        let (recent, rest): (Vec<_>, Vec<_>) = self.current().partition(|(_, it)| is_recent(it));
+        let (recent, rest): (Vec<_>, Vec<_>) = self.peers.iter().partition(|(_, it)| is_recent(it));
         let rest = rest.into_iter().filter(|_| recent.len() < FAN_OUT);
         rest.map(|(name, _)| Arc::clone(name)).collect()
     }
@@ -113,7 +101,7 @@ impl Gossip {
     /// Whether there is a peer, but none has all chunks of this node's log.
     pub(super) fn is_unshared(&self, own: Mark) -> bool {
         let is_whole = |it: Mark| (it.log, it.month, it.chunks) == (own.log, own.month, own.chunks);
-        let has_peer = self.peers.values().any(|it| it.has_ledger == Some(true));
+        let has_peer = self.peers.values().any(|it| it.is_heard);
         has_peer && !self.peers.values().any(|it| it.has.is_some_and(is_whole))
     }
 }
@@ -126,7 +114,7 @@ impl Ledger {
     pub(super) fn gossip_deadline(&self) -> Option<Time> {
         let gossip = &self.gossip;
         let mut peers = gossip.peers.values();
-        peers.find(|it| it.has_ledger == Some(true))?;
+        peers.find(|it| it.is_heard)?;
         let wait = if gossip.has_news {
             SOON
         } else if self.awaits_digest() {
@@ -143,7 +131,7 @@ impl Ledger {
         }
         let gossip = &mut self.gossip;
         let peers = gossip.peers.iter();
-        let peers = peers.filter(|(_, it)| it.has_ledger == Some(true));
+        let peers = peers.filter(|(_, it)| it.is_heard);
         let peers = Vec::from_iter(peers.map(|(name, _)| Arc::clone(name)));
         // Each node starts at another peer, so that all receive equally many digests.
         let first = (self.log.id as usize % peers.len() + gossip.turn) % peers.len();
@@ -195,7 +183,7 @@ impl Ledger {
         let Ok(Some((tag @ DIGEST..=CHUNKS, mut r))) = Reader::new(bytes).field() else {
             return false;
         };
-        self.gossip.note_release(peer, true);
+        self.gossip.note_heard(peer);
         // A malformed message counts as lost.
         let _ = match tag {
             DIGEST => self.compare(peer, &mut r),

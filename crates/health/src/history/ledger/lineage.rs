@@ -53,7 +53,7 @@ impl Lineages {
         events.sort_unstable();
 
         let mut lineages = Self::default();
-        // The parts that have said which list they keep, with their logs. Release 0.3.0 does not say so.
+        // The parts that have said which list they keep, with their logs. Not every stored log says so.
         let mut holders = BTreeMap::<u64, u32>::new();
         for (at, event, log, part) in events {
             match event {

@@ -110,7 +110,7 @@ pub struct Summary {
     pub begins_down: bool,
     /// Whether the span ends in an outage.
     pub ends_down: bool,
-    /// It was derived from the history of an older release, and counts only where no owner has a record.
+    /// It was derived from the buckets, and counts only where no owner has a record.
     pub is_converted: bool,
     /// Why the totals are incomplete.
     pub caveats: Caveats,
@@ -157,7 +157,7 @@ pub enum Record {
     Mark(Mark),
     /// The checksum of all targets' profiles at this time.
     Checksum(Wall, u64),
-    /// A release without a ledger ran at the first time, and until the second one if that is known.
+    /// A process without a ledger ran at the first time, and until the second one if that is known.
     Older(Wall, Option<Wall>),
     /// The history of the [`Self::Older`] record with this first time has been converted.
     Converted(Wall),
@@ -187,7 +187,7 @@ pub enum Record {
     Rename(Box<Rename>),
     /// The status page with this name was deleted, or exists again.
     Page(Wall, Arc<str>, PageEvent),
-    /// Like [`Self::Converted`], for the checks of single zones. Release 0.3.0 did not convert them.
+    /// Like [`Self::Converted`], for the checks of single zones.
     ZonesConverted(Wall),
 }
 

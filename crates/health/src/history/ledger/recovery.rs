@@ -11,7 +11,7 @@ use crate::history::Ring;
 /// Identifies a log and its length.
 pub(in crate::history) type Marker = [u8; 5];
 
-/// What an older release leaves in place of a marker.
+/// What a process without a ledger leaves in place of a marker.
 const NO_MARKER: Marker = [0; 5];
 
 /// What the history file says about earlier processes.
@@ -52,7 +52,7 @@ impl Ledger {
     pub(in crate::history) fn recover(&mut self, buckets: &Buckets) {
         let stopped = buckets.stopped;
         let is_lost = self.archive.spans().next().is_none();
-        // A release with a ledger leaves a marker, even if a full disk or a wrong clock hides its log.
+        // A process with a ledger leaves a marker, even if a full disk or a wrong clock hides its log.
         let is_older = buckets.marker == NO_MARKER && !buckets.is_ahead;
 
         // A first process that ran only briefly leaves no marker either. Its log ends before the estimated
@@ -67,12 +67,12 @@ impl Ledger {
             self.note_older(stopped, slack);
         }
 
-        // The first release recorded periods, but not when it last ran.
+        // A process may have recorded periods, but not when it last ran.
         if let Some(newest) = buckets.newest.filter(|at| at.0 > stopped.0 + 2 * period) {
             self.note_older(newest, 2 * period);
         }
 
-        // A backup of an older release may have been restored beside a newer ledger.
+        // A backup without a ledger may have been restored beside a newer ledger.
         let first_log = self.archive.spans().map(|(from, _)| from).min();
         let first_log = first_log.filter(|_| self.first_month().is_none());
         if let Some((first_log, oldest)) = first_log.zip(buckets.oldest)
@@ -86,10 +86,22 @@ impl Ledger {
         }
 
         self.note_expired(buckets);
+        self.end_open_spans();
     }
 
-    /// Notes the months that only the buckets have, although a conversion has finished. With a short retention,
-    /// release 0.3.0 deleted them from the ledger.
+    /// Ends the times in which a peer kept no ledger. Every member keeps one now.
+    fn end_open_spans(&mut self) {
+        let index = self.archive.index(Month::UNDATED);
+        let spans = index.into_iter().flat_map(|it| &it.older);
+        let open = spans.filter(|(_, until)| until.is_none());
+        let ends = Vec::from_iter(open.map(|(at, _)| Record::Older(*at, Some(self.wall))));
+        if !ends.is_empty() {
+            self.append(Month::UNDATED, ends);
+        }
+    }
+
+    /// Notes the months that only the buckets have, although a conversion has finished. A short retention
+    /// may have deleted them from the ledger.
     fn note_expired(&mut self, buckets: &Buckets) {
         let from = self.stored_from();
         if let Some(index) = self.archive.index(Month::UNDATED)
@@ -102,7 +114,7 @@ impl Ledger {
         }
     }
 
-    /// Records that an older release ran until `until`, unless a log ran then, or up to `slack` milliseconds earlier.
+    /// Records that only the buckets have the time until `until`, unless a log ran then, or up to `slack` milliseconds earlier.
     fn note_older(&mut self, until: Wall, slack: i64) {
         if self.unrecorded_since(until).0 + slack < until.0 {
             self.append(Month::UNDATED, [Record::Older(until, Some(until))]);

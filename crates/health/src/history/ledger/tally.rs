@@ -20,9 +20,9 @@ pub enum Caveat {
     Unchecked,
     /// This node may lack records of a peer.
     SilentReplica,
-    /// An older release recorded downtime, but no incident for it.
+    /// The buckets have downtime, but the journal has no incident for it.
     MissingIncidents,
-    /// An older release left out an outage that no window covers.
+    /// The buckets leave out an outage that no window covers.
     MissingWindow,
     /// The downtime of a summary was prorated, or the sides of a partition disagree about an outage.
     Estimated,

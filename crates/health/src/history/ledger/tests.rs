@@ -354,7 +354,7 @@ fn a_wrong_clock_or_a_full_disk_converts_nothing_that_the_ledger_covers() {
             fleet.boot(0);
             fleet.check();
             fleet.settle();
-            let older = fleet.ledger(0).status().older;
+            let older = fleet.ledger(0).status().unconverted;
             assert!(older.is_empty(), "{is_full}, {shift}: {older:?}");
         }
     }
@@ -377,7 +377,7 @@ fn a_first_run_that_never_reported_that_it_runs_is_not_taken_for_an_older_releas
         fleet.nodes[0].is_older = false;
         fleet.boot(0);
 
-        let older = fleet.ledger(0).status().older;
+        let older = fleet.ledger(0).status().unconverted;
         assert_eq!(!older.is_empty(), is_older, "{older:?}");
     }
 }
@@ -477,11 +477,11 @@ fn a_new_node_is_ready_and_a_leaving_one_is_done_only_once_the_ledger_is_copied(
 }
 
 #[test]
-fn the_time_of_an_older_release_is_known_after_a_rollback_and_in_a_mixed_cluster() {
+fn the_time_without_a_ledger_is_known_and_ends_with_the_next_start() {
     let mut fleet = Fleet::start(1, 1, 1);
     let older = |fleet: &mut Fleet| {
-        let older = fleet.ledger(0).status().older.into_iter();
-        Vec::from_iter(older.map(|(span, key)| (span.from, key.map(|_| span.until))))
+        let older = fleet.ledger(0).status().unconverted.into_iter();
+        Vec::from_iter(older.map(|(span, _)| (span.from, span.until)))
     };
     let restart = |fleet: &mut Fleet, is_older| {
         fleet.feed(0, Input::Checkpoint);
@@ -494,16 +494,19 @@ fn the_time_of_an_older_release_is_known_after_a_rollback_and_in_a_mixed_cluster
     };
     restart(&mut fleet, false);
     assert_eq!(older(&mut fleet), []);
-    let rollback = (restart(&mut fleet, true), Some(restart(&mut fleet, false)));
+    let rollback = (restart(&mut fleet, true), restart(&mut fleet, false));
     assert_eq!(older(&mut fleet), [rollback]);
 
-    fleet.nodes.push(Node::default());
-    fleet.nodes[1].is_older = true;
-    let joined = fleet.wall.0;
-    fleet.boot(1);
-    fleet.settle();
-    assert!(matches!(older(&mut fleet)[1], (from, None) if from.abs_diff(joined) < 5_000));
-    fleet.kill(1);
-    fleet.settle();
-    assert!(matches!(older(&mut fleet)[1], (_, Some(until)) if until > joined));
+    let range = |from, until| Span { from, until };
+    let status = fleet.ledger(0).status();
+    assert!(status.awaits_conversion(range(0, rollback.1)));
+    assert!(!status.awaits_conversion(range(rollback.1, i64::MAX / 2)));
+
+    // A peer without a ledger has left a record without an end.
+    let open = crate::history::ledger::Record::Older(fleet.wall, None);
+    fleet
+        .ledger(0)
+        .add_converted([(Month::UNDATED, vec![open])].into());
+    let restarted = restart(&mut fleet, false);
+    assert_eq!(older(&mut fleet)[1].1, restarted);
 }

@@ -103,7 +103,7 @@ impl Timelines {
         selected.insert(name_of(split_zone(name).0));
     }
 
-    /// Supplies what release 0.3.0 did not record about a target. Call it before adding months.
+    /// Supplies what the stored records of a target may lack. Call it before adding months.
     pub fn describe(&mut self, row: &Row) {
         if catalog::follows_any_zone(row) {
             self.following_any_zone.insert(name_of(row.name()));

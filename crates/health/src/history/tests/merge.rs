@@ -87,23 +87,6 @@ fn lost_time_shrinks_to_what_the_other_side_does_not_cover() {
 }
 
 #[test]
-fn a_file_in_format_1_is_merged() {
-    let (backup, node) = backup_and_node();
-    let (mut old, day) = (File::default(), Ring::Days.period_at(node.wall) - 3);
-    old.write(0, b"roundsman hist 1").unwrap();
-    old.write(16, &Ring::Hours.period_at(node.wall).to_le_bytes())
-        .unwrap();
-    old.write(4_096, &block::entry_of(0)).unwrap();
-    let at = 4_096 + u64::from(195 + day % Ring::Days.count()) * 3_072;
-    old.write(at, &cell(5_000, 7_000).encode(Ring::Days, day))
-        .unwrap();
-    for (backup, existing) in [(&backup, &old), (&old, &backup)] {
-        let (_, mut after) = merged(backup, &[existing], node.wall);
-        assert_eq!(after.sum(0, Ring::Days), (5, 367, false));
-    }
-}
-
-#[test]
 fn a_merge_fails_if_the_new_file_does_not_fit() {
     let (backup, node) = backup_and_node();
     let new = File::default();

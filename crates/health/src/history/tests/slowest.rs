@@ -108,7 +108,7 @@ fn a_shutdown_keeps_any_slowest_check_and_a_crash_keeps_a_very_slow_one() {
 }
 
 #[test]
-fn a_check_is_not_named_if_an_older_release_has_seen_a_slower_one() {
+fn a_check_is_not_named_if_its_cell_has_seen_a_slower_one() {
     let mut node = after_a_slow_check(900);
     node.handle(Input::Checkpoint);
     respond_as_older(&mut node, 0..1, 1_500, 3_600);
@@ -179,18 +179,6 @@ fn slowest_bytes(node: &Keeper) -> Vec<u8> {
 }
 
 #[test]
-fn an_older_release_reads_the_blocks_as_free() {
-    let mut node = after_a_slow_check(900);
-    node.handle(Input::Checkpoint);
-
-    // Release 0.4.0 decides by the first number of the key, and by the two checksums.
-    let block = <[u8; BLOCK]>::try_from(slowest_bytes(&node)).unwrap();
-    let free = block::encode(Key::Free, &block::EMPTY);
-    assert_eq!(block[..4], free[..4]);
-    assert!(block::key(&block).is_some() && block::entries(&block).is_some());
-}
-
-#[test]
 fn a_damaged_block_loses_only_the_slowest_checks() {
     let mut node = after_a_slow_check(900);
     node.handle(Input::Checkpoint);
@@ -205,7 +193,7 @@ fn a_damaged_block_loses_only_the_slowest_checks() {
 }
 
 #[test]
-fn a_target_does_not_inherit_the_checks_of_one_that_an_older_release_has_deleted() {
+fn a_target_does_not_inherit_the_checks_of_a_deleted_one() {
     let mut node = after_a_slow_check(900);
     node.handle(Input::Checkpoint);
     let pager = &mut node.history.cell_store.pager;

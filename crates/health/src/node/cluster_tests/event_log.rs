@@ -100,6 +100,14 @@ fn the_event_stream_gets_a_new_origin_if_its_events_are_not_on_disk() {
         Key::Origin.to_bytes(),
         crate::targets::with_version(old, false),
     );
+    let records = Vec::from_iter(
+        disk.clone()
+            .into_iter()
+            .filter_map(crate::Record::from_bytes),
+    );
+    let writes = crate::convert_standalone_records(&records, &"n0".into(), Origin(5));
+    assert_eq!(writes, [Write::Remove(Key::Origin)]);
+    disk.remove(&Key::Origin.to_bytes());
     cluster.boot(0);
     let (origin, events) = restored(&cluster, 0);
     assert_ne!(origin, Origin(42));

@@ -42,6 +42,20 @@ fn earlier() -> BTreeMap<Key, Vec<u8>> {
 fn the_disk_of_an_earlier_release_is_migrated_completely_and_once() {
     let mut disk = earlier();
     for boot in 0..3 {
+        let records = disk
+            .clone()
+            .into_iter()
+            .map(|(key, value)| Record { key, value });
+        let writes =
+            crate::convert_standalone_records(&Vec::from_iter(records), &"a".into(), Origin(5));
+        assert_eq!(writes.is_empty(), boot > 0);
+        for write in writes {
+            match write {
+                Write::Set(key, value) => disk.insert(key, value),
+                Write::Remove(key) => disk.remove(&key),
+            };
+        }
+
         let harness = Harness::on(disk, &[every_second("web")]);
         let status = harness.row("web").status();
         assert_eq!(

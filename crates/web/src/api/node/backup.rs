@@ -6,10 +6,9 @@ use std::convert::Infallible;
 use std::io::{self, BufWriter, Write};
 
 use agent::handle::NodeRequest;
-use agent::storage::backup::{FIRST_FORMAT, FORMAT};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::http::{HeaderMap, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
@@ -27,12 +26,7 @@ pub(crate) async fn backup(
     State(app): App,
     _: Authorized,
     _: NoQuery,
-    headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let format = match headers.get(header::USER_AGENT) {
-        Some(agent) if agent == "roundsman/0.1.0" => FIRST_FORMAT,
-        _ => FORMAT,
-    };
     let snapshot = app.handle.call(NodeRequest::Backup).await?;
 
     let (sender, receiver) = mpsc::channel(AHEAD);
@@ -44,7 +38,7 @@ pub(crate) async fn backup(
             .history()
             .export(&app.handle.identity().name, &view);
         // After an error the trailer is missing, so the client detects the truncation.
-        match snapshot.write(format, history, app.handle.history().all_chunks(), out) {
+        match snapshot.write(history, app.handle.history().all_chunks(), out) {
             Ok(records) => {
                 tracing::info!(target: "roundsman_agent::web::api::backup", event = "backup_completed", records, "backup completed")
             }

@@ -19,22 +19,22 @@ use crate::ui::common::picker::{self, LISTED_MAX, Options, Picker};
 
 pub(crate) const SCOPE: Field = Field::new("scope", "Applies to", "", "");
 const ALL: &str = "all";
-/// The scope that combines the three lists. Earlier releases had one scope for each list, and [`MATCH_NONE`].
+/// The scope that combines the three lists.
 const ONLY: &str = "only";
 const SCOPES: [(&str, &str); 2] = [(ALL, "All"), (ONLY, "Only…")];
 const TARGETS: Picker = Picker {
-    field: Field::new("targets", "Targets", "shop", ""),
+    field: Field::new("targets", "Targets", "", ""),
     prefix: "target:",
 };
 const GROUPS: Picker = Picker {
-    field: Field::new("groups", "Groups", "web", ""),
+    field: Field::new("groups", "Groups", "", ""),
     prefix: "group:",
 };
 const LABELS: Picker = Picker {
     field: Field::new(
         "labels",
         "Labels",
-        "team=pay",
+        "",
         "A target needs one of the chosen values of each label.",
     ),
     prefix: "label:",
@@ -106,11 +106,6 @@ pub(crate) fn is_limited(form: &Form) -> bool {
     !matches!(form.get(SCOPE.name), "" | ALL)
 }
 
-/// Whether the form combines the lists, which the forms of earlier releases did not.
-pub(crate) fn is_combined(form: &Form) -> bool {
-    form.get(SCOPE.name) == ONLY
-}
-
 /// The style sheet hides the lists and `hint` while all targets are chosen.
 pub(crate) fn show(form: &Form, overview: &Overview, hint: &str) -> Html {
     let view = &overview.view;
@@ -168,19 +163,15 @@ fn labels(view: &View, form: &Form) -> Options {
 
 /// Adds `match`, unless all targets are chosen.
 pub(crate) fn read(form: &mut Form, document: &mut Document, if_empty: IfEmpty) {
-    let scope = form.get(SCOPE.name).to_owned();
-    if scope == ALL {
-        return;
+    match form.get(SCOPE.name) {
+        ALL => return,
+        ONLY => {}
+        _ => return form.fail(SCOPE.name, "choose the targets that this applies to"),
     }
 
     let mut values = Values::new();
     for (picker, key) in LISTS {
-        if scope == ONLY || scope == picker.field.name {
-            add_chosen(&mut values, form, &picker, key);
-        } else {
-            // An earlier release's form also submits its hidden lists. They must not count if it is shown again.
-            picker.clear(form);
-        }
+        add_chosen(&mut values, form, &picker, key);
     }
 
     if values.is_empty() {
@@ -199,21 +190,14 @@ pub(crate) fn read(form: &mut Form, document: &mut Document, if_empty: IfEmpty) 
 
 /// Handles a form that limits the targets, but has no tick.
 fn read_empty(form: &mut Form, document: &mut Document, if_empty: IfEmpty) {
-    let scope = form.get(SCOPE.name);
-    if let Some((picker, _)) = LISTS.iter().find(|(picker, _)| picker.field.name == scope) {
-        let message = format!("no {scope} are chosen; choose some, or choose All");
-        return form.fail(picker.field.name, message);
-    }
-
-    match scope {
+    match if_empty {
         // The YAML field has a filter that the lists cannot hold.
-        ONLY if document.has("match") => {}
-        ONLY if if_empty == IfEmpty::Refuse => {
+        _ if document.has("match") => {}
+        IfEmpty::Refuse => {
             let message = "nothing is ticked below; tick some targets, or choose All";
             form.fail(SCOPE.name, message);
         }
-        ONLY | MATCH_NONE => document.set(form, SCOPE, &["match"], &MATCH_NONE.into()),
-        _ => form.fail(SCOPE.name, "choose the targets that this applies to"),
+        IfEmpty::MatchNone => document.set(form, SCOPE, &["match"], &MATCH_NONE.into()),
     }
 }
 

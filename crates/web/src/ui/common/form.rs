@@ -300,11 +300,6 @@ impl Form {
         names.filter_map(move |name| name.strip_prefix(prefix))
     }
 
-    /// Clears the checkboxes whose names begin with `prefix`.
-    pub(super) fn uncheck(&mut self, prefix: &str) {
-        self.values.retain(|name, _| !name.starts_with(prefix));
-    }
-
     pub(super) fn labelled(&self, field: Field, control: &Html) -> Html {
         html! {
             div.field {

@@ -28,8 +28,7 @@ const WORDS_MAX: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Picker {
-    /// Describes the whole list. Its name is that of a text field with further names, one per line, which
-    /// earlier releases showed.
+    /// Describes the whole list.
     pub(crate) field: Field,
     /// The name of a checkbox is this prefix followed by the option.
     pub(crate) prefix: &'static str,
@@ -122,12 +121,6 @@ impl Picker {
         form.set(&format!("{}{option}", self.prefix), "on");
     }
 
-    /// Removes the ticked and the typed names.
-    pub(crate) fn clear(&self, form: &mut Form) {
-        form.uncheck(self.prefix);
-        form.set(self.field.name, "");
-    }
-
     pub(crate) fn search(&self, form: &Form) -> Search {
         let text = form.get(&format!("{FIND}{}", self.field.name)).to_owned();
         let words = text.splitn(WORDS_MAX, ' ').filter(|it| !it.is_empty());
@@ -135,16 +128,10 @@ impl Picker {
         Search { text, words }
     }
 
-    /// The ticked and the typed names.
+    /// The ticked names.
     pub(crate) fn chosen(&self, form: &Form) -> BTreeSet<String> {
-        let all = form.checked(self.prefix).chain(self.typed(form));
+        let all = form.checked(self.prefix);
         all.filter(|it| !it.is_empty()).map(str::to_owned).collect()
-    }
-
-    /// The lines of the text field.
-    pub(crate) fn typed<'a>(&self, form: &'a Form) -> impl Iterator<Item = &'a str> + use<'a> {
-        let lines = form.get(self.field.name).lines().map(str::trim);
-        lines.filter(|it| !it.is_empty())
     }
 
     /// Whether there is anything to show: an option, the user's input or an error.
@@ -218,11 +205,7 @@ impl Picker {
                         @if is_partial { "Nothing matches." } @else { "There are no " (noun) " yet." }
                     }
                 }
-                @if form.get(name).is_empty() {
-                    div.field { (form.notes(self.field)) }
-                } @else {
-                    (form.textarea(Field { label: "Others", hint: "One per line.", ..self.field }, 2))
-                }
+                div.field { (form.notes(self.field)) }
             }
         }
     }

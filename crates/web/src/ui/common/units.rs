@@ -48,7 +48,7 @@ pub(crate) fn simplify(form: &mut Form, field: Field) {
 
 /// Appends the chosen unit to a submitted number. A typed unit, as in `90s`, overrides the choice.
 ///
-/// The forms of earlier releases have no choice. Their numbers stay as they are, and mean seconds.
+/// Without a choice, a number stays as it is, and means seconds.
 pub(crate) fn join(form: &mut Form, field: Field) {
     let unit_name = unit_name(field);
     let typed = form.get(field.name);

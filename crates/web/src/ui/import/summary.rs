@@ -54,7 +54,7 @@ pub(super) fn show(viewer: &Viewer, report: &Report, outcomes: &Outcomes, stage:
     }
 }
 
-pub(super) fn counts(added: usize, existing: usize, stage: Stage) -> Html {
+fn counts(added: usize, existing: usize, stage: Stage) -> Html {
     html! {
         (format::count(added, "item")) @if stage == Stage::Saved { " added." } @else { " will be added." }
         @if existing > 0 { " Skipped " (existing) " that already existed." }

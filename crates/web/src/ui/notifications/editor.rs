@@ -30,13 +30,6 @@ use crate::ui::common::{assets, coverage, parts, picker, review, units, untouche
 use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
-/// The filter as text, which earlier releases showed instead of the picker.
-const MATCH: Field = Field::new(
-    "match",
-    "Only for these targets",
-    "",
-    "One label per line, with its values.",
-);
 const STATES: Field = Field::new(
     "states",
     "Only these states",
@@ -234,24 +227,6 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
         coverage::read(form, &mut document, IfEmpty::MatchNone);
     }
 
-    let labels = form.get(MATCH.name).to_owned();
-    for label in labels.lines().filter(|it| !it.trim().is_empty()) {
-        let Some((key, values)) = label.split_once(':').or_else(|| label.split_once('=')) else {
-            form.fail(MATCH.name, "each line must have the form 'label: value'");
-            continue;
-        };
-        let values = if values.contains(',') {
-            values
-                .split(',')
-                .filter(|it| !it.trim().is_empty())
-                .map(text)
-                .collect()
-        } else {
-            text(values)
-        };
-        document.set(form, MATCH, &["match", key.trim()], &values);
-    }
-
     let states = Vec::from_iter(form.checked(STATE).map(text));
     if !states.is_empty() {
         document.set(form, STATES, &["states"], &states.into());
@@ -369,7 +344,7 @@ async fn apply(
                 let fields = settings(service).chain([&UNCHECKED]).map(|it| it.field);
                 form.merge(
                     &saved,
-                    &Vec::from_iter(fields.chain([coverage::SCOPE, MATCH, HOURS, REST])),
+                    &Vec::from_iter(fields.chain([coverage::SCOPE, HOURS, REST])),
                 );
                 return Ok(Applied::Changed(service));
             }
@@ -402,7 +377,7 @@ async fn apply(
         if edited.is_some() && sink.sink.matches_none {
             let ticks = Ticks::of(handle, &name).await;
             let mut review = ticks.review(&name);
-            if coverage::is_combined(form) {
+            if coverage::is_limited(form) {
                 review
                     .warnings
                     .extend(filter::lost_last_tick(handle, &name));
@@ -417,7 +392,7 @@ async fn apply(
         }
 
         let settings = document.root.into_value();
-        if coverage::is_combined(form)
+        if coverage::is_limited(form)
             && let Err(question) = review::confirm(form, filter::review(handle, &sink).await)
         {
             return Ok(Applied::Unconfirmed(question));
@@ -499,7 +474,6 @@ fn page(
 
     let is_set = |field: &Field| !form.get(field.name).is_empty();
     let is_open = [
-        MATCH,
         UNCHECKED.field,
         TIMING[0].field,
         TIMING[1].field,
@@ -545,7 +519,6 @@ fn page(
                 div {
                     (coverage::show(form, &viewer.app.overview(Freshness::ThisView), &filter::hint(edited)))
                     div data-scope="filtered" { (IS_DEFAULT.show(form)) }
-                    @if is_set(&MATCH) { (form.textarea(MATCH, 3)) }
                     @if form.get(REST.name).lines().any(|it| it.starts_with("match:")) {
                         p.hint { "The filter " code { "match" } " in " (REST.label) " applies too." }
                     }

@@ -375,7 +375,7 @@ fn fail(form: &mut Form, errors: notices::FieldErrors) {
 }
 
 /// Whether `form` was opened before a change that `saved` has. If so, it now has that change and shows the
-/// conflict. Scripts and pages of older releases send no revision.
+/// conflict. Scripts send no revision.
 fn is_stale(form: &mut Form, saved: &Form) -> bool {
     let is_stale = !form.revision().is_empty() && form.revision() != saved.revision();
     if is_stale {

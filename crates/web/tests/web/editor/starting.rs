@@ -222,8 +222,7 @@ async fn a_new_heartbeat_gets_a_token_of_its_own() {
     let (handle, user) = admin().await;
     let form = open(&user, "/new-target?kind=push").await;
     submit(&user, "/new-target", &form, &[("every", "1d")]).await;
-    // Earlier releases took the period from the address.
-    submit(&user, "/new-target", &form, &[("address", "1d")]).await;
+    submit(&user, "/new-target", &form, &[("every", "2d")]).await;
     let copy = open(&user, "/new-target?clone=heartbeat").await;
     submit(&user, "/new-target", &copy, &[]).await;
     let mut tokens = std::collections::BTreeSet::new();

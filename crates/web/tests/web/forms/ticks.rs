@@ -27,8 +27,8 @@ fn ticks(handle: &NodeHandle, target: &str) -> String {
 #[tokio::test]
 async fn new_targets_get_the_default_and_clones_keep_their_own_ticks() {
     let (handle, user) = admin().await;
-    add_sink(&user, "phone", &[("scope", "none"), ("default", "on")]).await;
-    add_sink(&user, "<chat>", &[("scope", "none")]).await;
+    add_sink(&user, "phone", &[("scope", "only"), ("default", "on")]).await;
+    add_sink(&user, "<chat>", &[("scope", "only")]).await;
     add_target(
         &user,
         "/new-target",
@@ -54,13 +54,13 @@ async fn new_targets_get_the_default_and_clones_keep_their_own_ticks() {
 #[tokio::test]
 async fn a_filter_shows_as_a_tick_with_its_rule_and_the_list_marks_what_nobody_hears_of() {
     let (_, user) = admin().await;
-    add_sink(&user, "dba", &[("scope", "groups"), ("group:db", "on")]).await;
     add_target(
         &user,
         "/new-target",
         &[("name", "primary"), ("group", "db")],
     )
     .await;
+    add_sink(&user, "dba", &[("scope", "only"), ("group:db", "on")]).await;
     add_target(&user, "/new-target", &[("name", "printer")]).await;
     let form = user.get("/targets/primary/edit").await.text;
     let tick = between(&form, "name=\"notify:dba\"", "</label>");
@@ -87,7 +87,7 @@ async fn a_filter_shows_as_a_tick_with_its_rule_and_the_list_marks_what_nobody_h
 #[tokio::test]
 async fn a_target_that_is_restored_before_its_sink_keeps_the_tick() {
     let (handle, user) = admin().await;
-    add_sink(&user, "phone", &[("scope", "none"), ("default", "on")]).await;
+    add_sink(&user, "phone", &[("scope", "only"), ("default", "on")]).await;
     add_target(&user, "/new-target", &[("name", "wiki")]).await;
     for path in ["/notifications/phone/delete", "/targets/wiki/delete"] {
         let form = Filled::open(&user, path, "/delete").await;
@@ -105,13 +105,13 @@ fn saving_in_a_browser_does_not_turn_a_rule_into_a_tick() {
     let handle = runtime().block_on(async {
         let (handle, user) = admin().await;
         add_sink(&user, "everything", &[]).await;
-        add_sink(&user, "dba", &[("scope", "groups"), ("group:db", "on")]).await;
         add_target(
             &user,
             "/new-target",
             &[("name", "primary"), ("group", "db")],
         )
         .await;
+        add_sink(&user, "dba", &[("scope", "only"), ("group:db", "on")]).await;
         handle
     });
     browser.open(&format!(

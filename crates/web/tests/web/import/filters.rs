@@ -110,20 +110,18 @@ async fn a_repeated_script_does_not_bring_back_a_window_that_was_moved() {
 }
 
 #[tokio::test]
-async fn the_filters_from_any_release_of_the_cli_select_no_existing_target() {
-    for agent in ["roundsman/0.3.0", "roundsman/0.4.0"] {
-        let router = node().await;
+async fn the_filters_from_the_cli_select_no_existing_target() {
+    let router = node().await;
 
-        import_as(&router, agent, "http://192.0.2.2/a").await;
+    import_as(&router, "roundsman/0.5.0", "http://192.0.2.2/a").await;
 
-        assert_eq!(settings(&router, "/v1/sinks/pager").await["match"], "none");
-        assert_eq!(ticks(&router, "cart").await, json!(["pager"]));
-        let window = settings(&router, "/v1/maintenance/night").await;
-        assert_eq!(window["match"], json!({ "target": ["cart"] }));
-        for path in ["/v1/status-page", "/v1/status-pages/pay"] {
-            let page = settings(&router, path).await;
-            assert_eq!(page["targets"], json!(["cart"]), "{path}");
-            assert_eq!(page["match"], Value::Null, "{path}");
-        }
+    assert_eq!(settings(&router, "/v1/sinks/pager").await["match"], "none");
+    assert_eq!(ticks(&router, "cart").await, json!(["pager"]));
+    let window = settings(&router, "/v1/maintenance/night").await;
+    assert_eq!(window["match"], json!({ "target": ["cart"] }));
+    for path in ["/v1/status-page", "/v1/status-pages/pay"] {
+        let page = settings(&router, path).await;
+        assert_eq!(page["targets"], json!(["cart"]), "{path}");
+        assert_eq!(page["match"], Value::Null, "{path}");
     }
 }

@@ -78,7 +78,7 @@ impl Form {
             if own == new || is_initial(new) {
                 continue;
             }
-            // A form from an older release has no hashes, so all of its values count as the user's.
+            // A script sends no hashes, so all of its values count as the user's.
             let is_untouched = !initial.is_empty() && is_initial(&own);
             match (is_untouched, new) {
                 (false, _) => {}

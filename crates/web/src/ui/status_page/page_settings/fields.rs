@@ -1,6 +1,6 @@
 //! Converts between the form of a status page and its keys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
@@ -15,7 +15,7 @@ use service::edits::pages::restore_password;
 use service::edits::{Author, pages};
 use service::published::{former_name, public_name};
 
-use super::groups::{self, Groups};
+use super::groups::Groups;
 use super::order::Order;
 use super::{Subject, branding, sinks};
 use crate::ui::Form;
@@ -104,20 +104,13 @@ const TARGETS: Picker = Picker {
     field: Field::new(
         "targets",
         "Targets to show",
-        "shop = Web shop",
+        "",
         "Targets with the same public name share one row. A group is a heading on the page.",
     ),
     prefix: "target:",
 };
 /// The prefix of the field with each target's public name.
 const NAME: &str = "name:";
-/// The groups as text, which earlier releases showed.
-const GROUPS: Field = Field::new(
-    "groups",
-    "Groups",
-    "Shop: Website, Checkout",
-    "One group per line, followed by the public names in it. The page keeps this order.",
-);
 const YAML: Field = Field::new(
     "settings",
     "Other settings",
@@ -245,7 +238,6 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Html {
         }
         (TARGETS.show(form, &options, public_name))
         (groups.show(form, &Order::of(handle, &view, &stored)))
-        @if !form.get(GROUPS.name).is_empty() { (form.textarea(GROUPS, 4)) }
     }
 }
 
@@ -335,15 +327,8 @@ pub(super) fn read(
         }
     }
 
-    let targets = targets(handle, form);
-    let lines = form
-        .get(GROUPS.name)
-        .lines()
-        .filter(|it| !it.trim().is_empty());
-    let groups = Vec::from_iter(lines.map(group));
     for (field, values) in [
-        (TARGETS.field, targets),
-        (GROUPS, groups),
+        (TARGETS.field, targets(form)),
         (sinks::FIELD, sinks::read(form)),
     ] {
         if !values.is_empty() {
@@ -353,8 +338,7 @@ pub(super) fn read(
 
     let parse =
         |document: &Document| config::items::parse(section.key, name, document.root.clone());
-    if !form.get(groups::KEPT).is_empty()
-        && !document.has(GROUPS.name)
+    if !document.has("groups")
         && let Ok(Resolved::Page(new)) = parse(&document)
     {
         let view = handle.view();
@@ -362,7 +346,7 @@ pub(super) fn read(
         let values =
             Groups::of(&view, &stored, form).read(&new, &Order::of(handle, &view, &stored), form);
         if !values.is_empty() {
-            document.set(form, TARGETS.field, &[GROUPS.name], &values.into());
+            document.set(form, TARGETS.field, &["groups"], &values.into());
         }
     }
 
@@ -386,40 +370,20 @@ pub(super) fn restore_untouched(
 ) -> bool {
     let stored = saved(handle, subject).0;
     let mut form = filled(handle, subject);
-    form.set(groups::KEPT, "true");
     if let Some(opened) = read(handle, subject, &mut form, &Author::default()) {
         untouched::restore(settings, &opened, &stored, &["targets", "groups"]);
     }
     *settings != stored
 }
 
-/// The entries for the ticked targets, and for lines such as "shop" or "shop = Web shop".
-fn targets(handle: &NodeHandle, form: &Form) -> Vec<Value> {
-    let view = handle.view();
-    let beside = |target: &str| form.get(&format!("{NAME}{target}"));
-    let mut names = BTreeMap::from_iter(form.checked(TARGETS.prefix).map(|it| (it, beside(it))));
-    for line in TARGETS.typed(form) {
-        // The name of a target may contain the separator.
-        let pair = line.split_once(" = ").or_else(|| line.split_once('='));
-        let pair = pair.filter(|_| view.resolve(line).is_none());
-        let (target, name) = pair.unwrap_or_else(|| (line, beside(line)));
-        names.insert(target.trim(), name.trim());
-    }
-    let entries = names.into_iter().map(|(target, name)| match name {
+/// The entries for the ticked targets.
+fn targets(form: &Form) -> Vec<Value> {
+    let ticked = form.checked(TARGETS.prefix);
+    let entries = ticked.map(|target| match form.get(&format!("{NAME}{target}")) {
         "" => picker::value(target),
         name => json!({ "target": picker::value(target), "name": document::text(name) }),
     });
     entries.collect()
-}
-
-/// Reads "Shop: Website, Checkout".
-fn group(line: &str) -> Value {
-    let (name, services) = line.split_once(':').unwrap_or((line, ""));
-    let services = services.split(',').filter(|it| !it.trim().is_empty());
-    match Vec::from_iter(services.map(document::text)) {
-        services if services.is_empty() => json!({ "name": document::text(name) }),
-        services => json!({ "name": document::text(name), "services": services }),
-    }
 }
 
 /// Names that were saved earlier are accepted, because a discovered target may be absent for a while.
@@ -457,13 +421,8 @@ fn reject_unknown_names(
     }
 
     if let Some(name) = unknown.first() {
-        let is_text = !form.get(GROUPS.name).is_empty();
         form.fail(
-            if is_text {
-                GROUPS.name
-            } else {
-                TARGETS.field.name
-            },
+            TARGETS.field.name,
             format!("no target is shown as '{name}'; tick the target, and use its public name"),
         );
     }

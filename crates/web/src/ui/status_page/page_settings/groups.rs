@@ -18,8 +18,6 @@ use crate::ui::common::picker::{self, LISTED_MAX};
 
 /// The prefix of the field with each target's group.
 const GROUP: &str = "group:";
-/// A hidden field. A form without it states all groups as text, as in earlier releases.
-pub(super) const KEPT: &str = "keep_groups";
 
 /// The stored groups of a page.
 pub(super) struct Groups<'a> {
@@ -111,7 +109,8 @@ impl<'a> Groups<'a> {
     /// The fields that all rows share.
     pub(super) fn show(&self, form: &Form, order: &Order) -> Html {
         html! {
-            input type="hidden" name=(KEPT) value="true";
+            // Without this, a node of release 0.5.0 that receives the form deletes the groups.
+            input type="hidden" name="keep_groups" value="true";
             datalist #page-groups { @for group in self.named() { option value=(group) {} } }
             (order.show(form))
         }

@@ -229,12 +229,9 @@ fn kind(form: &Form, document: &Document) -> Result<&'static str, KindError> {
 
 fn add_address(form: &mut Form, document: &mut Document, kind: &'static str) {
     let given = form.get(ADDRESS.name).to_owned();
-    let has_schedule = ["every", "cron"].iter().any(|it| !form.get(it).is_empty());
     match kind {
         _ if given.is_empty() && document.has(kind) => {}
         "push" if given.is_empty() => document.set(form, KIND, &[kind], &json!({})),
-        // Earlier releases took the period from this field.
-        "push" if !has_schedule => document.set(form, ADDRESS, &[kind, "every"], &text(&given)),
         "http_steps" if given.is_empty() => {
             form.fail(SETTINGS.name, "list the steps here, under 'http_steps'");
         }

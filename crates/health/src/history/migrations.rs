@@ -1,4 +1,4 @@
-//! Recognises the format of a history file and imports format 1.
+//! Converts a history file of format 1. `agent::migrations` provides the files.
 //!
 //! Format 1 has a header page, then 1 MiB for each 256 targets: a page of names, then the rings. A ring is a
 //! circular buffer with one page per slot. A cell does not store its period number. That number is derived
@@ -7,7 +7,7 @@
 use base::Wall;
 
 use super::History;
-use super::block::{self, BLOCK, MAGIC, name_in, offset};
+use super::block::{has_blocks, name_in, offset, start_of};
 use super::cell::{BYTES, Cell};
 use super::pager::{Broken, Pages};
 use super::ring::Ring;
@@ -16,49 +16,42 @@ const MAGIC_1: &[u8; 16] = b"roundsman hist 1";
 const GROUP: usize = 256;
 const GROUP_BYTES: usize = 1 << 20;
 
-/// The format of a history file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// Format 2, possibly damaged or empty.
-    Current,
-    /// Format 1; see [`History::import`].
-    One,
-    /// A newer format, or a file that is not a history file.
-    Unknown,
+/// Whether a file has format 1. Its header may be damaged.
+///
+/// # Errors
+/// If the file cannot be read.
+pub fn is_format_1(pages: &mut dyn Pages) -> Result<bool, Broken> {
+    let start = start_of(pages)?;
+    let names = &start[offset(0) as usize..].as_chunks().0[..GROUP];
+    let has_names = names.iter().any(|entry| name_in(entry).is_some());
+    Ok(!has_blocks(&start) && (start.starts_with(MAGIC_1) || has_names))
 }
 
-impl Format {
-    /// Detects the format of a file. The blocks are examined before the header, which may be damaged.
-    pub fn of(pages: &mut dyn Pages) -> Result<Self, Broken> {
-        let mut start = vec![0; pages.size().clamp(8_192, 1 << 20) as usize];
-        pages.read(0, &mut start)?;
-        let body = &start[offset(0) as usize..];
-        let mut names = body.as_chunks().0[..GROUP].iter();
-        Ok(
-            if body
-                .as_chunks::<BLOCK>()
-                .0
-                .iter()
-                .any(|bytes| block::key(bytes).is_some())
-            {
-                Self::Current
-            } else if start.starts_with(MAGIC_1) || names.any(|entry| name_in(entry).is_some()) {
-                Self::One
-            } else if start.starts_with(MAGIC) || pages.size() < MAGIC.len() as u64 {
-                Self::Current
-            } else {
-                Self::Unknown
-            },
-        )
-    }
+/// Adds the content of the format 1 file `old` to `new`, which is empty or has the current format.
+///
+/// # Errors
+/// If part of the content could not be read or stored. The old file must then be kept.
+pub fn convert(old: &mut dyn Pages, new: Box<dyn Pages>, now: Wall) -> Result<(), Broken> {
+    let mut history = History::new(new, now, 0);
+    history.import(old)?;
+    history.write_whole()
+}
+
+/// Makes the empty file `new` a history without targets.
+///
+/// # Errors
+/// If it cannot be written.
+pub fn create(new: Box<dyn Pages>, now: Wall) -> Result<(), Broken> {
+    History::new(new, now, 0).write_whole()
 }
 
 impl History {
-    /// Adds the content of a format 1 file. Importing a file twice changes nothing.
-    ///
-    /// # Errors
-    /// If part of the file could not be read or stored. The old file must then be kept.
-    pub fn import(&mut self, old: &mut dyn Pages) -> Result<(), Broken> {
+    fn write_whole(&mut self) -> Result<(), Broken> {
+        self.cell_store.pager.flush();
+        self.is_written()
+    }
+
+    fn import(&mut self, old: &mut dyn Pages) -> Result<(), Broken> {
         let mut header = [0; 20];
         old.read(0, &mut header)?;
         let hour = u32::from_le_bytes([header[16], header[17], header[18], header[19]]);
@@ -81,13 +74,7 @@ impl History {
                 }
             }
         }
-
-        self.cell_store.pager.flush();
-        if self.cell_store.pager.refused == 0 {
-            Ok(())
-        } else {
-            Err(Broken)
-        }
+        Ok(())
     }
 
     fn import_target(&mut self, name: u64, mut slots: &[&[u8; BYTES]], written: Wall) {

@@ -1,7 +1,9 @@
-//! Converts the history that an older release has recorded into records of the ledger.
+//! Converts the time that only the buckets have recorded into records of the ledger.
+//!
+//! This needs the peers, so it runs in the background. `agent::migrations` converts local files at the start.
 //!
 //! That history has only the totals of hours, days and weeks, and only for the targets that exist now. It is
-//! converted once, so that it changes no further. Until then, each reader converts the part that it needs.
+//! converted once, so that it changes no further. Until then, readers mark their figures as partial.
 
 mod maintenance;
 mod periods;
@@ -20,8 +22,8 @@ use health::journal::Incident;
 use health::{Row, State, View};
 use tokio::runtime::Handle;
 
-use super::{outages, unreadable};
 use crate::error::Error;
+use crate::reports::{outages, unreadable};
 use maintenance::Maintenance;
 use periods::SLACK;
 use plan::span_of;
@@ -40,7 +42,7 @@ const WAIT_FOR_ABSENT: Duration = Duration::from_hours(1);
 
 /// The conversion of one span.
 #[derive(Debug)]
-pub(super) struct Conversion<'a> {
+struct Conversion<'a> {
     handle: &'a NodeHandle,
     view: &'a View,
     plan: Plan,
@@ -52,46 +54,22 @@ pub(super) struct Conversion<'a> {
 }
 
 impl<'a> Conversion<'a> {
-    /// Adds to `timelines` what has not been converted yet of `rows` in `range`. Returns the nodes that did not respond.
-    pub(super) fn add_pending(
-        handle: &'a NodeHandle,
-        view: &'a View,
-        status: &Status,
-        range: Span,
-        rows: &[&Row],
-        timelines: &mut Timelines,
-    ) -> Result<Vec<Arc<str>>, Error> {
-        let mut silent = Vec::new();
-        let (zones, targets): (Vec<&Row>, Vec<&Row>) =
-            rows.iter().partition(|it| it.zone().is_some());
-        for (older, rows) in [(&status.older, targets), (&status.older_zones, zones)] {
-            for (span, _) in older.iter().filter(|_| !rows.is_empty()) {
-                if let Some(mut conversion) = Self::new((handle, view), older, *span, range)? {
-                    silent.extend(conversion.convert(&rows, |record| timelines.add(record))?.0);
-                }
-            }
-        }
-        Ok(silent)
-    }
-
-    /// Converts the periods of `span`, one of `pending`, that overlap `range`. Returns `None` if there are none.
+    /// Converts `span`, one of `pending`. Returns `None` if none of its periods is kept.
     fn new(
         (handle, view): (&'a NodeHandle, &'a View),
-        pending: &[(Span, Option<Wall>)],
+        pending: &[(Span, Wall)],
         span: Span,
-        range: Span,
     ) -> Result<Option<Self>, Error> {
         let now = handle.clock().wall();
         let kept = Span {
             from: plan::kept_from(now),
             until: now.0,
         };
+        let needed = span.within(kept);
         // A process records some more after it has last noted that it runs.
-        let is_empty = span.is_empty();
         let until = span.until + SLACK;
         let span = Span { until, ..span };
-        let needed = span.within(kept).within(range);
-        if is_empty || needed.is_empty() {
+        if needed.is_empty() {
             return Ok(None);
         }
 
@@ -277,7 +255,7 @@ pub async fn keep_converting(handle: Arc<NodeHandle>) {
         // Right after an upgrade, the conversion should precede any edit of the targets.
         let is_starting = handle.clock().now().since(started) < Duration::from_mins(1);
         tokio::time::sleep(LOOK_EVERY / if is_starting { 20 } else { 1 }).await;
-        if !handle.is_ready() || !handle.history().totals().has_older {
+        if !handle.is_ready() || !handle.history().totals().has_unconverted {
             continue;
         }
         let handle = Arc::clone(&handle);
@@ -309,10 +287,16 @@ fn convert_all(handle: &NodeHandle) -> Result<(), Error> {
         handle,
         &view,
         &zones,
-        &status.older_zones,
+        &status.unconverted_zones,
         Record::ZonesConverted,
     )?;
-    if convert_rows(handle, &view, &targets, &status.older, Record::Converted)? {
+    if convert_rows(
+        handle,
+        &view,
+        &targets,
+        &status.unconverted,
+        Record::Converted,
+    )? {
         tracing::info!(
             target: "roundsman_web::api::report::older", event = "ledger_converted",
             targets = view.len(),
@@ -327,12 +311,12 @@ fn convert_rows(
     handle: &NodeHandle,
     view: &View,
     rows: &[&Row],
-    older: &[(Span, Option<Wall>)],
+    older: &[(Span, Wall)],
     done: fn(Wall) -> Record,
 ) -> Result<bool, Error> {
     let now = handle.clock().wall();
     let ended = older.iter().filter(|(span, _)| span.until <= now.0);
-    let (spans, keys): (Vec<Span>, Vec<Wall>) = ended.filter_map(|it| Some((it.0, it.1?))).unzip();
+    let (spans, keys): (Vec<Span>, Vec<Wall>) = ended.copied().unzip();
     if keys.is_empty() {
         return Ok(false);
     }
@@ -343,7 +327,7 @@ fn convert_rows(
     };
     let deadline = handle.clock().now() + WAIT_FOR_ABSENT;
     for span in Spans::from_iter(spans).parts() {
-        if let Some(mut conversion) = Conversion::new((handle, view), older, span, span)? {
+        if let Some(mut conversion) = Conversion::new((handle, view), older, span)? {
             for rows in rows.chunks(BATCH) {
                 let Some(records) = by_month(&mut conversion, rows, deadline)? else {
                     return Ok(false);
