@@ -463,10 +463,7 @@ pub fn put_incident_exclusion() -> Operation {
     .named("The ID of the incident.", "No incident has this ID.")
     .body::<IncidentExclusionDraft>()
     .empty(204, "The outage no longer counts.")
-    .error(
-        409,
-        "The incident is no outage or has not ended, or a member runs an older release.",
-    )
+    .error(409, "The incident is no outage or has not ended.")
     .error(422, "The reason is empty or too long.")
     .error(507, "Too many outages are excluded.")
 }

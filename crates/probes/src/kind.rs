@@ -70,7 +70,7 @@ pub(crate) trait ProbeKind: Sized {
         ))
     }
 
-    /// The tag of this probe. Settings that older nodes would ignore require a tag of their own.
+    /// The tag of this probe. It is part of the checksum that nodes compare, so equal settings must keep their tag.
     fn tag(&self) -> u64 {
         Self::TAGS[0]
     }

@@ -27,7 +27,7 @@ struct Arguments {
     /// The roundsman binary [default: the one that `cargo xtask dist` builds]
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
-    /// The binary to compare it with, from release 0.3.0 or later
+    /// The binary to compare it with
     #[arg(long, value_name = "PATH")]
     baseline: PathBuf,
     /// Targets in the overview

@@ -2,7 +2,7 @@
 //!
 //! Latencies change with every check, so they are not replicated. A node requests those of one page
 //! from their owners and caches them. The messages travel in the wire's history section, under tags
-//! that history and older releases skip. No status or notification depends on them.
+//! that history skips. No status or notification depends on them.
 //!
 //! Per-zone checks also report the expiry of their certificate or domain, for the metrics of their target.
 
@@ -26,7 +26,6 @@ const RESPONSE: u64 = 0x7f;
 /// Follows a response. For each per-zone check that saw an expiry, its hash and the time.
 const EXPIRIES: u64 = 0x7d;
 /// Follows a request, where it is empty, and then also its response, with a [`Recent`] for each name.
-/// Older releases ignore it in a request.
 const RESULTS: u64 = 0x7c;
 /// The size at which a request is split, so that it and its response fit in a datagram each.
 const MESSAGE_BYTES: usize = 1_100;

@@ -1,7 +1,7 @@
 //! The links between the nodes, as the API, the metrics and the web UI show them.
 //!
 //! A node knows only its own links. For the page of nodes, it requests those of its peers and caches
-//! them. The messages travel like those of [`super::latency`], and older releases skip them.
+//! them. The messages travel like those of [`super::latency`].
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -3,7 +3,7 @@
 use crate::openapi::Operation;
 use crate::{Item, ItemSettings, Items, Settings, SinkTested};
 
-const READ_ONLY: &str = "The item is defined in a config file, or a node runs an older release.";
+const READ_ONLY: &str = "The item is defined in a config file.";
 
 fn list(id: &str, summary: &str) -> Operation {
     Operation::read(id, summary).json::<Items>(200, "The items from config files and from the API.")

@@ -17,7 +17,7 @@ pub fn post_token() -> Operation {
     Operation::write("postToken", "Create a named token")
         .body::<PostedToken>()
         .json::<CreatedToken>(201, "The token was created, and is valid on all nodes.")
-        .error(409, "The name is taken, or a node runs an older release.")
+        .error(409, "The name is taken.")
         .error(422, "The name or the role is invalid.")
         .error(507, "There are too many tokens.")
 }

@@ -559,7 +559,7 @@ fn members_show_the_transport_and_round_trip_time_of_each_link() {
 
 #[test]
 fn members_are_a_table_or_one_document() {
-    let document = json!({ "items": [{ "name": "n1", "address": "127.0.0.1:7717", "state": "alive", "incarnation": 1, "zone": "eu", "weight": 1, "owned": 12, "version": "0.1.0" }] });
+    let document = json!({ "items": [{ "name": "n1", "address": "127.0.0.1:7717", "state": "alive", "incarnation": 1, "zone": "eu", "weight": 1, "owned": 12, "version": "0.6.0" }] });
     let sent = document.clone();
     let node = Server::start(move |_| json(&sent));
     let exit = cli(&node, &["members"]);
@@ -572,7 +572,7 @@ fn members_are_a_table_or_one_document() {
         .collect();
     assert_eq!(
         row,
-        ["n1", "alive", "127.0.0.1:7717", "eu", "1", "12", "0.1.0"]
+        ["n1", "alive", "127.0.0.1:7717", "eu", "1", "12", "0.6.0"]
     );
     assert_eq!(cli(&node, &["members", "--json"]).json(), document);
 }

@@ -3,7 +3,7 @@
 mod customers;
 mod lengths;
 mod mail;
-mod older;
+mod migrations;
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Targets with `from` on real nodes: probes, logs, history, discovery and older members.
+//! Targets with `from` on real nodes: probes, logs, history and discovery.
 
 use std::net::SocketAddr;
 

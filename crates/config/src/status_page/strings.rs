@@ -134,7 +134,7 @@ impl Strings {
         self.0.get(&text).map_or(text.default_text(), |it| &**it)
     }
 
-    /// The label of the link to the subscriptions. A translation for an older release has only the feed's.
+    /// The label of the link to the subscriptions. A stored translation may have only the feed's.
     #[must_use]
     pub fn get_updates(&self) -> &str {
         let own = self.0.get(&Text::GetUpdates).or(self.0.get(&Text::Feed));

@@ -1,4 +1,4 @@
-# Every field of every released probe tag. `golden.hex` holds the bytes that release bc4e453 stores
+# Every field of every released probe tag. `golden.hex` holds the bytes that are stored
 # for each target; neither file may change.
 targets:
   - { name: 2-plain, http: "http://a.example/" }

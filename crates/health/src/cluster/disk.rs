@@ -25,8 +25,7 @@ pub enum Key {
     Reads,
 }
 
-/// Releases up to 0.5.0 take [`Key::Reads`] for an obsolete [`Key::Alert`], and delete it. That is intended:
-/// they open reads, so the record would be outdated after a rollback.
+/// The stored key of [`Key::Reads`].
 const READS: &[u8] = b"\xffreads";
 
 impl Key {

@@ -1,4 +1,4 @@
-//! The stored form of a definition: tagged fields, so that older nodes can skip new ones.
+//! The stored form of a definition: tagged fields, so that a reader can skip unknown ones.
 //!
 //! An unknown value of a known field is an error, because checking a target incorrectly is worse
 //! than reporting that it cannot be checked.

@@ -214,7 +214,7 @@ impl ProbeKind for Dns {
     }
 
     fn tag(&self) -> u64 {
-        // Older nodes know only the type names of the DNS library.
+        // The earlier tags allow only the type names of the DNS library.
         if RecordType::from_str(&self.kind).is_err() {
             return Self::TAGS[3];
         }

@@ -83,7 +83,7 @@ pub struct Http {
     pub oauth2: Option<Box<OAuth2>>,
     /// Whether to send a W3C `traceparent` header.
     pub traceparent: bool,
-    /// Whether the body is endless, whatever its content type. Older nodes treat all bodies so.
+    /// Whether the body is endless, whatever its content type.
     pub stream: bool,
 }
 
@@ -93,7 +93,7 @@ impl Http {
     /// The default of [`Http::redirects`].
     pub(crate) const REDIRECTS: u8 = 10;
 
-    /// Whether the probe has settings that older nodes would ignore.
+    /// Whether the probe has settings that its first tag lacks.
     pub(crate) fn is_newer(&self) -> bool {
         self.http2
             || self.proxy.is_some()

@@ -50,7 +50,7 @@ pub struct Tcp {
 }
 
 impl Tcp {
-    /// Whether the probe has settings that older nodes would ignore.
+    /// Whether the probe has settings that its first tag lacks.
     pub(crate) fn is_newer(&self) -> bool {
         let has_bytes = |step: &Step| matches!(step, Step::Bytes(_));
         self.starttls.is_some()

@@ -202,8 +202,8 @@ async fn announce(handle: &NodeHandle, is_on_terminal: bool) {
         return tracing::info!(
             event = "generated_token_disabled",
             remedy = handle.config_source().instructions(true),
-            "the generated token is disabled, because a member has an API token in its config or runs an \
-             older release; configure the cluster's credentials on this node too"
+            "the generated token is disabled, because a member has an API token in its config; \
+             configure the cluster's credentials on this node too"
         );
     };
 

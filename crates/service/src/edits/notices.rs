@@ -128,7 +128,7 @@ pub fn validate(
         impact: impact.filter(|it| *it != notice.map(Notice::impact).unwrap_or_default()),
         started: times.started,
         ended: times.ended,
-        // Older releases show a notice without pages, and no other.
+        // A notice of only the default page is stored without pages.
         pages: match pages[..] {
             [DEFAULT] => Vec::new(),
             _ => pages.into_iter().map(Arc::from).collect(),

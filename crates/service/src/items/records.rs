@@ -1,6 +1,6 @@
 //! The sections of items that this crate keeps for itself, with their content, limits and expiry.
 //!
-//! The names of the sections and fields are stored, and older releases read them.
+//! The names of the sections and fields are stored, so they must not change.
 
 use std::marker::PhantomData;
 use std::sync::Arc;

@@ -20,7 +20,7 @@ const TERMS_MAX: usize = 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Search {
     terms: Vec<Term>,
-    /// The whole text, if it contains operators or quotes. Earlier releases found it literally.
+    /// The whole text, if it contains operators or quotes. It is also searched for literally.
     phrase: Option<String>,
     audience: Audience,
 }

@@ -76,7 +76,11 @@ pub(super) fn complete_incidents(truth: &Truth<'_>, violations: &mut Violations)
         let copies = Vec::from_iter(truth.nodes().map(copies));
         let is_kept = |&(node, event): &(usize, Event)| {
             let due = event.at + delay;
-            due < end && copies[node].meets(due, end) && truth.survives(event.at - SECOND)
+            let is_known = !truth.has_forgotten(reader, event.at).contains(end - delay);
+            due < end
+                && copies[node].meets(due, end)
+                && truth.survives(event.at - SECOND)
+                && is_known
         };
 
         for (&target, events) in &all {

@@ -24,7 +24,7 @@ const TURNS_MAX: u32 = 15;
 const CONTINUE_AFTER: Duration = Duration::from_secs(30);
 /// The time for a restarted node to find that a path is still lost.
 const PATH_FOUND_WITHIN: Duration = Duration::from_secs(30);
-/// Any node ends the sighting of a live observer after this long, as that may have been downgraded.
+/// Any node ends the sighting of a live observer after this long, as that may have lost track of it.
 const ABANDONED_AFTER: Duration = Duration::from_hours(24);
 
 /// An incident that this node observes.
