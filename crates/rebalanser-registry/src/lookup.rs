@@ -1,4 +1,6 @@
 //! Chooses between the C library's resolver and the built-in one.
+//!
+//! With static glibc 2.36, `getaddrinfo` crashes when systemd's NSS module `myhostname` resolves a name.
 
 #[cfg(feature = "resolver")]
 mod builtin;

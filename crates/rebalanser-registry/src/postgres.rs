@@ -9,6 +9,7 @@ mod failure;
 mod follow;
 mod install;
 mod leases;
+mod migrations;
 mod request;
 mod servers;
 mod session;

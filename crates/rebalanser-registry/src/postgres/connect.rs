@@ -1,6 +1,6 @@
 //! Opens a socket, negotiates TLS and logs in. Start reading at [`log_in`].
 
-mod earlier;
+mod url_alone;
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -34,13 +34,13 @@ const PLAIN: &str = "sslmode=disable";
 type Login = (Client, Connection<Stream, Stream>);
 
 pub(super) async fn log_in(settings: &Settings, target: &Target) -> Result<Login, Refusal> {
-    if let Some(earlier) = &settings.earlier {
+    if let Some(url_alone) = &settings.url_alone {
         // Targets do not wait for each other's check, because one of them may hang.
-        if earlier.conflict.get().is_none() {
-            let conflict = earlier::check(earlier, settings, target).await?;
-            let _ = earlier.conflict.set(conflict);
+        if url_alone.conflict.get().is_none() {
+            let conflict = url_alone::check(url_alone, settings, target).await?;
+            let _ = url_alone.conflict.set(conflict);
         }
-        if let Some(Some(why)) = earlier.conflict.get() {
+        if let Some(Some(why)) = url_alone.conflict.get() {
             return Err(Refusal::Denied(why.clone()));
         }
     }

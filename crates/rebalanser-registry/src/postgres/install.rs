@@ -8,11 +8,9 @@ use tokio::time::Instant;
 use tokio_postgres::Client;
 
 use super::failure::Failure;
+use super::migrations;
 use super::request::Position;
 use crate::{Identity, Refusal};
-
-/// The version of the routines that this client installs, as `rebalanser_request` reports it.
-pub(super) const VERSION: i64 = 2;
 
 /// How long a replaced database stays empty, so that an operator can start a restore.
 const RESTORE_WAIT: Duration = Duration::from_secs(30);
@@ -144,7 +142,8 @@ impl Home {
         }
         script += include_str!("schema.sql");
         script += include_str!("failover.sql");
-        script += include_str!("migrate.sql");
+        script += include_str!("initialize.sql");
+        script.extend(migrations::STEPS);
         Ok(client.batch_execute(&script).await?)
     }
 

@@ -1,8 +1,8 @@
 -- The tables and routines of the PostgreSQL backend. Start reading at `rebalanser_request`.
 --
--- `install.rs` runs this file, `failover.sql` and `migrate.sql` in one transaction, whenever a part is missing or
--- the routines are older. After any change, raise the version in `rebalanser_request` and in `install.rs`. Released
--- clients and the calls in progress use the new routines, so keep all arguments and results.
+-- `install.rs` runs this file, `failover.sql`, `initialize.sql` and the migrations in one transaction, whenever a
+-- part is missing or the routines are older. After any change, raise the version in `rebalanser_request` and in
+-- `migrations.rs`. Released clients and the calls in progress use the new routines, so keep all arguments and results.
 --
 -- Keys are `bytea`: they sort by byte, and may contain NUL, whatever the database's encoding is.
 --
@@ -30,8 +30,8 @@ CREATE TABLE IF NOT EXISTS rebalanser_meta (
     failovers bigint NOT NULL DEFAULT 0,
     epoch bigint NOT NULL DEFAULT 0,
     paused timestamptz,
-    -- The end of the waiting period, and the longest TTL since `ttl_since` and before it, over all groups. They are
-    -- kept for version 1 of the routines, which a client of 0.2.0 installs again if it finds a part missing.
+    -- The end of the waiting period, and the longest TTL since `ttl_since` and before it, over all groups. Only
+    -- version 1 of the routines needs them, and `migrations/2.sql` reads them.
     resumes timestamptz,
     ttl interval NOT NULL DEFAULT '0',
     previous_ttl interval NOT NULL DEFAULT '0',

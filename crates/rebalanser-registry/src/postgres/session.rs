@@ -13,7 +13,8 @@ use tokio_postgres::{AsyncMessage, Client};
 use super::REQUEST_TIMEOUT;
 use super::connect::{announced_process, log_in};
 use super::failure::Failure;
-use super::install::{Home, Schema, VERSION};
+use super::install::{Home, Schema};
+use super::migrations::{self, VERSION};
 use super::request::{Caller, Request, Response};
 use super::settings::Settings;
 use crate::net::Target;
@@ -168,27 +169,8 @@ impl Session {
             return Ok((response, None));
         };
         let migrate = |it: Arc<Self>| async move { it.home.install(&it.client, &schema).await };
-        let warning = self.run(until(), migrate).await.err().map(|failure| {
-            let why = match failure.into_refusal() {
-                Refusal::Denied(_) => "permission denied".to_owned(),
-                other => other.to_string(),
-            };
-            format!(
-                "the PostgreSQL routines rebalanser_* have version {from}, and this client cannot migrate them \
-                 to version {VERSION} ({why}); run `rebalanser groups` once as the role that owns them, \
-                 with CREATE on their schema"
-            )
-        });
-
-        if warning.is_none() {
-            tracing::info!(
-                event = "registry_migrated",
-                from,
-                to = VERSION,
-                "migrated the PostgreSQL routines"
-            );
-        }
-        Ok((response, warning))
+        let migrated = self.run(until(), migrate).await;
+        Ok((response, migrations::report(from, migrated)))
     }
 
     async fn install(self: Arc<Self>, schema: Schema, caller: Caller) -> Result<(), Failure> {

@@ -23,7 +23,7 @@ use crate::url::libpq::Parts;
 
 /// The program shows this target's warnings even in commands that otherwise log only errors.
 pub(super) const LOG_TARGET: &str = "registry::settings";
-/// The variables that can select another registry, and that earlier releases ignore.
+/// The variables that can select another registry.
 const RELOCATING: [&str; 6] = [
     "PGHOST",
     "PGHOSTADDR",
@@ -52,11 +52,11 @@ pub(super) struct Settings {
     pub(super) connect_timeout: Option<Duration>,
     /// Changes to the defaults of [`crate::net`]; `None` with `keepalives=0`.
     pub(super) keepalive: Option<TcpKeepalive>,
-    pub(super) earlier: Option<Earlier>,
+    pub(super) url_alone: Option<UrlAlone>,
 }
 
 /// The settings without the [`RELOCATING`] variables, if those make a difference.
-pub(super) struct Earlier {
+pub(super) struct UrlAlone {
     pub(super) settings: Arc<Settings>,
     pub(super) variables: String,
     /// The result of the check. A conflict is final, or else an outage of the other server would end it.
@@ -77,12 +77,13 @@ impl Settings {
         given.ignored.iter().for_each(|why| log_ignored(why));
 
         let fewer = |name: &str| variable(name).filter(|_| !RELOCATING.contains(&name));
-        let earlier = Parameters::new(url, &fewer).and_then(|it| Self::of(&it, encryption, &fewer));
-        let earlier = earlier.ok().filter(|it| it.place() != settings.place());
+        let url_alone =
+            Parameters::new(url, &fewer).and_then(|it| Self::of(&it, encryption, &fewer));
+        let url_alone = url_alone.ok().filter(|it| it.place() != settings.place());
         let origins = table::TABLE.iter().filter_map(|row| given.origin(row.0));
         let variables: Vec<&str> = origins.filter(|it| RELOCATING.contains(it)).collect();
-        settings.earlier = earlier.map(|earlier| Earlier {
-            settings: Arc::new(earlier),
+        settings.url_alone = url_alone.map(|url_alone| UrlAlone {
+            settings: Arc::new(url_alone),
             variables: variables.join(", "),
             conflict: OnceLock::new(),
         });
@@ -110,7 +111,7 @@ impl Settings {
             encryption,
             connect_timeout: given.seconds("connect_timeout")?,
             keepalive: given.keepalive()?,
-            earlier: None,
+            url_alone: None,
         })
     }
 

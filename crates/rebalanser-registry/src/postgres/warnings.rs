@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::REQUEST_TIMEOUT;
 use super::failure::Failure;
-use super::install::VERSION;
+use super::migrations::VERSION;
 use super::request::Request;
 use super::servers::Servers;
 use crate::Error;

@@ -49,7 +49,7 @@ async fn a_postgres_migration_keeps_keys_watches_leases_and_the_access_of_other_
     database.step(20);
     assert!(pause(owner, "old").await.is_some());
 
-    // A released client does this when it finds a part missing.
+    // The restore of an older dump brings these routines back.
     install_released(&database);
     assert!(pause(owner, "old").await.is_some());
     assert!(!is_outdated(owner).await);

@@ -1,7 +1,7 @@
 //! Keeps variables such as `PGPORT` from splitting a group.
 //!
-//! Release 0.2.0 ignores them. With the same URL and environment, old and new members would use two
-//! registries, and each resource would have two owners. Start reading at [`check`].
+//! If only some members have them, members with the same URL would use two registries, and each
+//! resource would have two owners. Start reading at [`check`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,35 +15,35 @@ use super::open;
 use crate::Refusal;
 use crate::net::{self, Target};
 use crate::postgres::failure::Failure;
-use crate::postgres::settings::{Earlier, LOG_TARGET, Settings, is_socket};
+use crate::postgres::settings::{LOG_TARGET, Settings, UrlAlone, is_socket};
 
 /// A firewall may drop packets to the default port, and the first request must still succeed.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Describes the conflict if the URL alone leads to a registry other than the one at `target`.
 pub(super) async fn check(
-    earlier: &Earlier,
+    url_alone: &UrlAlone,
     settings: &Settings,
     target: &Target,
 ) -> Result<Option<String>, Refusal> {
-    let old = &earlier.settings;
-    let variables = &earlier.variables;
-    let place = old.servers().collect::<Vec<_>>().join(",");
+    let bare = &url_alone.settings;
+    let variables = &url_alone.variables;
+    let place = bare.servers().collect::<Vec<_>>().join(",");
 
-    let found = if old.servers().any(|server| server == target.server) {
-        registry(old, target).await?
+    let found = if bare.servers().any(|server| server == target.server) {
+        registry(bare, target).await?
     } else {
-        let found = timeout(SEARCH_TIMEOUT, search(old)).await.ok().flatten();
+        let found = timeout(SEARCH_TIMEOUT, search(bare)).await.ok().flatten();
         found.unwrap_or_else(|| {
             let text = format!(
-                "using {target} because of {variables}; members of 0.2.0 would use \
-                 {place}, which cannot be reached, so if there are any, put their host and port in the URL"
+                "using {target} because of {variables}; members with another environment would use \
+                 {place}, which cannot be reached, so if there are any, put the host and port in the URL"
             );
             // Most machines have no local server, and a URL without a host is meant for PGHOST.
-            if old.hosts.is_empty() {
-tracing::info!(target: LOG_TARGET, event = "registry_from_environment", "{text}");
-} else {
-tracing::warn!(target: LOG_TARGET, event = "registry_from_environment", "{text}");
+            if bare.hosts.is_empty() {
+                tracing::info!(target: LOG_TARGET, event = "registry_from_environment", "{text}");
+            } else {
+                tracing::warn!(target: LOG_TARGET, event = "registry_from_environment", "{text}");
             }
             None
         })
@@ -56,7 +56,7 @@ tracing::warn!(target: LOG_TARGET, event = "registry_from_environment", "{text}"
         return Ok(None);
     }
     Ok(Some(format!(
-        "the URL alone selects the registry in {} at {place}, which earlier releases use, but with \
+        "the URL alone selects the registry in {} at {place}, but with \
          {variables} it selects another, so resources could get two owners; specify the intended \
          host, port, database and schema in the URL, or unset {variables}",
         found.0
@@ -87,7 +87,7 @@ async fn search(settings: &Arc<Settings>) -> Option<Found> {
     }
 }
 
-/// Where this login is rejected or the database is missing, old members cannot work either.
+/// Where this login is rejected or the database is missing, members without the variables cannot work either.
 async fn registry(settings: &Settings, target: &Target) -> Result<Found, Refusal> {
     match identify(settings, target).await {
         Err(Refusal::Denied(_)) => Ok(None),
