@@ -1,6 +1,6 @@
 """Programs on real client libraries, with RabbitMQ and PostgreSQL. This is the campaign's suite `consumers`.
 
-The programs follow their libraries' conventions and the manual of 0.2.0. Do not adapt them to the package.
+The programs follow their libraries' conventions and the manual. Do not adapt them to the package.
 All members append their output to one file, so work overlaps if a token appears there after a larger one.
 """
 

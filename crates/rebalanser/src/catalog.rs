@@ -238,16 +238,6 @@ impl Group {
                 return Ok(());
             }
         }
-
-        // A member that found the settings when it joined does not create them. Earlier releases would then
-        // never start work.
-        let key = keys.at(&RecordId::Settings);
-        if let Some(settings) = entries.iter().find(|entry| entry.key == key)
-            && !self.heartbeats().await?.is_empty()
-        {
-            let step = Step::default().change(None, Change::Put(key, settings.value.clone()));
-            self.apply(None, &[step]).await?;
-        }
         Ok(())
     }
 }

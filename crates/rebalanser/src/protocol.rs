@@ -24,7 +24,6 @@
 //! | release a resource | The lock is unchanged since it was acquired. Sent only after the work has stopped. |
 //! | plan | The coordinator's epoch and the plan are unchanged. |
 
-mod compat;
 mod config;
 mod divert;
 mod heartbeats;
@@ -56,15 +55,6 @@ pub use resource_list::ResourceList;
 pub(crate) use resource_list::checked_name;
 pub(crate) use timing::Timing;
 pub use view::{Versioned, View};
-#[doc(hidden)]
-pub use {LogEvent as Said, Response as Answer, SessionId as Life};
-
-#[doc(hidden)]
-#[deprecated = "use `BootInfo`"]
-pub type Birth = BootInfo;
-#[doc(hidden)]
-#[deprecated = "use `Versioned`"]
-pub type Seen<T> = Versioned<T>;
 
 /// The time since the member's start, read from two clocks.
 ///

@@ -1,4 +1,4 @@
-"""aio-pika starts a task for each message. The manual of 0.2.0 promises to await them, because they use `work`."""
+"""aio-pika starts a task for each message. The manual promises to await them, because they use `work`."""
 
 import asyncio
 import functools

@@ -1,4 +1,4 @@
-"""pika with a thread for each message. The manual of 0.2.0 promises to await threads that get and use `work`."""
+"""pika with a thread for each message. The manual promises to await threads that get and use `work`."""
 
 import contextlib
 import os

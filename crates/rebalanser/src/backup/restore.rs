@@ -135,21 +135,12 @@ impl Saved {
             ));
         }
 
-        for (is_current, effect) in [
-            (true, "restarts with larger tokens"),
-            (
-                false,
-                "keeps its old tokens; restart the members of earlier releases",
-            ),
-        ] {
-            let members = view
-                .session_ids()
-                .filter(|it| view.traits(*it).acknowledges == is_current);
-            let held = members.flat_map(|session| view.held_by(session));
-            let is_low = |name: &&Name| view.locks[*name].value.token <= floor;
-            if let count @ 1.. = held.filter(is_low).count() {
-                warnings.push(format!("the work on {count} resources {effect}"));
-            }
+        let held = view.session_ids().flat_map(|session| view.held_by(session));
+        let is_low = |name: &&Name| view.locks[*name].value.token <= floor;
+        if let count @ 1.. = held.filter(is_low).count() {
+            warnings.push(format!(
+                "the work on {count} resources restarts with larger tokens"
+            ));
         }
 
         warnings

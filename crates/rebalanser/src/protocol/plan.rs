@@ -18,16 +18,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::record::Name;
 use spread::{Kind, spread};
 
-#[doc(hidden)]
-pub use Eligibility as Door;
-
-#[doc(hidden)]
-#[deprecated = "use `Assignments`"]
-pub type Shares = Assignments;
-#[doc(hidden)]
-#[deprecated = "use `Candidate`"]
-pub type Seat = Candidate;
-
 /// A member is overloaded if its load per share exceeds this percentage of the average.
 const TOLERATED_PERCENT: u64 = 105;
 

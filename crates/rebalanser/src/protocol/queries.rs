@@ -80,11 +80,9 @@ impl View {
             return false;
         };
 
-        // Members of earlier releases acknowledge no start.
-        let counts_as_started = self.is_started(resource) || !self.traits(holder).acknowledges;
         let marks = self.failing.get(resource);
         let keeps_failing = marks.is_some_and(|marks| marks.contains_key(&holder));
-        counts_as_started && !keeps_failing
+        self.is_started(resource) && !keeps_failing
     }
 
     /// Returns the members on which work on the resource keeps failing, or did until it was moved

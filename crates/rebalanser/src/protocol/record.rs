@@ -14,19 +14,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Silence, Strategy};
 
-#[doc(hidden)]
-pub use SessionId as Life;
-
-#[doc(hidden)]
-#[deprecated = "use `GroupSettings`"]
-pub type Charter = GroupSettings;
-#[doc(hidden)]
-#[deprecated = "use `Heartbeat`"]
-pub type Beat = Heartbeat;
-#[doc(hidden)]
-#[deprecated = "use `MemberRecord`"]
-pub type Card = MemberRecord;
-
 /// The name of a member or a resource.
 pub type Name = Arc<str>;
 
@@ -88,7 +75,7 @@ pub struct Heartbeat {
 pub(crate) struct StoredHeartbeat {
     #[serde(flatten)]
     pub heartbeat: Heartbeat,
-    /// The token that the member would give a new lock, for backups. Earlier releases do not write it.
+    /// The token that the member would give a new lock, for backups. A stored heartbeat may lack it.
     pub next_token: Option<u64>,
 }
 
@@ -134,14 +121,14 @@ pub(crate) struct StoredMemberRecord {
     pub traits: Traits,
 }
 
-/// The parts of the protocol that a member implements or uses. Earlier releases write none or only some.
+/// The parts of the protocol that a member implements or uses. Every member writes both flags as `true`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Traits {
-    /// Whether the member reads the [`Floor`] and gives new locks a token above it. Version 0.1.0 does not.
+    /// Whether the member reads the [`Floor`] and gives new locks a token above it.
     #[serde(rename = "reads_floor")]
     pub respects_floor: bool,
-    /// Whether the member sets [`StoredLock::started`].
+    /// Whether the member sets [`StoredLock::started`]. No member joins while one without this flag is running.
     pub acknowledges: bool,
     /// The hash of the list of resources that the member declares.
     #[serde(rename = "declares", skip_serializing_if = "Option::is_none")]

@@ -154,33 +154,24 @@ impl View {
         tokens.fold(self.floor(), u64::max)
     }
 
-    pub(crate) fn reads_floor(&self, session: SessionId) -> bool {
-        self.traits(session).respects_floor
-    }
-
     /// The hash of the list of resources that a session declares.
     pub(crate) fn declared_digest(&self, session: SessionId) -> Option<u64> {
-        self.traits(session).list_digest
+        self.sessions.get(&session)?.1.list_digest
     }
 
-    pub(crate) fn traits(&self, session: SessionId) -> Traits {
-        self.sessions
-            .get(&session)
-            .map_or_else(Traits::default, |(_, traits)| *traits)
+    /// The sessions of members that are too old to share a group with this one, with their names.
+    pub(crate) fn outdated_sessions(&self) -> impl Iterator<Item = (SessionId, &Name)> {
+        let outdated = self
+            .sessions
+            .iter()
+            .filter(|(_, (_, traits))| !traits.acknowledges);
+        outdated.map(|(session, (name, _))| (*session, name))
     }
 
     /// Whether the holder of the resource's lock has acknowledged the start.
     pub(crate) fn is_started(&self, resource: &str) -> bool {
         let lock = self.locks.get(resource);
         lock.is_none_or(|stored| is_started(&self.unstarted, resource, &stored.value))
-    }
-
-    /// Returns whether every member gives new locks a token above [`Self::floor()`]. Members that run version
-    /// 0.1.0 ignore the floor.
-    pub(crate) fn all_members_respect_floor(&self) -> bool {
-        self.sessions
-            .values()
-            .all(|(_, traits)| traits.respects_floor)
     }
 
     /// The latest revision that a full read or a watch event has delivered.
@@ -231,12 +222,7 @@ impl View {
 
     /// Counts those locks of [`Self::count_held`] whose work has not started or keeps failing.
     fn count_held_but_unserved(&self) -> usize {
-        // Members of earlier releases acknowledge no start, so their work always counts as started.
-        let unstarted = self
-            .unstarted
-            .iter()
-            .filter(|(session, _)| self.traits(**session).acknowledges)
-            .flat_map(|(_, names)| names);
+        let unstarted = self.unstarted.values().flatten();
         let unstarted_or_failing = BTreeSet::from_iter(unstarted.chain(self.failing.keys()));
 
         unstarted_or_failing

@@ -240,23 +240,21 @@ async fn a_member_whose_join_arrives_after_the_deletion_starts_work() {
     reuse(&group, &tracker, ann, 3).await;
 }
 
-/// Earlier releases do not create the settings once they have joined.
 #[tokio::test]
-async fn a_deletion_puts_the_settings_back_for_a_member_that_is_about_to_join() {
+async fn a_member_that_joins_during_a_deletion_creates_the_settings_again() {
     let (registry, tracker) = (Memory::new(), Tracker::default());
     let group = retired(&registry, &tracker, 1).await;
     let (deleter, joiner) = (Gate::new(&registry, 3), Gate::new(&registry, 1));
     let gated = Group::new(deleter.clone(), "orders");
-    let _deletion = tokio::spawn(async move { gated.delete().await });
+    let deletion = tokio::spawn(async move { gated.delete().await });
     deleter.reached.notified().await;
     let config = eager(&group, "ann").with_ttl(Duration::from_secs(600));
     let _ann = tracker.join_with(&Group::new(joiner.clone(), "orders"), config);
     joiner.reached.notified().await;
-    deleter.writes.add_permits(1);
-    let put_back = tokio::time::timeout(Duration::from_secs(60), deleter.reached.notified());
-    put_back.await.unwrap();
-    assert!(group.view().await.unwrap().charter.is_none());
     deleter.open();
+    deletion.await.unwrap().unwrap();
+    assert!(group.view().await.unwrap().charter.is_none());
+    joiner.open();
     let charter = || async { group.view().await.unwrap().charter.ok_or(()) };
     Wait::secs(60).poll_async(charter).await.unwrap();
 }

@@ -1,6 +1,5 @@
 //! Tests of the public API against an in-memory registry.
 
-mod aliases;
 mod backup;
 mod blocked;
 mod catalog;

@@ -149,13 +149,8 @@ impl Member {
     fn is_garbage(&self, id: &RecordId) -> bool {
         let view = &self.view;
         match id {
-            // A removed resource's free lock can go once all members respect the floor, which
-            // preserves the tokens of deleted locks. Version 0.1.0 would reuse those tokens.
-            RecordId::Lock(name) => {
-                !view.resources.contains_key(name)
-                    && self.has_free_lock(name)
-                    && view.all_members_respect_floor()
-            }
+            // A removed resource's free lock can go, because the floor preserves its token.
+            RecordId::Lock(name) => !view.resources.contains_key(name) && self.has_free_lock(name),
             // This warning about a vanished resource is obsolete once the resource is back, or if
             // the members restore their resources from a list that they all declare.
             RecordId::Lost(name) => {

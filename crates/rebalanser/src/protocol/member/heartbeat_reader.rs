@@ -11,7 +11,7 @@ use registry::{Op, Reply, Revision};
 
 use super::pending::PendingRead;
 use super::{FirstSeen, Member, Phase};
-use crate::protocol::record::SessionId;
+use crate::protocol::record::{Name, SessionId};
 use crate::protocol::{Defect, LogEvent, Output, Response, Ticket};
 
 /// The number of members that read heartbeats. There are several, so that if one fails, the others detect
@@ -27,6 +27,8 @@ pub(super) struct HeartbeatReader {
     pending: PendingRead<()>,
     /// When the last read was sent.
     last_sent_at: Option<Duration>,
+    /// Whether any read has succeeded.
+    has_read: bool,
     /// The session in the last `NameTaken` log event, so that each name conflict is logged only once.
     logged_rival: Option<SessionId>,
     /// The revision of the coordinator's record, and when it was first seen.
@@ -49,6 +51,19 @@ impl Member {
     pub(super) fn rival_for_name(&self) -> Option<SessionId> {
         let session = self.view.session_of(&self.name)?;
         (session != self.session).then_some(session)
+    }
+
+    /// A member that is too old to share the group and may still be running. A crashed one is evicted after the join.
+    pub(super) fn outdated_member(&self) -> Option<&Name> {
+        let may_run = |session| match self.heartbeats.get(session) {
+            Some(_) => self
+                .heartbeats
+                .silent(self.now.short)
+                .all(|it| it.0 != session),
+            None => !self.reader.has_read,
+        };
+        let mut outdated = self.view.outdated_sessions();
+        outdated.find_map(|(session, name)| may_run(session).then_some(name))
     }
 
     /// The members that rank before this one: the coordinator, and those with a lower session id. The rank
@@ -89,7 +104,9 @@ impl Member {
     pub(super) fn is_heartbeat_watcher(&self) -> bool {
         match self.phase {
             Phase::Joining { not_before } => {
-                self.now.long < not_before || self.rival_for_name().is_some()
+                self.now.long < not_before
+                    || self.rival_for_name().is_some()
+                    || self.view.outdated_sessions().next().is_some()
             }
             Phase::Present => self.live_rank(WATCHERS) < WATCHERS || self.is_coordinator_silent(),
             Phase::Gone => false,
@@ -133,15 +150,8 @@ impl Member {
 
     /// When the coordinator's record counts as late, unless it is rewritten first.
     fn coordinator_late_at(&self) -> Option<Duration> {
-        let coordinator = self.view.coordinator()?;
-        // A coordinator of version 0.1.0 rewrites its record only three times per TTL, so wait longer before
-        // treating its record as late. That version is recognized by not setting `reads_floor`.
-        let patience = if self.view.reads_floor(coordinator) {
-            LEAD_LATE
-        } else {
-            self.config.ttl / 2
-        };
-        Some(self.reader.coordinator_record?.since + patience)
+        self.view.coordinator()?;
+        Some(self.reader.coordinator_record?.since + LEAD_LATE)
     }
 
     /// Notes when the coordinator's record last changed. A record that stops changing makes more
@@ -208,6 +218,7 @@ impl Member {
 
         self.heartbeats
             .handle_read(&self.keys, self.now.short, &entries);
+        self.reader.has_read = true;
 
         // If this member cannot write, the registry may be refusing everyone's heartbeats. Restart
         // all TTLs, so that no member is evicted for that.
@@ -217,6 +228,11 @@ impl Member {
 
         if let Some(rival) = rival {
             self.log_name_conflict(rival, rival_revision_before);
+        }
+        if let Some(name) = self.outdated_member().filter(|_| !self.has_joined()) {
+            self.log_error(format!(
+                "not joining while the member {name} is running, because its release is too old; upgrade all members to 0.5.0 first, or stop them all"
+            ));
         }
     }
 

@@ -27,7 +27,6 @@ impl Member {
             prepares: self.config.prepares,
             process: self.config.process.clone(),
         };
-        // Announce the features of this version, because other members may run an older one.
         let traits = Traits {
             // New locks get a fencing token above those of all deleted locks.
             respects_floor: true,
@@ -131,8 +130,11 @@ impl Member {
     }
 
     /// Returns the write that adds this member to the group, or `None` while another session may
-    /// still be using its name.
+    /// still be using its name, or a member that is too old may be running.
     fn join_write(&self) -> Option<WriteRequest> {
+        if self.outdated_member().is_some() {
+            return None;
+        }
         let id = RecordId::Member(self.name.clone());
         let revision = self.view.member(&self.name).map(|stored| stored.revision);
         let value = record::write(&self.member_record());

@@ -1,6 +1,7 @@
 //! Tests that "served" means running: acknowledged starts, stalled watches and hanging work.
 
 use super::*;
+use crate::protocol::{SessionId, record};
 
 fn served(cluster: &Cluster) -> usize {
     let view = cluster.view();
@@ -39,14 +40,36 @@ fn a_resource_is_served_only_after_its_start_is_acknowledged() {
 }
 
 #[test]
-fn a_lock_of_an_earlier_release_counts_as_served() {
+fn a_member_joins_only_after_one_that_acknowledges_no_start_has_stopped() {
     let mut cluster = Cluster::new(&["a"], &[]);
     cluster.put(
         &RecordId::Member("old".into()),
         br#"{"life":"ff","share":1,"reads_floor":true}"#,
     );
     cluster.put(&RecordId::Lock("a".into()), br#"{"holder":"ff","token":1}"#);
-    assert_eq!(served(&cluster), 1);
+    let key = Keys::new("g").heartbeat(SessionId(0xff));
+    let value = record::write(&record::Heartbeat {
+        name: "old".into(),
+        count: 1,
+        ttl_ms: 10_000,
+        silence: Silence::default(),
+    });
+    let heartbeat = || vec![Change::Put(key.clone(), value.clone())];
+    cluster.write(heartbeat());
+    cluster.join(config("new"));
+    for _ in 0..30 {
+        cluster.write(heartbeat());
+        cluster.advance(SECOND);
+    }
+    assert!(cluster.view().member("new").is_none());
+    let logged = format!("{:?}", cluster.members[0].logged);
+    assert!(
+        logged.contains("upgrade all members to 0.5.0 first"),
+        "{logged}"
+    );
+
+    cluster.advance(TTL * 2);
+    assert_eq!((cluster.counts(), served(&cluster)), (vec![1], 1));
 }
 
 #[test]
