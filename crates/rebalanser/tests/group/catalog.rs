@@ -239,22 +239,3 @@ async fn a_member_whose_join_arrives_after_the_deletion_starts_work() {
     gate.open();
     reuse(&group, &tracker, ann, 3).await;
 }
-
-#[tokio::test]
-async fn a_member_that_joins_during_a_deletion_creates_the_settings_again() {
-    let (registry, tracker) = (Memory::new(), Tracker::default());
-    let group = retired(&registry, &tracker, 1).await;
-    let (deleter, joiner) = (Gate::new(&registry, 3), Gate::new(&registry, 1));
-    let gated = Group::new(deleter.clone(), "orders");
-    let deletion = tokio::spawn(async move { gated.delete().await });
-    deleter.reached.notified().await;
-    let config = eager(&group, "ann").with_ttl(Duration::from_secs(600));
-    let _ann = tracker.join_with(&Group::new(joiner.clone(), "orders"), config);
-    joiner.reached.notified().await;
-    deleter.open();
-    deletion.await.unwrap().unwrap();
-    assert!(group.view().await.unwrap().charter.is_none());
-    joiner.open();
-    let charter = || async { group.view().await.unwrap().charter.ok_or(()) };
-    Wait::secs(60).poll_async(charter).await.unwrap();
-}

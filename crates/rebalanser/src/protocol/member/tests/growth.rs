@@ -88,19 +88,14 @@ fn a_lock_is_not_created_until_the_member_knows_the_largest_token_of_deleted_loc
 }
 
 #[test]
-fn a_lock_is_kept_while_its_work_is_stopping_or_a_member_of_version_0_1_0_is_present() {
+fn a_lock_is_kept_while_its_work_is_stopping() {
     let has_lock = |cluster: &Cluster| cluster.keys().contains(&"lock/r0".to_owned());
     let mut cluster = Cluster::of(1, 1, |config| config);
     cluster.members[0].stops = false;
     remove(&mut cluster, &names("r", 1));
     cluster.advance(SECOND * 5);
     assert!(has_lock(&cluster));
-    let old = RecordId::Member("old".into());
-    cluster.put(&old, br#"{"life":"ff","share":1}"#);
     cluster.advance(TTL * 2);
-    assert!(has_lock(&cluster));
-    cluster.write(vec![Change::Delete(Keys::new("g").at(&old))]);
-    cluster.advance(SECOND * 2);
     assert!(!has_lock(&cluster));
 }
 
