@@ -56,12 +56,12 @@ impl Log {
         for member in self.router.members()? {
             let ping = member.session.while_responsive(member.session.ping()).await;
             let greeting = ping.unwrap_or_else(|_| member.greeting.clone());
-            statuses.extend(greeting.status.map(|status| (status, greeting.id)));
+            statuses.push((greeting.status, greeting.id));
         }
         let best = statuses
             .iter()
             .max_by_key(|(it, id)| (it.is_ready, it.membership, it.leader == Some(*id)));
-        let (status, _) = best.ok_or_else(too_old)?;
+        let (status, _) = best.expect("`members` fails without a server");
         Ok(statistics::servers(status))
     }
 
@@ -83,10 +83,6 @@ impl Log {
         let lookup_deadline = Instant::now() + net::LOOKUP_TIMEOUT;
         loop {
             let route = self.route(&mut deadline, lookup_deadline).await?;
-            if matches!(request, Request::Remove(_)) && route.contact.status().is_none() {
-                return Err(too_old().into());
-            }
-
             let mut is_sent = false;
             let target = &route.target;
             let attempt = timeout_at(deadline, self.attempt(&route, request, &mut is_sent)).await;
@@ -101,10 +97,7 @@ impl Log {
                     return Err(Refusal::Unreachable(format!("{target}: {why}")).into());
                 }
                 Ok(Response::Failed(why)) => (io::Error::other(why), None),
-                Ok(response) => {
-                    self.router.redirect(Some(&target.server));
-                    return Ok((response, route));
-                }
+                Ok(response) => return Ok((response, route)),
                 Err(error) => (error, None),
             };
 
@@ -157,7 +150,7 @@ impl Log {
             session.exchange(stream, request).await
         };
 
-        // A partitioned 0.1.0 leader responds to pings but never completes a write.
+        // A server may respond to pings and yet complete no request.
         let slow = async {
             sleep(SLOW).await;
             self.router.redirect(None);
@@ -195,13 +188,6 @@ impl Log {
             sleep(RETRY).await;
         }
     }
-}
-
-fn too_old() -> Refusal {
-    Refusal::Invalid(
-        "the servers run version 0.1.0, which cannot list or remove servers; upgrade them first"
-            .to_owned(),
-    )
 }
 
 /// Passes on one server's events until it sends something else. Dropping the future loses no event.
@@ -259,7 +245,7 @@ impl Registry for Log {
             let (_, route) = self.call(&Request::Submit(identity::read())).await?;
             let log = route
                 .contact
-                .log
+                .log()
                 .expect("only servers with an identity are chosen");
             Ok(Identity(log))
         })

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use openraft::{AnyError, Entry, LogId, Vote};
+use openraft::AnyError;
 use redb::backends::FileBackend;
 use redb::{
     Database, DatabaseError, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition,
@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::health::Fsyncs;
-use super::{Types, lock};
+use super::{Entry, LogId, Vote, lock};
 
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const ABOUT: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("about");
@@ -35,12 +35,12 @@ pub(super) struct Disk {
 
 /// One change in a batch.
 pub(super) enum Edit {
-    Append(Entry<Types>),
+    Append(Entry),
     /// Removes the entries from this index on.
     Truncate(u64),
     /// Removes the entries up to and including this one.
-    Purge(LogId<u64>),
-    Vote(Vote<u64>),
+    Purge(LogId),
+    Vote(Vote),
     /// An encoded snapshot.
     Snapshot(Vec<u8>),
 }
@@ -144,12 +144,12 @@ impl Disk {
     }
 
     /// The id of the newest entry.
-    pub(super) fn last(&self) -> Result<Option<LogId<u64>>, Failure> {
+    pub(super) fn last(&self) -> Result<Option<LogId>, Failure> {
         let table = self.database.begin_read()?.open_table(LOG)?;
         let Some((_, bytes)) = table.last()? else {
             return Ok(None);
         };
-        Ok(Some(decode::<Entry<Types>>(bytes.value())?.log_id))
+        Ok(Some(decode::<Entry>(bytes.value())?.log_id))
     }
 
     /// Reads entries until `budget` bytes are exceeded, but at least one.
@@ -157,7 +157,7 @@ impl Disk {
         &self,
         range: impl RangeBounds<u64>,
         mut budget: usize,
-    ) -> Result<Vec<Entry<Types>>, Failure> {
+    ) -> Result<Vec<Entry>, Failure> {
         let table = self.database.begin_read()?.open_table(LOG)?;
         let mut entries = Vec::new();
         let bounds = (range.start_bound().cloned(), range.end_bound().cloned());

@@ -22,9 +22,7 @@ use crate::Identity;
 const INTERVAL: Duration = Duration::from_millis(100);
 /// How long an empty server waits for former peers before it forms a log. They reconnect every 200 ms.
 const CLAIM_WAIT: Duration = Duration::from_secs(1);
-/// The additional wait after a greeting from a 0.1.0 server, whose claim consists of several greetings.
-const OLD_CLAIM_WAIT: Duration = Duration::from_secs(2);
-/// Leaders of version 0.1.0 respond only when the new server has caught up.
+/// Covers the leader's connection to this server, and its change of the membership.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// A reason for waiting is logged after this long, and then at this interval.
 const LOG_DELAYS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(10)];
@@ -216,8 +214,7 @@ impl Formation {
             require_all_addresses(views, listed)?;
         }
 
-        let is_greeted = is_alone && lock(&node.state).old_greetings > 0;
-        if Instant::now() < self.not_before + OLD_CLAIM_WAIT * u32::from(is_greeted) {
+        if Instant::now() < self.not_before {
             return Err(
                 "waiting for servers of an existing log before forming a new one".to_owned(),
             );
@@ -241,7 +238,7 @@ impl Formation {
     async fn join(&self, formed: &[(&str, &Contact)], own: &str) -> Result<(), String> {
         let logs = formed
             .iter()
-            .filter_map(|(address, it)| Some((it.log?, *address)));
+            .filter_map(|(address, it)| Some((it.log()?, *address)));
         let logs: BTreeMap<u128, &str> = logs.collect();
         if logs.len() > 1 {
             let describe =
@@ -252,7 +249,7 @@ impl Formation {
             ));
         }
         let log = logs.into_keys().next();
-        let is_same_log = |it: &Greeting| !differ(it.status.as_ref().and_then(|it| it.log), log);
+        let is_same_log = |it: &Greeting| !differ(it.status.log, log);
         self.request(formed.iter().copied(), own, is_same_log).await
     }
 
@@ -264,10 +261,8 @@ impl Formation {
         own: &str,
     ) -> Result<(), String> {
         let log = self.node.log();
-        let is_same_log = |it: &Greeting| {
-            contains(membership, it.id)
-                || (log.is_some() && it.status.as_ref().is_some_and(|it| it.log == log))
-        };
+        let is_same_log =
+            |it: &Greeting| contains(membership, it.id) || (log.is_some() && it.status.log == log);
         if self.node.leads() {
             let admitted = self.node.admit(self.node.id, own.to_owned()).await;
             return joined(admitted)

@@ -13,16 +13,12 @@ use tracing::warn;
 use super::disk::aside;
 use super::lock;
 use super::node::{Membership, Node, contains, leads, voters};
-use super::wire::{Caller, Status};
+use super::wire::{Caller, Status, TOO_OLD};
 
 /// The record on disk that this server's address was claimed.
 const CLAIMED: &str = "claimed";
 /// How long a server whose address was claimed waits for another claim after a restart.
 const RECLAIM_WAIT: Duration = Duration::from_secs(10);
-/// A 0.1.0 server that wants to join greets once and then sends its request. One that looks for a peer keeps greeting.
-const OLD_GREETINGS: u32 = 3;
-/// A 0.1.0 server also keeps greeting while it waits for this one to form a log, but then requests to join within this time.
-const APPLICATION_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) struct Gate {
     node: Arc<Node>,
@@ -30,25 +26,11 @@ pub(super) struct Gate {
     /// Whether the data directory was empty at the start, or was claimed before.
     is_suspect: bool,
     was_claimed: bool,
-    /// When the current claim becomes established.
-    established: Option<Instant>,
 }
 
 impl Node {
-    /// Notes that a 0.1.0 server has requested to join.
-    pub(super) fn note_old_applicant(&self) {
-        let mut state = lock(&self.state);
-        state.has_applicants |= !state.is_claim_established;
-    }
-
     /// Notes if the caller belongs to another log that expects one of its servers at this address.
-    pub(super) fn note_claim(&self, caller: Option<&Caller>) {
-        let Some(caller) = caller else {
-            let greetings = &mut lock(&self.state).old_greetings;
-            *greetings = greetings.saturating_add(1);
-            return;
-        };
-
+    pub(super) fn note_claim(&self, caller: &Caller) {
         let mut missing = caller.servers.iter().filter(|it| !it.is_reachable);
         let is_claim = missing.any(|it| it.address == caller.dialed && it.id != self.id);
         let is_same_log = caller.log.is_some() && caller.log == self.log();
@@ -82,9 +64,7 @@ impl Gate {
             node,
             started: Instant::now(),
             was_claimed,
-            established: was_claimed.then(Instant::now),
         };
-        lock(&gate.node.state).is_claim_established = was_claimed;
         let refusal = gate.claim(&gate.node.membership());
         lock(&gate.node.state).refusal = refusal;
         gate
@@ -100,9 +80,6 @@ impl Gate {
         }
         let claim = self.claim(&membership);
         let is_claimed = claim.is_some();
-        let now = Instant::now();
-        self.established = is_claimed.then(|| self.established.unwrap_or(now + APPLICATION_WAIT));
-        lock(&self.node.state).is_claim_established = self.established.is_some_and(|at| at <= now);
         let refusal = claim.or_else(|| self.removal(&membership));
         lock(&self.node.state).refusal.clone_from(&refusal);
         let disk = self.node.disk.clone();
@@ -127,17 +104,17 @@ impl Gate {
 
     fn claim_if_alone(&self) -> Option<String> {
         let state = lock(&self.node.state);
-        let others = if !state.claimants.is_empty() {
-            state.claimants.join(",")
-        } else if state.has_applicants {
-            return None;
-        } else if self.is_suspect && state.old_greetings >= OLD_GREETINGS {
-            "ITS-SERVERS".to_owned()
-        } else {
+        if state.claimants.is_empty() {
+            if self.is_suspect && state.has_anonymous_peer {
+                return Some(format!(
+                    "refusing to serve: this address may belong to the log of a server that {TOO_OLD}"
+                ));
+            }
             let is_waiting = self.was_claimed && self.started.elapsed() < RECLAIM_WAIT;
             let why = "because another log claimed this address before the restart";
             return is_waiting.then(|| format!("not serving for {RECLAIM_WAIT:?}, {why}"));
-        };
+        }
+        let others = state.claimants.join(",");
         Some(format!(
             "refusing to serve: this server has formed a second log at an address that belongs to another log; \
              stop it, delete its data directory, and start it with --join {others}. If two logs are intended, \
@@ -158,9 +135,7 @@ impl Gate {
         };
         let mut contacts = views.contacts().map(|(_, contact)| contact);
         let is_removed = contacts.any(|it| {
-            leads(&it.greeting)
-                && is_ours(it.greeting.id, it.log)
-                && it.status().is_some_and(omits_us)
+            leads(&it.greeting) && is_ours(it.greeting.id, it.log()) && omits_us(it.status())
         });
         let why = "this server was removed from its log and no longer serves requests; stop it, or \
              add it again by starting it with an empty data directory and the log's current \

@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::lock;
 use super::session::{Introduction, LATE, Session, UNRESPONSIVE};
 use super::transport::Dialer;
 use super::wire::{Caller, Greeting, Status};
-use super::{identity, lock};
 use crate::Tls;
 use crate::net::{self, Target};
 
@@ -46,8 +46,6 @@ pub(super) enum View {
 pub(super) struct Contact {
     pub(super) session: Arc<Session>,
     pub(super) greeting: Greeting,
-    /// The identity of its log.
-    pub(super) log: Option<u128>,
     pub(super) received: Instant,
 }
 
@@ -151,7 +149,7 @@ impl Links {
         let table = lock(&self.table);
         let links = table.links.values();
         let mut contacts = links.filter_map(|link| lock(&link.view).contact().cloned());
-        contacts.find(|it| it.greeting.id == id && !super::wire::differ(it.log, log))
+        contacts.find(|it| it.greeting.id == id && !super::wire::differ(it.log(), log))
     }
 }
 
@@ -198,13 +196,17 @@ impl Views {
 }
 
 impl Contact {
-    /// `None` for a server of version 0.1.0.
-    pub(super) const fn status(&self) -> Option<&Status> {
-        self.greeting.status.as_ref()
+    pub(super) const fn status(&self) -> &Status {
+        &self.greeting.status
     }
 
-    pub(super) fn is_ready(&self) -> bool {
-        self.status().is_none_or(|status| status.is_ready)
+    /// The identity of its log.
+    pub(super) const fn log(&self) -> Option<u128> {
+        self.status().log
+    }
+
+    pub(super) const fn is_ready(&self) -> bool {
+        self.status().is_ready
     }
 }
 
@@ -257,12 +259,9 @@ impl Worker {
 
         loop {
             let (session, greeting, driver) = opened;
-            let looked_up = watch::Sender::new(None);
-            let is_old = greeting.status.is_none();
             opened = tokio::select! {
                 error = driver => return error,
-                error = self.ping(&session, greeting, &looked_up) => return error,
-                never = identity::track(&session, &looked_up), if is_old => return never,
+                error = self.ping(&session, greeting) => return error,
                 never = self.prepare(&session) => return never,
                 successor = self.successor(&session, open), if !self.is_server() => successor,
             };
@@ -313,28 +312,15 @@ impl Worker {
         }
     }
 
-    async fn ping(
-        &self,
-        session: &Arc<Session>,
-        mut greeting: Greeting,
-        looked_up: &watch::Sender<Option<u128>>,
-    ) -> io::Error {
-        let mut looked_up = looked_up.subscribe();
+    async fn ping(&self, session: &Arc<Session>, mut greeting: Greeting) -> io::Error {
         let mut sent = Instant::now();
-        if greeting.status.is_none() {
-            // A new client must not choose a log before it knows the identity of each.
-            let _ = timeout(LATE, looked_up.changed()).await;
-        }
-
         loop {
-            let status = greeting.status.as_ref();
             let contact = Contact {
                 session: session.clone(),
-                log: status.map_or(*looked_up.borrow(), |status| status.log),
                 greeting,
                 received: Instant::now(),
             };
-            let is_eager = self.is_server() || !contact.is_ready() || contact.log.is_none();
+            let is_eager = self.is_server() || !contact.is_ready() || contact.log().is_none();
             session.is_late.send_if_modified(std::mem::take);
             self.publish(View::Up(Arc::new(contact)));
 

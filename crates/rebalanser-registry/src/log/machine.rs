@@ -3,30 +3,27 @@
 //! The state is in memory. A restart loads the last snapshot from disk and applies the later
 //! entries again.
 
-use std::io::Cursor;
+use std::io;
 
-use openraft::storage::RaftStateMachine;
-use openraft::{
-    AnyError, BasicNode, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot,
-    SnapshotMeta, StorageError, StorageIOError, StoredMembership,
-};
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::watch;
 
-use super::Types;
 use super::disk::{Disk, aside, decode};
+use super::snapshot::{EngineMeta, Meta, Snapshot};
 use super::store::Store;
+use super::{LogId, StoredMembership, Types};
 use crate::replica::Replica;
 use crate::{Reply, State};
-
-type Meta = SnapshotMeta<u64, BasicNode>;
 
 /// One member's copy.
 #[derive(Clone)]
 pub(super) struct Machine {
     store: Store,
     replica: Replica,
-    applied: watch::Sender<Option<LogId<u64>>>,
-    membership: StoredMembership<u64, BasicNode>,
+    applied: watch::Sender<Option<LogId>>,
+    membership: StoredMembership,
 }
 
 /// A state on its way to the disk.
@@ -61,7 +58,7 @@ impl Machine {
     }
 
     /// The last applied entry. The engine's metrics lag while a later entry waits for the disk.
-    pub(super) fn applied(&self) -> watch::Receiver<Option<LogId<u64>>> {
+    pub(super) fn applied(&self) -> watch::Receiver<Option<LogId>> {
         self.applied.subscribe()
     }
 
@@ -78,98 +75,78 @@ impl Machine {
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError<u64>> {
+    type SnapshotData = Vec<u8>;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let state = self.state.clone();
         let meta = self.meta.clone();
-        let failed = |error| StorageIOError::write_snapshot(None, error);
         let encoded = aside(move || {
             let snapshot = (meta, postcard::to_vec(&state)?);
             Ok((postcard::to_vec(&snapshot)?, snapshot))
         });
-        let (encoded, (meta, bytes)) = encoded.await.map_err(failed)?;
+        let (encoded, (meta, bytes)) = encoded.await.map_err(io::Error::other)?;
         let kept = self.store.keep_snapshot(meta.last_log_id, encoded).await;
-        kept.map_err(failed)?;
-        Ok(Snapshot {
-            meta,
-            snapshot: Box::new(Cursor::new(bytes)),
-        })
+        kept.map_err(io::Error::other)?;
+        Ok(meta.with(bytes))
     }
 }
 
 impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = Vec<u8>;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(
-        &mut self,
-    ) -> Result<(Option<LogId<u64>>, StoredMembership<u64, BasicNode>), StorageError<u64>> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((*self.applied.borrow(), self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Reply>, StorageError<u64>>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<Types>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
-        let mut replies = Vec::new();
-        for entry in entries {
+        while let Some((entry, responder)) = entries.try_next().await? {
             let flushed = self.store.flushed(entry.log_id.index).await;
-            flushed.map_err(StorageIOError::write_logs)?;
-            replies.push(match entry.payload {
+            flushed.map_err(io::Error::other)?;
+            let reply = match entry.payload {
                 EntryPayload::Normal(op) => self.replica.apply(&op),
                 EntryPayload::Blank => Reply::Written(self.replica.revision()),
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership);
                     Reply::Written(self.replica.revision())
                 }
-            });
+            };
             self.applied.send_replace(Some(entry.log_id));
+            if let Some(responder) = responder {
+                responder.send(reply);
+            }
         }
-        Ok(replies)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        let applied = *self.applied.borrow();
-        let at = applied.map_or_else(|| "0".to_owned(), |id| id.to_string());
-        let meta = Meta {
-            last_log_id: applied,
-            last_membership: self.membership.clone(),
-            snapshot_id: at,
-        };
         Builder {
             store: self.store.clone(),
             state: self.replica.state(),
-            meta,
+            meta: Meta::from(EngineMeta {
+                last_log_id: *self.applied.borrow(),
+                last_membership: self.membership.clone(),
+            }),
         }
     }
 
-    async fn begin_receiving_snapshot(
-        &mut self,
-    ) -> Result<Box<Cursor<Vec<u8>>>, StorageError<u64>> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &Meta,
-        snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> Result<(), StorageError<u64>> {
-        let installed = self.install(meta.clone(), snapshot.into_inner()).await;
-        // The engine's main loop is waiting for this snapshot in `Store::purge`.
+    async fn install_snapshot(&mut self, meta: &EngineMeta, bytes: Vec<u8>) -> io::Result<()> {
+        let installed = self.install(meta.clone().into(), bytes).await;
+        // The engine's main loop may be waiting for this snapshot in `Store::purge`.
         let installed = installed.inspect_err(|error| self.store.fail(error.clone()));
-        let state = installed.map_err(|e| StorageIOError::write_snapshot(None, e))?;
-        self.replica.replace(state);
+        self.replica.replace(installed.map_err(io::Error::other)?);
         self.applied.send_replace(meta.last_log_id);
         self.membership = meta.last_membership.clone();
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError<u64>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let disk = self.store.disk().clone();
         let read = aside(move || disk.read::<(Meta, Vec<u8>)>("snapshot")).await;
-        let kept = read.map_err(|e| StorageIOError::read_snapshot(None, e))?;
-        Ok(kept.map(|(meta, bytes)| Snapshot {
-            meta,
-            snapshot: Box::new(Cursor::new(bytes)),
-        }))
+        let kept = read.map_err(io::Error::other)?;
+        Ok(kept.map(|(meta, bytes)| meta.with(bytes)))
     }
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use openraft::Raft;
+use openraft::rt::WatchReceiver;
 use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -19,7 +19,7 @@ use super::node::Node;
 use super::peer::Peers;
 use super::timers::{self, Timers};
 use super::wire::Caller;
-use super::{Statistics, health, listener, membership, transport};
+use super::{Raft, Statistics, health, listener, membership, transport};
 use crate::Tls;
 
 const FILE: &str = "log.redb";
@@ -137,7 +137,7 @@ impl Member {
     /// Returns the addresses of all servers that this server knows.
     pub fn members(&self) -> Vec<String> {
         let metrics = self.node.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         metrics
             .membership_config
             .nodes()
@@ -154,9 +154,7 @@ impl Member {
     pub async fn ready(&self) {
         let mut metrics = self.node.raft.metrics();
         // An error means that the engine has stopped, so the server never becomes ready.
-        let _ = metrics
-            .wait_for(|metrics| metrics.current_leader.is_some())
-            .await;
+        let _ = metrics.wait_until(|it| it.current_leader.is_some()).await;
     }
 
     /// Waits until a server other than `before` is the leader, and returns its address.
@@ -190,14 +188,13 @@ impl Member {
     /// Waits until the consensus engine fails, for example on a full disk, and returns the error.
     pub async fn failed(&self) -> String {
         let mut metrics = self.node.raft.metrics();
-        let ended = metrics.wait_for(|metrics| metrics.running_state.is_err());
         let ended = tokio::select! {
-            ended = ended => ended,
+            ended = metrics.wait_until(|it| it.running_state.is_err()) => ended,
             error = self.node.store.failed() => return error.to_string(),
         };
-        match ended.as_deref().map(|metrics| &metrics.running_state) {
+        match ended.map(|metrics| metrics.running_state) {
             Ok(Err(fatal)) => fatal.to_string(),
-            Ok(Ok(_)) | Err(_) => "the consensus engine has stopped".to_owned(),
+            Ok(Ok(())) | Err(_) => "the consensus engine has stopped".to_owned(),
         }
     }
 
@@ -251,17 +248,18 @@ async fn open(
     let applied = machine.applied();
     let peers = Peers::new(links.clone(), store.clone());
 
-    let started = async {
-        let config = Arc::new(timers::config());
-        let raft = Raft::new(id, config, peers.clone(), store.clone(), machine).await?;
-        // The metrics show an empty log until the engine has handled a request.
-        raft.is_initialized().await.map(|_| raft)
-    };
-    let raft = started.await;
+    let failed = |error: &dyn ToString| StartError::Engine(error.to_string());
+    let config = Arc::new(timers::config());
+    let raft = Raft::new(id, config, peers.clone(), store.clone(), machine).await;
+    let raft = raft.map_err(|error| failed(&error))?;
+    // The metrics show an empty log until the engine has handled a request.
+    raft.is_initialized()
+        .await
+        .map_err(|error| failed(&error))?;
 
     let node = Node {
         id,
-        raft: raft.map_err(|error| StartError::Engine(error.to_string()))?,
+        raft,
         disk,
         store,
         queue: Arc::default(),
@@ -275,6 +273,7 @@ async fn open(
         state: Default::default(),
         changing: Default::default(),
         replicating: tokio::sync::Semaphore::new(super::requests::REPLICATING_MAX),
+        incoming: Default::default(),
         counters: Default::default(),
     };
     Ok((node, peers))

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::{BasicNode, ChangeMembers};
+use openraft::rt::WatchReceiver;
+use openraft::{BasicNode, ChangeMembers, ReadPolicy};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
@@ -109,7 +110,7 @@ fn next_change(node: &Node, membership: &Membership) -> Option<Change> {
     }
 
     let mut voters = voters(membership);
-    let mut learners = membership.membership().learner_ids();
+    let mut learners = membership.membership().non_write_voter_ids();
     if let Some(learner) = learners.find(|id| has_caught_up(node, membership, *id)) {
         let at = address(membership, learner);
         voters.retain(|voter| address(membership, *voter) != at || node.is_reachable(*voter));
@@ -162,7 +163,7 @@ fn next_change(node: &Node, membership: &Membership) -> Option<Change> {
 }
 
 fn has_caught_up(node: &Node, membership: &Membership, id: u64) -> bool {
-    let metrics = node.raft.metrics().borrow().clone();
+    let metrics = node.raft.metrics().borrow_watched().clone();
     let matched = metrics.replication.and_then(|all| all.get(&id).copied()?);
     let is_close = matched.is_some_and(|it| Some(it.index + MAX_LAG) >= metrics.last_log_index);
     is_close && matched >= *membership.log_id() && node.is_reachable(id)
@@ -181,14 +182,20 @@ fn replaced_voter(node: &Node, voters: &BTreeSet<u64>) -> Option<u64> {
     let others: Vec<u64> = voters.iter().copied().filter(|id| *id != missing).collect();
     let names_others = |id: &u64| {
         let contact = node.links.find(*id);
-        contact.is_some_and(|it| it.status().is_some_and(|status| status.named == others))
+        contact.is_some_and(|it| it.status().named == others)
     };
     (!node.is_reachable(missing) && others.iter().any(names_others)).then_some(missing)
 }
 
 impl Node {
     async fn change(&self, change: Change) -> Result<(), String> {
-        let changed = self.raft.change_membership(change.members, change.retain);
+        let changed = async {
+            // The engine refuses a change until a new leader's first entry is committed.
+            let _ = self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
+            self.raft
+                .change_membership(change.members, change.retain)
+                .await
+        };
         match timeout(CHANGE_TIMEOUT, changed).await {
             Ok(Ok(_)) => info!(
                 event = "log_membership_changed",
@@ -230,7 +237,7 @@ impl Node {
 
         let _changing = self.changing.lock().await;
         let membership = self.membership();
-        let is_foreign = differ(greeting.status.and_then(|it| it.log), self.log());
+        let is_foreign = differ(greeting.status.log, self.log());
         if is_foreign || (greeting.formed && !contains(&membership, id)) {
             return Response::Failed(format!(
                 "{address} was removed from this log or has the data of another log; \

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use openraft::{BasicNode, LogId, Raft, StoredMembership};
+use openraft::rt::WatchReceiver;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -13,26 +13,27 @@ use tracing::{info, warn};
 use super::disk::{Disk, aside};
 use super::link::Links;
 use super::queue::Queue;
+use super::snapshot::Incoming;
 use super::store::Store;
 use super::wire::{Greeting, Status};
-use super::{Types, lock};
+use super::{LogId, Raft, StoredMembership, lock};
 use crate::replica::Replica;
 use crate::{Identity, Tls};
 
 /// How often a warning about a lasting condition is repeated.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-pub(super) type Membership = Arc<StoredMembership<u64, BasicNode>>;
+pub(super) type Membership = Arc<StoredMembership>;
 
 pub(super) struct Node {
     pub(super) id: u64,
-    pub(super) raft: Raft<Types>,
+    pub(super) raft: Raft,
     pub(super) disk: Disk,
     pub(super) store: Store,
     pub(super) queue: Arc<Queue>,
     pub(super) replica: Replica,
     /// The last entry that was applied to the replica.
-    pub(super) applied: watch::Receiver<Option<LogId<u64>>>,
+    pub(super) applied: watch::Receiver<Option<LogId>>,
     pub(super) links: Arc<Links>,
     pub(super) tls: Option<Tls>,
     /// The addresses given with `--join`.
@@ -46,6 +47,7 @@ pub(super) struct Node {
     pub(super) changing: tokio::sync::Mutex<()>,
     /// Limits the Raft requests that wait in the engine, which a stalled disk can block.
     pub(super) replicating: tokio::sync::Semaphore,
+    pub(super) incoming: Mutex<Incoming>,
     pub(super) counters: Counters,
 }
 
@@ -59,12 +61,8 @@ pub(super) struct State {
     pub(super) unreachable: BTreeMap<u64, Instant>,
     /// The addresses of another log that expects one of its servers at this server's address.
     pub(super) claimants: Vec<String>,
-    /// Greetings from 0.1.0 servers, which do not reveal whom they are looking for.
-    pub(super) old_greetings: u32,
-    /// Whether a 0.1.0 server has requested to join, which explains its greetings.
-    pub(super) has_applicants: bool,
-    /// Whether a claim has lasted too long for a request to join to explain it.
-    pub(super) is_claim_established: bool,
+    /// Whether a server has greeted this one without saying whom it is looking for.
+    pub(super) has_anonymous_peer: bool,
     /// See [`Greeting::wanted`].
     pub(super) wanted: Vec<String>,
     /// The reason why forming or joining is waiting.
@@ -114,20 +112,28 @@ impl Node {
     }
 
     pub(super) fn membership(&self) -> Membership {
-        self.raft.metrics().borrow().membership_config.clone()
+        self.raft
+            .metrics()
+            .borrow_watched()
+            .membership_config
+            .clone()
     }
 
     /// Whether this server stores any entry of a log.
     pub(super) fn has_entries(&self) -> bool {
-        self.raft.metrics().borrow().last_log_index.is_some()
+        self.raft
+            .metrics()
+            .borrow_watched()
+            .last_log_index
+            .is_some()
     }
 
     pub(super) fn leader(&self) -> Option<u64> {
-        self.raft.metrics().borrow().current_leader
+        self.raft.metrics().borrow_watched().current_leader
     }
 
     pub(super) fn is_ready(&self) -> bool {
-        is_ready(&self.greeting.borrow())
+        self.greeting.borrow().status.is_ready
     }
 
     /// Whether this server leads, and a quorum has confirmed that recently.
@@ -140,7 +146,7 @@ impl Node {
     }
 
     pub(super) fn status(&self) -> Status {
-        self.greeting.borrow().status.clone().unwrap_or_default()
+        self.greeting.borrow().status.clone()
     }
 
     /// Limits each kind of warning to one per minute.
@@ -156,13 +162,8 @@ impl Node {
     }
 }
 
-pub(super) fn is_ready(greeting: &Greeting) -> bool {
-    greeting.status.as_ref().is_some_and(|it| it.is_ready)
-}
-
 pub(super) fn leads(greeting: &Greeting) -> bool {
-    let status = greeting.status.as_ref();
-    status.is_some_and(|it| it.is_ready && it.leader == Some(greeting.id))
+    greeting.status.is_ready && greeting.status.leader == Some(greeting.id)
 }
 
 pub(super) fn contains(membership: &Membership, id: u64) -> bool {

@@ -1,26 +1,25 @@
 //! Carries openraft's requests to other servers, on the connections that [`Links`] keeps open.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::error::{InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, ConflictHint, SnapshotResponse, VoteRequest,
+    VoteResponse,
 };
-use openraft::{BasicNode, LogId, Raft, RaftLogReader, RaftNetwork, RaftNetworkFactory, Vote};
+use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::link::Links;
 use super::session::UNRESPONSIVE;
+use super::snapshot::{self, Snapshot};
 use super::store::Store;
-use super::wire::{Request, Response};
-use super::{Types, lock};
-
-type Fault<E = openraft::error::Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
+use super::wire::{Appended, Request, Response};
+use super::{Raft, Types, Vote};
 
 /// The delay before replication to an unreachable server is attempted again.
 const RETRY: Duration = Duration::from_millis(300);
@@ -32,11 +31,7 @@ pub(super) struct Peers {
     store: Store,
     /// The index of the last commit that was not announced because it was not on this server's disk yet.
     withheld: watch::Sender<u64>,
-    /// For each server that voted for this one, the vote and the last entry of that server's log.
-    ballots: Arc<Mutex<BTreeMap<u64, Ballot>>>,
 }
-
-type Ballot = (Vote<u64>, LogId<u64>);
 
 pub(super) struct Peer {
     id: u64,
@@ -45,17 +40,15 @@ pub(super) struct Peer {
 
 impl Peers {
     pub(super) fn new(links: Arc<Links>, store: Store) -> Self {
-        let ballots = Arc::default();
         Self {
             links,
             store,
             withheld: watch::Sender::new(0),
-            ballots,
         }
     }
 
     /// Announces withheld commits as soon as possible, so that watches on followers need not wait for a heartbeat.
-    pub(super) async fn announce_commits(self, raft: Raft<Types>) {
+    pub(super) async fn announce_commits(self, raft: Raft) {
         let mut withheld = self.withheld.subscribe();
         while withheld.changed().await.is_ok() {
             let index = *withheld.borrow_and_update();
@@ -77,102 +70,107 @@ impl RaftNetworkFactory<Types> for Peers {
 }
 
 impl Peer {
-    /// Never waits for a server that is down: openraft's main loop waits for replication when the membership changes.
-    async fn call(&self, request: Request) -> Result<Response, Unreachable> {
+    /// Never waits for a server that is down, and leaves no request in flight after the engine's timeout.
+    async fn call(&self, request: Request, option: &RPCOption) -> Result<Response, Fault> {
         let Some(contact) = self.peers.links.find(self.id) else {
-            return Err(Unreachable::new(&io::Error::other(UNRESPONSIVE)));
+            return Err(Fault::from_string(UNRESPONSIVE));
         };
         let session = &contact.session;
         let response = session.while_responsive(async {
             match &request {
-                Request::Vote(_) => session.control(&request).await,
+                Request::Vote { .. } => session.control(&request).await,
                 Request::Append(it) if it.entries.is_empty() => session.control(&request).await,
                 _ => session.call(&request).await,
             }
         });
-        response.await.map_err(|error| Unreachable::new(&error))
+        let response = timeout(option.hard_ttl(), response).await;
+        let response = response.unwrap_or_else(|late| Err(io::Error::from(late)));
+        response.map_err(|error| Fault::new(&error))
     }
 
-    /// Whether the peer's vote already showed that it has these entries.
-    ///
-    /// A new leader finds the end of each follower's log by binary search, which takes up to eight round trips
-    /// before the first write can commit. If the last entry that the voter reported is also in this log, both logs
-    /// are equal up to there (Raft's log matching property), so those probes need no request. They only contain
-    /// entries of earlier terms, whose acknowledgment commits nothing.
-    async fn has_already(&mut self, request: &AppendEntriesRequest<Types>) -> bool {
-        let ballot = lock(&self.peers.ballots).get(&self.id).copied();
-        let (Some((vote, theirs)), Some(last)) = (ballot, request.entries.last()) else {
-            return false;
-        };
-        if vote.leader_id() != request.vote.leader_id() || last.log_id.index > theirs.index {
-            return false;
+    async fn send_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: Snapshot,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, Fault> {
+        for chunk in snapshot::chunks(vote, &snapshot) {
+            let is_last = chunk.is_last;
+            match self.call(Request::Snapshot(chunk), &option).await? {
+                Response::Snapshot(Ok(theirs)) if is_last || theirs > vote => {
+                    return Ok(SnapshotResponse::new(theirs));
+                }
+                Response::Snapshot(Ok(_)) => {}
+                // After a mismatch, too, the engine starts again.
+                other => return Err(unexpected(other)),
+            }
         }
-        let ours = self
-            .peers
-            .store
-            .try_get_log_entries(theirs.index..=theirs.index);
-        let ours = ours.await.unwrap_or_default();
-        ours.first().is_some_and(|entry| entry.log_id == theirs)
+        Err(Fault::from_string("the snapshot is empty"))
     }
 }
 
-fn unexpected(response: Response) -> Unreachable {
-    Unreachable::new(&response.into_error())
+type Fault = Unreachable<Types>;
+
+fn unexpected(response: Response) -> Fault {
+    Fault::new(&response.into_error())
 }
 
-impl RaftNetwork<Types> for Peer {
+impl RaftNetworkV2<Types> for Peer {
+    type SnapshotData = Vec<u8>;
+
     async fn append_entries(
         &mut self,
         mut request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, Fault> {
-        if self.has_already(&request).await {
-            return Ok(AppendEntriesResponse::Success);
-        }
+        option: RPCOption,
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let durable = self.peers.store.limit(request.leader_commit);
         if let Some(commit) = request.leader_commit.filter(|it| Some(*it) != durable) {
             self.peers.withheld.send_replace(commit.index);
             request.leader_commit = durable;
         }
-        match self.call(Request::Append(request)).await? {
-            Response::Append(response) => Ok(response),
-            other => Err(unexpected(other).into()),
-        }
+        let (previous, last) = (request.prev_log_id, request.last_log_id());
+        let response = self.call(Request::Append(request), &option).await?;
+        Ok(match (response, previous) {
+            (Response::Append(Appended::All), _) => Ok(last),
+            (Response::Append(Appended::Upto(last)), _) => Ok(last),
+            (Response::Append(Appended::Conflict { hint }), Some(log_id)) => {
+                let hint = hint.map(ConflictHint::new);
+                Err(AppendError::Conflict { log_id, hint })
+            }
+            (Response::Append(Appended::HigherVote(vote)), _) => Err(AppendError::HigherVote(vote)),
+            (other, _) => return Err(unexpected(other).into()),
+        })
     }
 
     async fn vote(
         &mut self,
-        request: VoteRequest<u64>,
-        _: RPCOption,
-    ) -> Result<VoteResponse<u64>, Fault> {
-        let response = match self.call(Request::Vote(request)).await? {
-            Response::Vote(response) => response,
-            other => return Err(unexpected(other).into()),
+        request: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let request = Request::Vote {
+            vote: request.vote,
+            last_entry: request.last_log_id,
         };
-        if let (true, Some(last)) = (response.vote_granted, response.last_log_id) {
-            let mut ballots = lock(&self.peers.ballots);
-            ballots.retain(|_, (vote, _)| *vote == response.vote);
-            ballots.insert(self.id, (response.vote, last));
-        }
-        Ok(response)
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        request: InstallSnapshotRequest<Types>,
-        _: RPCOption,
-    ) -> Result<InstallSnapshotResponse<u64>, Fault<InstallSnapshotError>> {
-        match self.call(Request::Snapshot(request)).await? {
-            Response::Snapshot(Ok(response)) => Ok(response),
-            Response::Snapshot(Err(mismatch)) => {
-                let error = RaftError::APIError(InstallSnapshotError::SnapshotMismatch(mismatch));
-                Err(RPCError::RemoteError(RemoteError::new(self.id, error)))
-            }
+        match self.call(request, &option).await? {
+            Response::Vote(response) => Ok(response),
             other => Err(unexpected(other).into()),
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(RETRY))
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        tokio::select! {
+            closed = cancel => Err(closed.into()),
+            sent = self.send_snapshot(vote, snapshot, option) => Ok(sent?),
+        }
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(RETRY)))
     }
 }

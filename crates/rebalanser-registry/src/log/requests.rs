@@ -6,17 +6,21 @@
 use std::io;
 use std::time::Duration;
 
-use openraft::error::{InstallSnapshotError, RaftError};
-use openraft::raft::AppendEntriesResponse;
+use openraft::errors::ClientWriteError;
+use openraft::impls::ProgressResponder;
+use openraft::raft::{AppendError, VoteRequest};
+use openraft::rt::WatchReceiver;
+use openraft::{LinearizerOption, ReadPolicy};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::node::{Node, count, leads};
 use super::queue::Slot;
+use super::snapshot::Chunk;
 use super::transport::Stream;
-use super::wire::{self, Caller, Request, Response, differ};
-use super::{identity, lock};
+use super::wire::{self, Caller, Request, Response, TOO_OLD, differ};
+use super::{LogId, identity, lock};
 use crate::watch::Source;
 use crate::{Key, Notice, Op, Reply, Revision};
 
@@ -33,15 +37,22 @@ impl Node {
     pub(super) async fn serve(&self, stream: Stream) -> io::Result<()> {
         // One byte is enough to see the end of the stream without consuming a request.
         let mut stream = BufReader::with_capacity(1, stream);
-        // `None` for clients and for 0.1.0 servers.
+        // `None` for clients.
         let mut peer: Option<Caller> = None;
+        let mut has_greeted = false;
 
         loop {
             let response = match wire::receive(&mut stream).await? {
-                Request::Greet { caller } => {
-                    self.note_claim(caller.as_ref());
-                    peer = caller.filter(|caller| caller.id != 0);
+                Request::Greet {
+                    caller: Some(caller),
+                } => {
+                    self.note_claim(&caller);
+                    has_greeted = true;
+                    peer = Some(caller).filter(|caller| caller.id != 0);
                     Response::Greeted(self.greeting.borrow().clone())
+                }
+                request if !has_greeted => {
+                    return wire::send(&mut stream, &self.refuse_as_too_old(&request)).await;
                 }
                 _ if differ(peer.as_ref().and_then(|it| it.log), self.log()) => {
                     if self.may_warn("foreign") {
@@ -53,12 +64,7 @@ impl Node {
                     Response::Failed("the two servers belong to different logs".to_owned())
                 }
                 Request::Watch { prefix, after } => return self.watch(stream, prefix, after).await,
-                Request::Join { id, address } => {
-                    if peer.is_none() {
-                        self.note_old_applicant();
-                    }
-                    self.admit(id, address).await
-                }
+                Request::Join { id, address } => self.admit(id, address).await,
                 // A request is forwarded at most once.
                 Request::Submit(op) => self.submit_for(&mut stream, op, peer.is_none()).await?,
                 Request::Remove(address) if self.leads() => self.remove(&address).await,
@@ -78,6 +84,19 @@ impl Node {
         }
     }
 
+    fn refuse_as_too_old(&self, request: &Request) -> Response {
+        lock(&self.state).has_anonymous_peer |= matches!(request, Request::Greet { .. });
+        let why = format!("the caller {TOO_OLD}");
+        if self.may_warn("too old") {
+            warn!(
+                event = "log_connection_rejected",
+                error = why,
+                "rejected a connection"
+            );
+        }
+        Response::Failed(why)
+    }
+
     /// Passes a Raft request to the engine, and resets the election timer if the engine accepts its sender.
     async fn replicate(&self, request: Request) -> Result<Response, String> {
         let permit = self.replicating.try_acquire();
@@ -85,39 +104,46 @@ impl Node {
 
         match request {
             Request::Append(request) => {
-                let last = request.entries.last().map(|entry| entry.log_id);
-                let last = last.or(request.prev_log_id);
                 let response = self.raft.append_entries(request).await;
                 let response = response.map_err(|error| error.to_string())?;
-                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                if !matches!(response, Err(AppendError::HigherVote(_))) {
                     lock(&self.state).leader_contact = Some(Instant::now());
                 }
 
                 // A heartbeat does not wait here: it refers to an entry that was acknowledged before.
-                if let Some(last) = last.filter(|_| response.is_success()) {
+                if let Ok(Some(last)) = response {
                     let flushed = timeout(REQUEST_TIMEOUT, self.store.flushed(last.index)).await;
                     let flushed = flushed.map_err(|_| "the disk has stalled")?;
                     flushed.map_err(|error| error.to_string())?;
                 }
-                Ok(Response::Append(response))
+                Ok(Response::Append(response.into()))
             }
-            Request::Vote(request) => {
-                let response = self.raft.vote(request).await;
+            Request::Vote { vote, last_entry } => {
+                let response = self.raft.vote(VoteRequest::new(vote, last_entry)).await;
                 let response = response.map_err(|error| error.to_string())?;
                 if response.vote_granted {
                     lock(&self.state).voted = Some(Instant::now());
                 }
                 Ok(Response::Vote(response))
             }
-            Request::Snapshot(request) => match self.raft.install_snapshot(request).await {
-                Ok(response) => Ok(Response::Snapshot(Ok(response))),
-                Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(mismatch))) => {
-                    Ok(Response::Snapshot(Err(mismatch)))
-                }
-                Err(error) => Err(error.to_string()),
-            },
+            Request::Snapshot(chunk) => self.receive_snapshot(chunk).await,
             _ => Err("not a Raft request".to_owned()),
         }
+    }
+
+    async fn receive_snapshot(&self, chunk: Chunk) -> Result<Response, String> {
+        let (ours, theirs) = (self.raft.metrics().borrow_watched().vote, chunk.vote);
+        // A deposed leader must not disturb its successor's transfer.
+        if theirs < ours {
+            return Ok(Response::Snapshot(Ok(ours)));
+        }
+        let added = lock(&self.incoming).add(chunk);
+        let Ok(Some(snapshot)) = added else {
+            return Ok(Response::Snapshot(added.map(|_| ours)));
+        };
+        let installed = self.raft.install_full_snapshot(theirs, snapshot).await;
+        let response = installed.map_err(|error| error.to_string())?;
+        Ok(Response::Snapshot(Ok(response.vote)))
     }
 
     /// Declines a request, and names the leader if this server is connected to it.
@@ -201,7 +227,8 @@ impl Node {
         };
 
         match self.while_leading(self.write(op, slot)).await {
-            Ok(Ok(reply)) => Response::Reply(reply),
+            Ok(Ok(Some(reply))) => Response::Reply(reply),
+            Ok(Ok(None)) => self.elsewhere(),
             // Another server may have the entry and become the leader.
             Ok(Err(why)) | Err(why) => Response::Failed(why),
         }
@@ -224,26 +251,44 @@ impl Node {
         if lock(&self.state).is_yielding {
             return None;
         }
-        let (barrier, _) = self.raft.get_read_log_id().await.ok()?;
-        // No server has applied an entry that is not on the leader's disk, so the read need not wait for one.
-        let barrier = self.store.limit(barrier);
+        let committed = self.confirm(REQUEST_TIMEOUT).await?;
+        // No server has applied an entry that is not on the leader's disk, so the read need not wait for one. It must
+        // wait for the first entry of this term, which follows all that earlier leaders have committed.
+        let durable = self.store.limit(Some(committed));
+        let is_current = |it: LogId| Some(it) >= durable && it.leader_id >= committed.leader_id;
         let mut applied = self.applied.clone();
-        applied.wait_for(|it| *it >= barrier).await.ok()?;
+        applied
+            .wait_for(|it| it.is_some_and(is_current))
+            .await
+            .ok()?;
         Some(self.replica.apply(op))
     }
 
-    async fn write(&self, op: Op, slot: Slot) -> Result<Reply, String> {
+    /// Sends a heartbeat. If a quorum acknowledges it in time, returns the entry that a read must wait for.
+    pub(super) async fn confirm(&self, within: Duration) -> Option<LogId> {
+        let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(within);
+        let (barrier, _) = self.raft.get_read_log_id(option).await.ok()?;
+        Some(*barrier.log_id())
+    }
+
+    /// Returns `None` if the engine has declined the write before appending it.
+    async fn write(&self, op: Op, slot: Slot) -> Result<Option<Reply>, String> {
         let mut roles = self.raft.server_metrics();
-        let vote = roles.borrow().vote;
-        let proposed = self.raft.client_write_ff(op).await;
-        let written = proposed.map_err(|error| error.to_string())?;
+        let vote = roles.borrow_watched().vote;
+        let (responder, written) = ProgressResponder::complete_only();
+        let proposed = self.raft.client_write_ff(op, Some(responder)).await;
+        proposed.map_err(|error| error.to_string())?;
         // The entry occupies the queue even if its request is abandoned.
         let outcome = tokio::spawn(async move {
             let _slot = slot;
             tokio::select! {
                 biased;
-                Ok(written) = written => written.map(|it| it.data).map_err(|error| error.to_string()),
-                _ = roles.wait_for(|it| it.vote != vote) => Err("the leader changed".to_owned()),
+                Ok(written) = written => match written {
+                    Ok(written) => Ok(Some(written.data)),
+                    Err(ClientWriteError::ForwardToLeader(_)) => Ok(None),
+                    Err(error) => Err(error.to_string()),
+                },
+                _ = roles.wait_until(|it| it.vote != vote) => Err("the leader changed".to_owned()),
             }
         });
         outcome.await.map_err(|error| error.to_string())?
@@ -254,11 +299,6 @@ impl Node {
         let Some(leader) = leader.and_then(|id| self.links.find(id)) else {
             return Response::Elsewhere(None);
         };
-        if matches!(request, Request::Remove(_)) && leader.status().is_none() {
-            let why =
-                "the leader runs version 0.1.0, which cannot remove servers; upgrade it first";
-            return Response::Rejected(why.to_owned());
-        }
 
         let session = &leader.session;
         let Ok(stream) = session.while_responsive(session.checkout()).await else {
@@ -271,7 +311,7 @@ impl Node {
         let result = tokio::select! {
             biased;
             result = timeout(REQUEST_TIMEOUT, response) => result.unwrap_or_else(|late| Err(late.into())),
-            _ = roles.wait_for(|it| it.current_leader != Some(session.id)) => {
+            _ = roles.wait_until(|it| it.current_leader != Some(session.id)) => {
                 Err(io::Error::other("the leader changed"))
             }
         };

@@ -34,8 +34,6 @@ struct State {
     pinning: Pinning,
     /// The leader's address, if the list does not name the leader.
     learned: Option<String>,
-    /// Servers of version 0.1.0 do not report whether they lead. This is the last redirect or success among them.
-    preferred: Option<String>,
     /// Rotates among equally ranked servers.
     turn: usize,
 }
@@ -82,11 +80,8 @@ impl Router {
         let mut warnings = state.pinning.warnings();
         let mut seen = BTreeSet::new();
         for (target, contact) in state.admitted(&views) {
-            if let Some(status) = contact
-                .status()
-                .filter(|_| seen.insert(contact.greeting.id))
-            {
-                let reported = status.disk.warnings.iter();
+            if seen.insert(contact.greeting.id) {
+                let reported = contact.status().disk.warnings.iter();
                 warnings.extend(reported.map(|warning| format!("{target}: {warning}")));
             }
         }
@@ -106,9 +101,6 @@ impl Router {
     /// Records where the leader is believed to be. `None` makes the next request try another server.
     pub(super) fn redirect(&self, leader: Option<&str>) {
         let mut state = lock(&self.state);
-        if state.preferred.as_deref() != leader {
-            state.preferred = leader.map(str::to_owned);
-        }
         match leader {
             Some(leader) if self.addresses.iter().any(|it| it == leader) => {}
             Some(leader) => state.learned = Some(leader.to_owned()),
@@ -119,18 +111,14 @@ impl Router {
     /// The best server now. Waiting may help if the refusal is `Unreachable`.
     pub(super) fn choose(&self) -> Result<Route, Refusal> {
         let (views, mut state) = self.verify()?;
-        let rank = |(target, contact): &(&Target, &Arc<Contact>)| match contact.status() {
-            Some(status) if status.leader == Some(contact.greeting.id) => 3,
-            Some(_) => 2,
-            None => u8::from(state.preferred.as_ref() == Some(&target.server)),
-        };
-
+        let leads = |(_, it): &(_, &Arc<Contact>)| it.status().leader == Some(it.greeting.id);
         let mut eligible: Vec<_> = state
             .admitted(&views)
             .filter(|(_, it)| it.is_ready())
             .collect();
-        let best = eligible.iter().map(rank).max();
-        eligible.retain(|it| Some(rank(it)) == best);
+        if eligible.iter().any(leads) {
+            eligible.retain(leads);
+        }
         let Some((target, contact)) = eligible.get(state.turn % eligible.len().max(1)) else {
             return Err(explain(&views));
         };
@@ -142,10 +130,10 @@ impl Router {
         };
 
         // Knowing the leader saves a hop, and keeps the client working if the only listed server fails.
-        if let Some(status) = contact.status()
-            && !views
-                .contacts()
-                .any(|(_, it)| Some(it.greeting.id) == status.leader)
+        let status = contact.status();
+        if !views
+            .contacts()
+            .any(|(_, it)| Some(it.greeting.id) == status.leader)
             && let Some(leader) = status
                 .servers
                 .iter()
@@ -211,7 +199,7 @@ impl Router {
         let targets: Vec<Target> = listed().map(|(target, _)| target.clone()).collect();
         state.pinning.set_targets(&targets);
         for (target, view) in listed() {
-            if let Some(status) = view.contact().and_then(|contact| contact.status()) {
+            if let Some(status) = view.contact().map(|contact| contact.status()) {
                 state.pinning.report_size(target, status.servers.len());
             }
             match view.contact().and_then(|contact| report(contact)) {
@@ -237,14 +225,14 @@ impl State {
         let is_ours = |log: u128| self.pinning.admits(Some(Identity(log)));
         views
             .contacts()
-            .filter(move |(_, it)| it.log.is_some_and(is_ours))
+            .filter(move |(_, it)| it.log().is_some_and(is_ours))
     }
 }
 
 fn report(contact: &Contact) -> Option<Report> {
     Some(Report {
-        identity: Some(Identity(contact.log?)),
-        is_standalone: contact.status().is_some_and(|it| it.servers.len() == 1),
+        identity: Some(Identity(contact.log()?)),
+        is_standalone: contact.status().servers.len() == 1,
     })
 }
 
@@ -253,9 +241,9 @@ fn explain(views: &Views) -> Refusal {
     let describe = |(target, view): &(Target, View)| {
         let why = view.contact().map_or_else(
             || view.error(),
-            |contact| match contact.status().and_then(|it| it.problem.clone()) {
+            |contact| match contact.status().problem.clone() {
                 Some(problem) => problem,
-                None if contact.is_ready() && contact.log.is_some() => "not verified".to_owned(),
+                None if contact.is_ready() && contact.log().is_some() => "not verified".to_owned(),
                 None => NO_LEADER.to_owned(),
             },
         );

@@ -73,7 +73,7 @@ impl Session {
     }
 
     fn note_log(&self, greeting: &Greeting) {
-        if let Some(log) = greeting.status.as_ref().and_then(|status| status.log) {
+        if let Some(log) = greeting.status.log {
             self.log.get_or_init(|| log);
         }
     }
@@ -150,14 +150,12 @@ impl Session {
 
     /// Whether the greeting is from another ready server, which is not known to have a different log.
     pub(super) fn may_be_replaced_by(&self, greeting: &Greeting) -> bool {
-        let is_ready = greeting.status.as_ref().is_some_and(|it| it.is_ready);
         let is_same_log = self.log.get().is_none() || self.serves_our_log(greeting);
-        greeting.id != self.id && is_ready && is_same_log
+        greeting.id != self.id && greeting.status.is_ready && is_same_log
     }
 
     fn serves_our_log(&self, greeting: &Greeting) -> bool {
-        let ready = greeting.status.as_ref().filter(|status| status.is_ready);
-        let log = ready.and_then(|status| status.log);
+        let log = greeting.status.log.filter(|_| greeting.status.is_ready);
         log.is_some_and(|log| self.log.get() == Some(&log))
     }
 

@@ -4,6 +4,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use openraft::rt::WatchReceiver;
+
 use super::lock;
 use super::node::Node;
 use super::wire::{Listed, Status};
@@ -135,7 +137,7 @@ impl Statistics {
     pub(super) fn of(node: &Node, file: &Path) -> Self {
         let status = node.status();
         let counters = &node.counters;
-        let metrics = node.raft.metrics().borrow().clone();
+        let metrics = node.raft.metrics().borrow_watched().clone();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let end = metrics.last_log_index.map_or(0, |index| index + 1);
         let queue = node.queue.counts();

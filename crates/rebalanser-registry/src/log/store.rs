@@ -1,8 +1,7 @@
 //! The engine's log storage: entries take effect in memory and reach the [`Disk`] in batches (group commit).
 //!
-//! openraft 0.9 waits for each append in its main loop, which would cost one fsync per write and delay heartbeats.
-//! [`Store`] therefore reports the append of a client's write as complete at once. The engine overestimates what is
-//! durable, and four rules keep that from having an effect:
+//! [`Store`] reports the append of a client's write as complete at once, so that the engine never waits for an fsync.
+//! The engine overestimates what is durable, and four rules keep that from having an effect:
 //!
 //! 1. A follower acknowledges an entry only when it is on its disk ([`Store::flushed`]).
 //! 2. A server applies an entry only when it is on its disk, and so responds to the client only then.
@@ -14,18 +13,16 @@
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
+use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::{Arc, Mutex};
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{
-    AnyError, Entry, EntryPayload, LogId, LogState, OptionalSend, RaftLogReader, StorageError,
-    StorageIOError, Vote,
-};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{AnyError, EntryPayload, LogIdOptionExt, LogState, OptionalSend, RaftLogReader};
 use tokio::sync::Notify;
 
 use super::disk::{Disk, Edit, aside};
-use super::{Types, lock, queue};
+use super::{Entry, LogId, Types, Vote, lock, queue};
 
 /// The target size of one append request, which must arrive within its timeout on a slow link.
 const APPEND_BYTES: usize = 256 << 10;
@@ -46,7 +43,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     /// The end of the log without gaps, with the number of each entry's batch. Earlier entries are on the disk.
-    recent: VecDeque<(Entry<Types>, u64)>,
+    recent: VecDeque<(Entry, u64)>,
     recent_bytes: usize,
     /// The edits of batch `started + 1`.
     pending: Vec<Edit>,
@@ -54,14 +51,14 @@ struct State {
     started: u64,
     written: u64,
     is_writing: bool,
-    vote: Option<Vote<u64>>,
+    vote: Option<Vote>,
     /// The last entry in the newest snapshot, and the number of that snapshot's batch.
-    snapshot: (Option<LogId<u64>>, u64),
+    snapshot: (Option<LogId>, u64),
     /// After a failure, nothing more is written or acknowledged.
     failure: Option<AnyError>,
 }
 
-fn size(entry: &Entry<Types>) -> usize {
+fn size(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(op) => queue::size(op),
         EntryPayload::Blank | EntryPayload::Membership(_) => size_of_val(entry),
@@ -98,7 +95,7 @@ impl State {
 
 impl Store {
     /// `snapshot` is the last entry in the snapshot on the disk.
-    pub(super) fn new(disk: Disk, snapshot: Option<LogId<u64>>) -> Self {
+    pub(super) fn new(disk: Disk, snapshot: Option<LogId>) -> Self {
         let state = State {
             snapshot: (snapshot, 0),
             ..State::default()
@@ -121,7 +118,7 @@ impl Store {
     }
 
     /// Returns `id` if that entry is on the disk, and otherwise an earlier one that is.
-    pub(super) fn limit(&self, id: Option<LogId<u64>>) -> Option<LogId<u64>> {
+    pub(super) fn limit(&self, id: Option<LogId>) -> Option<LogId> {
         let state = lock(&self.0.state);
         if state.batch(id?.index) <= state.written {
             return id;
@@ -133,7 +130,7 @@ impl Store {
     /// Stores an encoded snapshot that ends with `last`, unless a newer one was stored meanwhile.
     pub(super) async fn keep_snapshot(
         &self,
-        last: Option<LogId<u64>>,
+        last: Option<LogId>,
         encoded: Vec<u8>,
     ) -> Result<(), AnyError> {
         let batch = {
@@ -208,17 +205,13 @@ impl Store {
     }
 
     /// Reads entries until `budget` bytes are exceeded, but at least one.
-    async fn entries(
-        &self,
-        range: Range<u64>,
-        budget: usize,
-    ) -> Result<Vec<Entry<Types>>, AnyError> {
+    async fn entries(&self, range: Range<u64>, budget: usize) -> Result<Vec<Entry>, AnyError> {
         let (recent, older) = {
             let state = lock(&self.0.state);
             let first = state.recent.front().map(|it| it.0.log_id.index);
             let recent = state.recent.range(state.position(range.start)..);
             let mut left = budget;
-            let fits = |entry: &&Entry<Types>| {
+            let fits = |entry: &&Entry| {
                 let fits = left > 0 && entry.log_id.index < range.end;
                 left = left.saturating_sub(size(entry));
                 fits
@@ -246,7 +239,7 @@ impl RaftLogReader<Types> for Store {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry<Types>>, StorageError<u64>> {
+    ) -> io::Result<Vec<Entry>> {
         let start = match range.start_bound() {
             Bound::Included(start) => *start,
             Bound::Excluded(before) => before.saturating_add(1),
@@ -258,16 +251,21 @@ impl RaftLogReader<Types> for Store {
             Bound::Unbounded => u64::MAX,
         };
         let read = self.entries(start..end, usize::MAX).await;
-        Ok(read.map_err(StorageIOError::read_logs)?)
+        read.map_err(io::Error::other)
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry<Types>>, StorageError<u64>> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let read = self.entries(start..end, APPEND_BYTES).await;
-        Ok(read.map_err(StorageIOError::read_logs)?)
+        read.map_err(io::Error::other)
+    }
+
+    /// The engine calls this only when it starts.
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        let disk = self.0.disk.clone();
+        let read = aside(move || disk.read("vote")).await;
+        let vote = read.map_err(io::Error::other)?.map(undecided);
+        lock(&self.0.state).vote = vote;
+        Ok(vote)
     }
 }
 
@@ -275,10 +273,10 @@ impl RaftLogStorage<Types> for Store {
     type LogReader = Self;
 
     /// The engine calls this only before its first append.
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError<u64>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let disk = self.0.disk.clone();
         let read = aside(move || Ok((disk.read("purged")?, disk.last()?))).await;
-        let (purged, last) = read.map_err(StorageIOError::read_logs)?;
+        let (purged, last) = read.map_err(io::Error::other)?;
         Ok(LogState {
             last_purged_log_id: purged,
             last_log_id: last.or(purged),
@@ -291,8 +289,8 @@ impl RaftLogStorage<Types> for Store {
 
     /// Returns when the vote and all earlier entries are on the disk.
     ///
-    /// Whether the candidate has won is not stored. That saves an fsync, and rule 4 also holds after a downgrade.
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
+    /// Whether the candidate has won is not stored. That saves an fsync, and enforces rule 4.
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = undecided(*vote);
         let batch = {
             let mut state = lock(&self.0.state);
@@ -301,33 +299,21 @@ impl RaftLogStorage<Types> for Store {
             }
             self.enqueue(&mut state, Edit::Vote(vote))
         };
-        let batch = batch.map_err(StorageIOError::write_vote)?;
+        let batch = batch.map_err(io::Error::other)?;
         let written = self.until(|state| state.written >= batch).await;
-        Ok(written.map_err(StorageIOError::write_vote)?)
+        written.map_err(io::Error::other)
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
-        let disk = self.0.disk.clone();
-        let read = aside(move || disk.read("vote")).await;
-        let vote = read.map_err(StorageIOError::read_vote)?.map(undecided);
-        lock(&self.0.state).vote = vote;
-        Ok(vote)
-    }
-
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<Types>,
-    ) -> Result<(), StorageError<u64>>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<Types>> + OptionalSend,
+        I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let mut awaited = 0;
         for entry in entries {
             let mut state = lock(&self.0.state);
             let batch = self.enqueue(&mut state, Edit::Append(entry.clone()));
-            let batch = batch.map_err(StorageIOError::write_logs)?;
+            let batch = batch.map_err(io::Error::other)?;
             // The engine acts on the commit of these: a leader's first entry commits those of earlier terms
             // (Ongaro 2014, section 3.6.2), and a membership change permits the next one.
             if !matches!(entry.payload, EntryPayload::Normal(_)) {
@@ -338,33 +324,34 @@ impl RaftLogStorage<Types> for Store {
         }
 
         let written = self.until(|state| state.written >= awaited).await;
-        written.map_err(StorageIOError::write_logs)?;
-        callback.log_io_completed(Ok(()));
+        written.map_err(io::Error::other)?;
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, from: LogId<u64>) -> Result<(), StorageError<u64>> {
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let from = last.next_index();
         let mut state = lock(&self.0.state);
-        let removed = state.position(from.index)..state.recent.len();
+        let removed = state.position(from)..state.recent.len();
         state.forget(removed);
-        let queued = self.enqueue(&mut state, Edit::Truncate(from.index));
-        Ok(queued.map(drop).map_err(StorageIOError::write_logs)?)
+        let queued = self.enqueue(&mut state, Edit::Truncate(from));
+        queued.map(drop).map_err(io::Error::other)
     }
 
-    async fn purge(&mut self, upto: LogId<u64>) -> Result<(), StorageError<u64>> {
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         // The engine purges while it still installs a received snapshot. A crash in between would lose both.
         let is_covered = |it: &State| it.snapshot.0 >= Some(upto) && it.snapshot.1 <= it.written;
         let covered = self.until(is_covered).await;
-        covered.map_err(StorageIOError::write_logs)?;
+        covered.map_err(io::Error::other)?;
         let mut state = lock(&self.0.state);
         let removed = 0..state.position(upto.index + 1);
         state.forget(removed);
         let queued = self.enqueue(&mut state, Edit::Purge(upto));
-        Ok(queued.map(drop).map_err(StorageIOError::write_logs)?)
+        queued.map(drop).map_err(io::Error::other)
     }
 }
 
-const fn undecided(mut vote: Vote<u64>) -> Vote<u64> {
+const fn undecided(mut vote: Vote) -> Vote {
     vote.committed = false;
     vote
 }

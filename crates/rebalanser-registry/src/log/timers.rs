@@ -1,32 +1,31 @@
 //! Heartbeats, elections, and the status that a server reports.
 //!
-//! openraft 0.9 uses its heartbeat interval as the timeout of every append, and has no pre-vote. Its own timers are
-//! therefore off, and this task triggers both. Timing only affects availability: reads are confirmed by a quorum.
+//! openraft uses its heartbeat interval as the timeout of every append, and would send heartbeats from a leader whose
+//! disk has stalled. Its own timers are therefore off, and this task triggers heartbeats and elections. Timing only
+//! affects availability: reads are confirmed by a quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::{Config, LogId, SnapshotPolicy};
+use openraft::rt::WatchReceiver;
+use openraft::{Config, SnapshotPolicy};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::node::{Membership, Node, contains, count, is_quorum, voters};
 use super::wire::{Caller, DiskStatus, Greeting, Listed, Status, differ};
-use super::{identity, lock};
+use super::{LogId, identity, lock};
 
 const TICK: Duration = Duration::from_millis(50);
 const HEARTBEAT: Duration = Duration::from_millis(150);
-/// openraft refuses votes for this long after a heartbeat. It is also the timeout of a vote request.
+/// openraft refuses votes for this long after a heartbeat. It is also the timeout of a vote request, and a leader
+/// proposes writes only for this long after it has sent a request that a quorum has acknowledged.
 const LEASE_MS: u64 = 700;
 /// After this long without a heartbeat, a follower no longer opposes an election.
 const SUSPICION: Duration = Duration::from_millis(800);
 /// After this long without a heartbeat, a follower starts an election. Simultaneous candidates do not split the
 /// vote, because openraft lets the higher id win within a term.
 const ELECTION: Duration = Duration::from_millis(1200);
-/// The same if the election depends on 0.1.0 servers, which report no status.
-const BLIND_ELECTION: Duration = Duration::from_secs(2);
-/// Long enough for a 0.1.0 server with a longer log to win between two blind attempts.
-const BLIND_RETRY: Duration = Duration::from_secs(5);
 /// A leader refuses requests if no quorum has acknowledged a heartbeat that is younger than this.
 const CONFIRMATION: Duration = Duration::from_millis(1500);
 
@@ -41,7 +40,6 @@ pub(super) fn config() -> Config {
         election_timeout_max: LEASE_MS,
         install_snapshot_timeout: 30_000,
         max_payload_entries: 2048,
-        snapshot_max_chunk_size: 1 << 20,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(5000),
         max_in_snapshot_log_to_keep: 1000,
         ..Config::default()
@@ -74,12 +72,17 @@ impl Timers {
     }
 
     pub(super) async fn run(mut self) {
-        let mut roles = self.node.raft.server_metrics();
         loop {
+            let mut roles = self.node.raft.server_metrics();
+            let before = roles.borrow_watched().clone();
+            // These metrics also change with every request from the leader.
+            let changed = roles.wait_until(|it| {
+                it.vote != before.vote || it.membership_config != before.membership_config
+            });
             self.tick().await;
             tokio::select! {
                 () = sleep(TICK) => {}
-                Ok(()) = roles.changed() => {}
+                Ok(_) = changed => {}
                 Some(Ok(sent)) = self.heartbeats.join_next() => self.confirmed = self.confirmed.max(sent),
             }
         }
@@ -120,9 +123,9 @@ impl Timers {
         lock(&node.state).is_yielding = is_yielding;
         if may_lead && !is_yielding && now >= self.next_heartbeat {
             self.next_heartbeat = now + HEARTBEAT;
-            let raft = node.raft.clone();
-            // Unlike openraft's heartbeat, this one does not queue behind replication, and it reports the result.
-            let heartbeat = async move { raft.get_read_log_id().await.ok().map(|_| now) };
+            let node = node.clone();
+            // Unlike a triggered heartbeat, this one reports the result.
+            let heartbeat = async move { node.confirm(CONFIRMATION).await.map(|_| now) };
             self.heartbeats.spawn(heartbeat);
         }
     }
@@ -135,14 +138,14 @@ impl Timers {
         let is_stalled = node.disk.fsyncs().is_stalled();
         let is_healthy = |id| {
             let contact = node.links.find(id).filter(|_| id != node.id);
-            contact.is_some_and(|it| it.status().is_none_or(|it| !it.disk.was_stalled))
+            contact.is_some_and(|it| !it.status().disk.was_stalled)
         };
         is_stalled && is_quorum(membership, is_healthy)
     }
 
     /// Starts an election only if a quorum would grant its vote (pre-vote), so that a server that was partitioned or
     /// removed cannot depose a working leader.
-    async fn campaign(&mut self, membership: &Membership, last_entry: Option<LogId<u64>>) {
+    async fn campaign(&mut self, membership: &Membership, last_entry: Option<LogId>) {
         let node = &self.node;
         let now = Instant::now();
         if now < self.next_election || !voters(membership).contains(&node.id) {
@@ -157,28 +160,23 @@ impl Timers {
                 .unwrap_or(self.started)
         };
 
-        let would_win = |if_unknown: bool| {
-            is_quorum(membership, |id| {
-                let contact = node
-                    .links
-                    .find(id)
-                    .filter(|it| it.received + SUSPICION > now);
-                let agrees = |it: &Status| !it.has_live_leader && it.last_entry <= last_entry;
-                id == node.id || contact.is_some_and(|it| it.status().map_or(if_unknown, agrees))
-            })
-        };
+        let would_win = is_quorum(membership, |id| {
+            let contact = node
+                .links
+                .find(id)
+                .filter(|it| it.received + SUSPICION > now);
+            let agrees = |it: &Status| !it.has_live_leader && it.last_entry <= last_entry;
+            id == node.id || contact.is_some_and(|it| agrees(it.status()))
+        });
 
         let is_alone = is_quorum(membership, |id| id == node.id);
-        if is_alone || (silence >= ELECTION && would_win(false)) {
-            self.next_election = now + ELECTION;
-        } else if silence >= BLIND_ELECTION && would_win(true) {
-            self.next_election = now + BLIND_RETRY;
-        } else {
+        if !is_alone && (silence < ELECTION || !would_win) {
             return;
         }
 
+        self.next_election = now + ELECTION;
         // An error means that the engine has stopped, which `Member::failed` reports.
-        let _ = node.raft.trigger().elect().await;
+        let _ = node.raft.trigger().elect(false).await;
     }
 
     fn status(&self, membership: &Membership, leader: Option<u64>) -> Status {
@@ -207,12 +205,12 @@ impl Timers {
         };
 
         let is_running =
-            node.raft.metrics().borrow().running_state.is_ok() && !node.store.has_failed();
+            node.raft.metrics().borrow_watched().running_state.is_ok() && !node.store.has_failed();
         let may_serve = is_running && refusal.is_none() && contains(membership, node.id);
         let last_entry = if has_live_leader {
             None
         } else {
-            node.raft.data_metrics().borrow().last_log
+            node.raft.data_metrics().borrow_watched().last_log
         };
         let was_stalled = node.disk.fsyncs().was_stalled();
 
@@ -251,7 +249,7 @@ impl Timers {
         let views = self.node.links.views();
         let id = |address: &String| {
             let contact = views.at(address).find_map(|view| view.contact())?;
-            (!differ(contact.log, node.log())).then_some(contact.greeting.id)
+            (!differ(contact.log(), node.log())).then_some(contact.greeting.id)
         };
         let named: Option<Vec<u64>> = node.join.iter().map(id).collect();
         let mut named = named.unwrap_or_default();
@@ -292,7 +290,7 @@ impl Timers {
             id: node.id,
             formed: node.has_entries(),
             wanted,
-            status: Some(status),
+            status,
         };
         node.greeting
             .send_if_modified(|old| std::mem::replace(old, greeting) != *old);

@@ -1,23 +1,18 @@
 //! The messages of the log and their framing: a 4-byte length, then postcard.
 //!
-//! Both sides begin with [`HELLO`]. Version 0.1.0 closes the connection on any other version and on an unknown
-//! request, but ignores bytes after a message. [`Caller`] and [`Status`] therefore travel as trailers of the
-//! greeting, and a missing trailer identifies a 0.1.0 peer. Bytes after a trailer are ignored too.
+//! Both sides begin with [`HELLO`], and close the connection on any other version and on an unknown request. Bytes
+//! after a message are ignored, so additions travel as trailers. The trailers of the greeting are required.
 
 use std::convert::Infallible;
 use std::io;
 
-use openraft::LogId;
-use openraft::error::SnapshotMismatch;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteResponse};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::Types;
+use super::snapshot::{Chunk, Mismatch};
+use super::{LogId, Types, Vote};
 use crate::{Event, Key, Op, Reply, Revision};
 
 /// The last byte is the protocol version.
@@ -31,10 +26,14 @@ const MAX_FRAME: u32 = 256 << 20;
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
     Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<u64>),
-    Snapshot(InstallSnapshotRequest<Types>),
+    Vote {
+        vote: Vote,
+        last_entry: Option<LogId>,
+    },
+    Snapshot(Chunk),
     /// The first request on a connection, and the ping.
     Greet {
+        /// `None` from a program that is [too old](TOO_OLD).
         #[serde(skip)]
         caller: Option<Caller>,
     },
@@ -48,16 +47,17 @@ pub(super) enum Request {
         prefix: Key,
         after: Revision,
     },
-    /// Removes the server at an address. Unknown to 0.1.0.
+    /// Removes the server at an address.
     Remove(String),
 }
 
 /// Append new variants at the end, and send them only in response to new requests.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Response {
-    Append(AppendEntriesResponse<u64>),
-    Vote(VoteResponse<u64>),
-    Snapshot(Result<InstallSnapshotResponse<u64>, SnapshotMismatch>),
+    Append(Appended),
+    Vote(VoteResponse<Types>),
+    /// The receiver's vote.
+    Snapshot(Result<Vote, Mismatch>),
     Greeted(Greeting),
     Joined,
     Reply(Reply),
@@ -75,9 +75,35 @@ pub(super) enum Response {
     Removed,
     /// The removal was not executed, and repeating it will not help.
     Rejected(String),
-    /// The leader did not execute the write. Travels as `Elsewhere` with a trailer, so older clients retry it.
+    /// The leader did not execute the write. Travels as `Elsewhere` with a trailer.
     #[serde(skip)]
     Overloaded(String),
+}
+
+/// The result of a [`Request::Append`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Appended {
+    All,
+    Upto(Option<LogId>),
+    /// The follower lacks the entry that precedes the request's entries.
+    Conflict {
+        /// A trailer with some entries of the follower's log, which saves the leader a binary search.
+        #[serde(skip)]
+        hint: Option<Vec<LogId>>,
+    },
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<Types>> for Appended {
+    fn from(result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(_) => Self::All,
+            Err(AppendError::Conflict { hint, .. }) => Self::Conflict {
+                hint: hint.map(|hint| hint.log_ids),
+            },
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
 }
 
 /// A server's description of itself.
@@ -90,7 +116,7 @@ pub(super) struct Greeting {
     /// The sorted addresses with which it would form a log, including its own.
     pub(super) wanted: Vec<String>,
     #[serde(skip)]
-    pub(super) status: Option<Status>,
+    pub(super) status: Status,
 }
 
 /// The trailer of a [`Greeting`].
@@ -104,9 +130,9 @@ pub(super) struct Status {
     /// Whether it would oppose an election.
     pub(super) has_live_leader: bool,
     /// Only kept current while there is no live leader.
-    pub(super) last_entry: Option<LogId<u64>>,
+    pub(super) last_entry: Option<LogId>,
     /// The log entry that [`Self::servers`] comes from.
-    pub(super) membership: Option<LogId<u64>>,
+    pub(super) membership: Option<LogId>,
     pub(super) servers: Vec<Listed>,
     /// The sorted ids of the servers in its join list.
     pub(super) named: Vec<u64>,
@@ -116,7 +142,7 @@ pub(super) struct Status {
     pub(super) disk: Box<DiskStatus>,
 }
 
-/// The trailer of a [`Status`]. Older servers send none.
+/// The trailer of a [`Status`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct DiskStatus {
     /// Whether the current or the previous fsync has stalled.
@@ -153,7 +179,7 @@ pub(super) trait Message: Serialize + DeserializeOwned {
         self
     }
     fn write_trailer(&self, frame: &mut Vec<u8>) -> Result<(), EncodeError>;
-    fn read_trailer(&mut self, trailer: &[u8]) -> Result<(), DecodeError>;
+    fn read_trailer(&mut self, trailer: &[u8]) -> io::Result<()>;
 }
 
 impl Message for Request {
@@ -164,9 +190,9 @@ impl Message for Request {
         }
     }
 
-    fn read_trailer(&mut self, trailer: &[u8]) -> Result<(), DecodeError> {
+    fn read_trailer(&mut self, trailer: &[u8]) -> io::Result<()> {
         if let Self::Greet { caller } = self {
-            *caller = Some(postcard::from_bytes(trailer)?);
+            *caller = take(trailer)?.map(|it| it.0);
         }
         Ok(())
     }
@@ -183,28 +209,37 @@ impl Message for Response {
 
     fn write_trailer(&self, frame: &mut Vec<u8>) -> Result<(), EncodeError> {
         match self {
-            Self::Greeted(Greeting {
-                status: Some(it), ..
-            }) => postcard::to_extend(&(it, &it.disk), frame),
+            Self::Greeted(it) => postcard::to_extend(&(&it.status, &it.status.disk), frame),
+            Self::Append(Appended::Conflict { hint: Some(it) }) => postcard::to_extend(it, frame),
             Self::Overloaded(why) => postcard::to_extend(why, frame),
             _ => Ok(()),
         }
     }
 
-    fn read_trailer(&mut self, trailer: &[u8]) -> Result<(), DecodeError> {
+    fn read_trailer(&mut self, trailer: &[u8]) -> io::Result<()> {
         match self {
-            Self::Greeted(greeting) => {
-                let (mut status, rest) = postcard::take_from_bytes::<Status>(trailer)?;
-                if !rest.is_empty() {
-                    status.disk = postcard::from_bytes(rest)?;
-                }
-                greeting.status = Some(status);
+            Self::Greeted(Greeting { status, .. }) => {
+                let too_old = || invalid(format!("the server {TOO_OLD}"));
+                let rest;
+                (*status, rest) = take(trailer)?.ok_or_else(too_old)?;
+                (status.disk, _) = take(rest)?.ok_or_else(too_old)?;
             }
-            Self::Elsewhere(_) => *self = Self::Overloaded(postcard::from_bytes(trailer)?),
+            Self::Append(Appended::Conflict { hint }) => *hint = take(trailer)?.map(|it| it.0),
+            Self::Elsewhere(_) => {
+                if let Some((why, _)) = take(trailer)? {
+                    *self = Self::Overloaded(why);
+                }
+            }
             _ => {}
         }
         Ok(())
     }
+}
+
+/// Decodes a trailer, if there is one, and also returns the bytes after it.
+fn take<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<Option<(T, &[u8])>> {
+    let decoded = (!bytes.is_empty()).then(|| postcard::take_from_bytes(bytes));
+    decoded.transpose().map_err(undecodable)
 }
 
 impl Response {
@@ -220,6 +255,10 @@ impl Response {
 
 pub(super) const NO_LEADER: &str =
     "the server has no leader; check that a majority of the servers is running";
+
+/// The predicate of an error about a program whose greeting is incomplete.
+pub(super) const TOO_OLD: &str = "runs a release that is too old; upgrade all servers and members to 0.5.0 first, \
+     or stop them all and start them with this release";
 
 /// Whether two identities are both known and differ.
 pub(super) fn differ(one: Option<u128>, other: Option<u128>) -> bool {
@@ -293,36 +332,9 @@ pub(super) async fn receive<T: Message>(stream: &mut (impl AsyncRead + Unpin)) -
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     let (mut message, trailer) = postcard::take_from_bytes::<T>(&frame).map_err(undecodable)?;
-    if !trailer.is_empty() {
-        message.read_trailer(trailer).map_err(undecodable)?;
-    }
+    message.read_trailer(trailer)?;
     Ok(message)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    async fn round_trip<T: Message + std::fmt::Debug>(frame: &[u8]) -> (String, Vec<u8>) {
-        let message: T = receive(&mut &*frame).await.unwrap();
-        (format!("{message:?}"), encode(&message).unwrap())
-    }
-
-    #[tokio::test]
-    async fn messages_recorded_from_version_0_1_0_keep_their_meaning_and_their_bytes() {
-        for line in include_str!("../../tests/log/released/messages.txt").lines() {
-            let [direction, kind, hex] = line.split(' ').collect::<Vec<_>>()[..] else {
-                panic!("{line}");
-            };
-            let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-            let mut frame = u32::try_from(hex.len() / 2).unwrap().to_be_bytes().to_vec();
-            frame.extend((0..hex.len()).step_by(2).map(byte));
-            let (text, encoded) = match direction {
-                "request" => round_trip::<Request>(&frame).await,
-                _ => round_trip::<Response>(&frame).await,
-            };
-            assert!(text.starts_with(kind), "{line}: {text}");
-            assert_eq!(encoded, frame, "{line}");
-        }
-    }
-}
+mod tests;

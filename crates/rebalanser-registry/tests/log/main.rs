@@ -4,9 +4,9 @@
 #[path = "../conformance/balancer.rs"]
 mod balancer;
 mod exclusion;
+mod migrations;
 mod network;
 mod operating;
-mod released;
 mod tls;
 
 use std::path::Path;
