@@ -10,6 +10,8 @@ use rebalanser::{Silence, Strategy};
 use registry::Tls;
 use tracing_subscriber::filter::Targets;
 
+use crate::duration;
+
 /// Distributes queues, shards or jobs among a group of machines, and runs your command for each of
 /// them on one machine at a time.
 #[derive(Debug, Parser)]
@@ -268,7 +270,7 @@ pub(crate) struct Drain {
     /// Wait until the member holds no resources, and exit with status 1 if that takes longer than
     /// TIME [default TIME: 5m]
     #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "5m")]
-    #[arg(value_parser = humantime::parse_duration, conflicts_with = "undo")]
+    #[arg(value_parser = duration::parse, conflicts_with = "undo")]
     pub(crate) wait: Option<Duration>,
 }
 
@@ -291,23 +293,23 @@ pub(crate) struct Run {
 
     /// How long a member may go without a heartbeat before its resources move. Must be longer than
     /// a failover of the registry [default: 10s, or 20s with ZooKeeper]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub(crate) ttl: Option<Duration>,
 
     /// The part of the TTL that is reserved for stopping commands when the registry is unreachable
     /// [default: a fifth of the TTL]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub(crate) stop_budget: Option<Duration>,
 
     /// How long a command may take to stop when its resource moves, before it is killed [default: the TTL]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub(crate) stop_timeout: Option<Duration>,
 
     /// Restart work that reports no progress for this long, and move it after three failures in a row [default: off]
     ///
     /// A command reports progress by touching or writing the file in REBALANSER_PROGRESS_FILE. With --multiplex, it
     /// writes {"type":"progress","resource":"q1","token":7}.
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub(crate) progress_deadline: Option<Duration>,
 
     /// What happens to this member's resources if its heartbeats stop
@@ -341,12 +343,12 @@ pub(crate) struct Run {
 
     /// How long this member's resources stay reserved after it exits, so that restarting the
     /// member does not move them; requires --name
-    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = duration::parse)]
     pub(crate) grace: Duration,
 
     /// After a member joins or leaves, move only resources without an owner until the members have stayed the same
     /// for this long; for rolling deploys that replace members under new names
-    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = duration::parse)]
     pub(crate) rebalance_delay: Duration,
 
     /// Also run a log server on this address, which must be one of those in --registry log://…

@@ -6,6 +6,7 @@
 
 mod arguments;
 mod commands;
+mod duration;
 mod monitor;
 mod names;
 mod out;

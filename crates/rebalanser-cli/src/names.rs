@@ -1,4 +1,4 @@
-//! Reads resource names from the command line or from a list in UTF-8 or UTF-16.
+//! Reads resource names from the command line or from a list in UTF-8, or in UTF-16 with a byte order mark.
 //!
 //! A line of a list is `NAME` or `name="JSON STRING"`, optionally followed by `weight=N` and by a
 //! `#` comment. The quoted form has a prefix so that a quoted cell of a CSV file is never valid.
@@ -221,25 +221,14 @@ fn decode(bytes: &[u8], source: &str) -> Result<String, Failure> {
             MAX_BYTES >> 20
         )));
     }
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [1..=0xff, 0, _, 0, ..] => wide(bytes, u16::from_le_bytes),
-        [0, 1..=0xff, 0, ..] => wide(bytes, u16::from_be_bytes),
-        all => String::from_utf8(all.to_vec()).ok(),
-    };
-    // No command could be given a name with a NUL in it.
-    text.filter(|text| !text.contains('\0')).ok_or_else(|| {
-        Failure::input(format!(
-            "{source} is not UTF-8 or UTF-16 text; save it as UTF-8, with one name per line"
-        ))
-    })
-}
-
-fn wide(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
-    rest.is_empty().then(|| String::from_utf16(&units).ok())?
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    // UTF-16 without a byte order mark has NULs, and no command could be given a name with one.
+    if is_malformed || text.contains('\0') {
+        return Err(Failure::input(format!(
+            "{source} is not UTF-8 text, or UTF-16 text with a byte order mark; save it as UTF-8, with one name per line"
+        )));
+    }
+    Ok(text.into_owned())
 }
 
 #[cfg(test)]

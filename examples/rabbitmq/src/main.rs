@@ -13,6 +13,7 @@ use amqprs::channel::{
 use amqprs::connection::{Connection, OpenConnectionArguments};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
+use jiff::fmt::friendly::SpanParser;
 use rebalanser::{Ending, Group, Work};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -40,7 +41,7 @@ struct Arguments {
     #[arg(long)]
     name: String,
     /// How long a member may be silent before others take its queues [default: the registry's]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| SpanParser::new().parse_unsigned_duration(text))]
     ttl: Option<Duration>,
 }
 

@@ -140,7 +140,7 @@ fn report(drain: &Drain, progress: &Progress, json: bool) -> Result<ExitCode, Fa
         )),
         (Progress::Waiting(obstacle), Some(limit)) => Err(format!(
             "the drain of {member} did not finish within {}: {obstacle}",
-            humantime::format_duration(limit)
+            crate::duration::format(limit)
         )),
         (Progress::Blocked(obstacle), _) => {
             Err(format!("the drain of {member} cannot finish: {obstacle}"))

@@ -81,7 +81,7 @@ pub(crate) async fn keep(serve: &Serve, server: Server, end: impl Future<Output 
 
         member = loop {
             error!(
-                target: "rebalanser::serve", event = "log_server_failed",
+                event = "log_server_failed",
                 why, "the log server failed; restarting it in {delay:?}"
             );
             report.set(Err(why));
@@ -113,21 +113,21 @@ async fn open(serve: &Serve) -> Result<Member, String> {
         None => Member::start(settings).await,
     };
     let member = member.map_err(|error| error.to_string())?;
-    info!(target: "rebalanser::serve", event = "log_server_started", address = %member.address(), folder = %serve.data.display(), "log server started");
+    info!(event = "log_server_started", address = %member.address(), folder = %serve.data.display(), "log server started");
     Ok(member)
 }
 
 async fn log_leaders(member: &Member) {
     member.ready().await;
     info!(
-        target: "rebalanser::serve", event = "log_server_ready",
+        event = "log_server_ready",
         members = member.members().join(","),
         "ready"
     );
     let mut leader = String::new();
     loop {
         leader = member.leader(&leader).await;
-        info!(target: "rebalanser::serve", event = "log_leader_changed", leader, "log leader changed");
+        info!(event = "log_leader_changed", leader, "log leader changed");
     }
 }
 

@@ -325,7 +325,7 @@ impl Resource {
                 "the command of {name} keeps failing on {members}; see the logs there"
             ));
         }
-        // Short jobs end up here, and so do failures on members of version 0.1.0, which report only this count.
+        // Short jobs end up here.
         let is_recent = self.started().is_some_and(|ago| ago < RECENTLY);
         (restarts >= OFTEN && is_recent).then(|| {
             let member = or_dash(&self.member);

@@ -23,8 +23,6 @@ fn a_list_means_the_same_however_it_was_saved() {
         text.replace("\r\n", "\r").into_bytes(),
         wide(u16::to_le_bytes),
         wide(u16::to_be_bytes),
-        wide(u16::to_le_bytes).split_off(2),
-        wide(u16::to_be_bytes).split_off(2),
         text.replace("last", "\u{feff}last").into_bytes(),
     ] {
         assert_eq!(from_pipe(&saved).unwrap(), names);
@@ -34,9 +32,16 @@ fn a_list_means_the_same_however_it_was_saved() {
     let passed_on = ["\u{feff}a\r", "\r", "b\r"].map(str::to_owned);
     let expected = ["a", "b"].map(|name| (name.to_owned(), None));
     assert_eq!(read(&passed_on, |_| false).unwrap(), expected);
-    assert!(from_pipe(b"one\0two\0").is_err());
-    let latin = from_pipe(b"gr\xfcn").unwrap_err();
-    assert!(latin.contains("save it as UTF-8"), "{latin}");
+    for other in [
+        &b"one\0two\0"[..],
+        b"gr\xfcn",
+        b"q\x001\0",
+        b"\0q\x001",
+        b"\xff\xfeq\x001",
+    ] {
+        let error = from_pipe(other).unwrap_err();
+        assert!(error.contains("save it as UTF-8"), "{error}");
+    }
 }
 
 #[test]

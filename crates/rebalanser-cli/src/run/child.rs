@@ -52,7 +52,7 @@ impl Supervisor {
             Ok(started) => started,
             Err(error) => {
                 work.mark_failed();
-                return error!(target: "rebalanser::child", event = "command_start_failed", resource = work.resource(), %error, "cannot start the command");
+                return error!(event = "command_start_failed", resource = work.resource(), %error, "cannot start the command");
             }
         };
         let Some(file) = file else {
@@ -114,7 +114,7 @@ impl Supervisor {
                         work.mark_started();
                         work.report_progress();
                         self.counters.started();
-                        info!(target: "rebalanser::child", event = "command_started", resource, token, pid, "started");
+                        info!(event = "command_started", resource, token, pid, "started");
                     }
                     Report::Read(_) => {}
                     Report::Exited(code) => break code,
@@ -152,20 +152,20 @@ fn log_exit(work: &Work, is_stopping: bool, code: Option<u8>, counters: &Counter
         (true, Some(KILLED)) => {
             counters.killed();
             warn!(
-                target: "rebalanser::child", event = "command_killed",
+                event = "command_killed",
                 resource, token, "the command did not stop in time and was killed"
             );
         }
         (true, Some(code)) => {
-            info!(target: "rebalanser::child", event = "command_stopped", resource, token, code, "stopped")
+            info!(event = "command_stopped", resource, token, code, "stopped")
         }
         (false, Some(0)) => info!(
-            target: "rebalanser::child", event = "command_exited",
+            event = "command_exited",
             resource, token, "the command exited and will be restarted"
         ),
         (false, Some(code)) => {
             warn!(
-                target: "rebalanser::child", event = "command_failed",
+                event = "command_failed",
                 resource, token, code, "the command failed and will be restarted"
             );
         }

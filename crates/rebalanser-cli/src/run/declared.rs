@@ -80,10 +80,10 @@ impl ResourceFile {
             match list {
                 Ok(list) => {
                     member.declare(list);
-                    info!(target: "rebalanser::declared", event = "resource_file_changed", %file, "declaring the new list of resources");
+                    info!(event = "resource_file_changed", %file, "declaring the new list of resources");
                 }
                 Err(Failure { text: error, .. }) => {
-                    warn!(target: "rebalanser::declared", event = "resource_file_invalid", %file, error, "keeping the previous list of resources");
+                    warn!(event = "resource_file_invalid", %file, error, "keeping the previous list of resources");
                 }
             }
         }

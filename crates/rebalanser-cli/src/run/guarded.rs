@@ -201,7 +201,7 @@ impl Guarded {
 
         let pid = self.guard.as_raw_pid();
         warn!(
-            target: "rebalanser::guarded", event = "guard_died",
+            event = "guard_died",
             pid, "the process that supervises a command exited unexpectedly; killing the command"
         );
 

@@ -93,7 +93,6 @@ pub(crate) async fn run(
 
     let predecessor = run.name.clone().map(|name| Predecessor {
         group: setup.group.clone(),
-        group_name: run.location.group.clone(),
         name,
     });
     if let Some(predecessor) = &predecessor {
@@ -136,7 +135,7 @@ pub(crate) async fn run(
     };
     if is_signaled {
         info!(
-            target: "rebalanser::member", event = "member_leaving",
+            event = "member_leaving",
             "leaving the group; send a second signal to exit immediately"
         );
     }
@@ -156,7 +155,7 @@ async fn leave(
             (other, Ok(())) => Err(Failure::other(other)),
         },
         () = signals.next() => {
-            warn!(target: "rebalanser::member", event = "forced_exit", "exiting immediately; other members will treat this as a crash");
+            warn!(event = "forced_exit", "exiting immediately; other members will treat this as a crash");
             Ok(ExitCode::from(1))
         }
     }
@@ -170,7 +169,7 @@ fn start(run: &Run, group: &Group, config: Config) -> Result<(Member, Events), F
     let registry = registry::without_login(&run.location.registry);
     // `cargo xtask timeline` matches this message.
     info!(
-        target: "rebalanser::member", event = "member_joining",
+        event = "member_joining",
         member = member.name(),
         group = run.location.group,
         registry,
@@ -192,7 +191,7 @@ async fn replace_until_joined(
             session = predecessor.gone(known) => session,
         };
         info!(
-            target: "rebalanser::member", event = "predecessor_replaced",
+            event = "predecessor_replaced",
             "the previous process with this name is gone; replacing it"
         );
         member.replace(session);

@@ -70,7 +70,7 @@ pub(crate) async fn supervise(
         let exit = match template.start_piped().await {
             Ok((guarded, stream)) => supervisor.run(Child::new(guarded, stream)).await,
             Err(error) => {
-                error!(target: "rebalanser::multiplex", event = "command_start_failed", %error, "cannot start the command");
+                error!(event = "command_start_failed", %error, "cannot start the command");
                 Exit::Crashed(Instant::now())
             }
         };
@@ -218,7 +218,7 @@ impl Supervisor {
                 report = child.guarded.next() => match report {
                     Report::Started(pid) => {
                         self.counters.started();
-                        info!(target: "rebalanser::multiplex", event = "command_started", pid, "started");
+                        info!(event = "command_started", pid, "started");
                     }
                     Report::Read(bytes) => self.record_read(&child, bytes),
                     Report::Exited(code) => break code,
@@ -275,7 +275,7 @@ impl Supervisor {
             deadline = deadline.min(closed + EXIT_GRACE + self.timeouts.stop);
             if now >= closed + EXIT_GRACE && !std::mem::replace(&mut child.is_terminated, true) {
                 warn!(
-                    target: "rebalanser::multiplex", event = "command_terminating",
+                    event = "command_terminating",
                     reason, "sending SIGTERM to the command"
                 );
                 child.guarded.terminate().await;
@@ -374,7 +374,7 @@ impl Supervisor {
         if self.logged.0 < limit {
             self.logged.0 += 1;
             warn!(
-                target: "rebalanser::multiplex", event = "command_line_ignored",
+                event = "command_line_ignored",
                 reason,
                 "ignored a line from the command; it may write only the protocol's messages to standard output"
             );
@@ -388,21 +388,21 @@ impl Supervisor {
             let overdue = self.ledger.most_urgent().filter(|work| work.is_stopped());
             let overdue = overdue.map(|work| work.resource());
             warn!(
-                target: "rebalanser::multiplex", event = "command_killed",
+                event = "command_killed",
                 overdue, resources, "the command missed a deadline and was killed"
             );
         } else if matches!(exit, Exit::Announced) {
             info!(
-                target: "rebalanser::multiplex", event = "command_restarting",
+                event = "command_restarting",
                 code, resources, "the command exited to release its resources"
             );
         } else if self.events.is_some() {
             warn!(
-                target: "rebalanser::multiplex", event = "command_failed",
+                event = "command_failed",
                 code, resources, "the command exited and will be restarted"
             );
         } else {
-            info!(target: "rebalanser::multiplex", event = "command_exited", code, "the command exited");
+            info!(event = "command_exited", code, "the command exited");
         }
     }
 }
@@ -414,7 +414,7 @@ fn record_end(work: &Work, error: Option<Value>, completed: bool) {
     let error = error.map(|error| format!("{:.1024}", error.to_string()));
     if work.is_stopped() {
         info!(
-            target: "rebalanser::multiplex", event = "resource_stopped",
+            event = "resource_stopped",
             resource, token, error, "stopped"
         );
     } else if completed {
@@ -422,13 +422,13 @@ fn record_end(work: &Work, error: Option<Value>, completed: bool) {
         work.mark_started();
         work.mark_completed();
         info!(
-            target: "rebalanser::multiplex", event = "resource_completed",
+            event = "resource_completed",
             resource, token, error, "the work completed and will be restarted"
         );
     } else {
         work.mark_failed();
         warn!(
-            target: "rebalanser::multiplex", event = "resource_failed",
+            event = "resource_failed",
             resource, token, error, "the work failed and will be restarted"
         );
     }

@@ -28,10 +28,11 @@ const FIRST_ATTEMPT: Duration = Duration::from_secs(1);
 /// One process among all that any machine ever runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Identity {
-    /// The boot id, the PID namespace and the user id. A process id means nothing outside them.
+    /// The boot id, the PID namespace, the user id, and the time namespace, which shifts the start times that `/proc`
+    /// shows. A process id and its start time mean nothing outside them.
     scope: String,
-    /// The time namespace, which shifts the start times that `/proc` shows, and the [`RUN_ID`]. Version 0.1.0 stores neither.
-    extension: Option<(String, u32)>,
+    /// See [`RUN_ID`].
+    run_id: u32,
     pid: Pid,
     start_time: u64,
 }
@@ -48,23 +49,19 @@ pub(crate) fn own() -> Option<String> {
     let scope = format!("{} {} {}", boot.trim(), pids.display(), getuid().as_raw());
     let pid = getpid().as_raw_pid();
     let start_time = Process::read(getpid())?.start_time;
-    let extension = format!("{} {}", time.display(), *RUN_ID);
-    Some(format!("{scope} {extension} {pid} {start_time}"))
+    let (time, run_id) = (time.display(), *RUN_ID);
+    Some(format!("{scope} {time} {run_id} {pid} {start_time}"))
 }
 
 impl Identity {
     fn parse(text: &str) -> Option<Self> {
         let fields: Vec<&str> = text.split(' ').collect();
-        let (extension, pid, start_time) = match fields[..] {
-            [_, _, _, pid, start] => (None, pid, start),
-            [_, _, _, time, id, pid, start] => {
-                (Some((time.to_owned(), id.parse().ok()?)), pid, start)
-            }
-            _ => return None,
+        let [_, _, _, _, run_id, pid, start_time] = fields[..] else {
+            return None;
         };
         Some(Self {
-            scope: fields[..3].join(" "),
-            extension,
+            scope: fields[..4].join(" "),
+            run_id: run_id.parse().ok()?,
             pid: Pid::from_raw(pid.parse().ok().filter(|pid| *pid > 0)?)?,
             start_time: start_time.parse().ok()?,
         })
@@ -74,11 +71,7 @@ impl Identity {
     fn local(text: &str) -> Option<Self> {
         let theirs = Self::parse(text)?;
         let ours = Self::parse(&own()?)?;
-        let same_clock = match (&theirs.extension, &ours.extension) {
-            (Some((theirs, _)), Some((ours, _))) => theirs == ours,
-            _ => true,
-        };
-        (theirs.scope == ours.scope && same_clock).then_some(theirs)
+        (theirs.scope == ours.scope).then_some(theirs)
     }
 
     fn has_exited(&self) -> bool {
@@ -91,16 +84,8 @@ impl Identity {
     }
 
     /// Whether no descendant is alive. Those that have a guard get their time to stop; the others are killed.
-    fn clean_up(&self, group: &str, name: &str) -> bool {
-        let Some((_, run_id)) = self.extension else {
-            let is_command = |process: &Process| {
-                let has = |variable, value| process.variable(variable).as_deref() == Some(value);
-                has("REBALANSER_GROUP", group) && has("REBALANSER_MEMBER", name)
-            };
-            return processes::find(is_command).is_empty();
-        };
-
-        let mark = |process: &Process| process.marks().find(|mark| mark.run_id() == run_id);
+    fn clean_up(&self) -> bool {
+        let mark = |process: &Process| process.marks().find(|mark| mark.run_id() == self.run_id);
         let alive = processes::find(|process| mark(process).is_some());
         let guards = alive.iter().filter(|process| process.is_guard());
         let guarded: BTreeSet<Mark> = guards.filter_map(mark).collect();
@@ -111,7 +96,7 @@ impl Identity {
             {
                 let pid = process.pid.as_raw_pid();
                 warn!(
-                    target: "rebalanser::predecessor", event = "orphan_killed",
+                    event = "orphan_killed",
                     pid, "killed a process that the previous run left behind"
                 );
             }
@@ -125,7 +110,6 @@ impl Identity {
 #[derive(Clone, Debug)]
 pub(crate) struct Predecessor {
     pub(crate) group: Group,
-    pub(crate) group_name: String,
     pub(crate) name: String,
 }
 
@@ -185,9 +169,7 @@ impl Predecessor {
     async fn await_exit(&self, identity: Identity) {
         loop {
             let identity = identity.clone();
-            let this = self.clone();
-            let check =
-                move || identity.has_exited() && identity.clean_up(&this.group_name, &this.name);
+            let check = move || identity.has_exited() && identity.clean_up();
             if spawn_blocking(check).await.unwrap_or(false) {
                 return;
             }
@@ -199,13 +181,13 @@ impl Predecessor {
 fn report(member: &str, identity: Option<&Identity>) {
     match identity {
         Some(identity) => info!(
-            target: "rebalanser::predecessor", event = "predecessor_running",
+            event = "predecessor_running",
             member,
             pid = identity.pid.as_raw_pid(),
             "waiting for the local process with this name, and its commands, to exit"
         ),
         None => warn!(
-            target: "rebalanser::predecessor", event = "predecessor_unknown",
+            event = "predecessor_unknown",
             member,
             "this member's name is held by a process that cannot be inspected (another \
                  machine, container or user, or before a reboot); if that process is gone, \
@@ -226,14 +208,12 @@ mod tests {
         for (at, value) in changes {
             fields[*at] = value;
         }
-        fields.retain(|field| !field.is_empty());
         Identity::local(&fields.join(" "))
     }
 
     #[test]
     fn only_a_process_in_the_same_boot_namespaces_and_user_is_local() {
         assert!(identity(&[]).is_some());
-        assert!(identity(&[(3, ""), (4, "")]).is_some(), "version 0.1.0");
         for field in 0..4 {
             assert_eq!(identity(&[(field, "other")]), None, "field {field}");
         }

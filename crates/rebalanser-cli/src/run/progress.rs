@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use humantime::format_duration;
 use rebalanser::Work;
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
@@ -36,7 +35,7 @@ impl ProgressDeadline {
         if (MIN_DEADLINE..=MAX_DEADLINE).contains(&time) {
             return Ok(Self(time));
         }
-        let [time, min, max] = [time, MIN_DEADLINE, MAX_DEADLINE].map(format_duration);
+        let [time, min, max] = [time, MIN_DEADLINE, MAX_DEADLINE].map(crate::duration::format);
         Err(Failure::input(format!(
             "--progress-deadline {time} is out of range; use a time from {min} to {max} that exceeds the command's \
              startup and its longest step"

@@ -177,7 +177,7 @@ impl Ledger {
 
 /// Appends a line as `--log-format json` writes them, the time first.
 pub(crate) fn write_line(mut log: &fs::File, fields: &serde_json::Value) {
-    let now = humantime::format_rfc3339_micros(std::time::SystemTime::now());
+    let now = format!("{:.6}", jiff::Timestamp::now());
     let line = format!(r#"{{"timestamp":"{now}","level":"WARN","fields":{fields}}}"#);
     let _ = writeln!(log, "{line}");
 }

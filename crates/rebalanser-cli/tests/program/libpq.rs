@@ -199,7 +199,7 @@ fn libpq_variables_do_not_lead_away_from_an_existing_registry() {
         ("PGPORT=$PORT app@?host=~", true, ""),
     ]);
 
-    // An outage at the old place does not end the refusal.
+    // An outage of the server that the URL selects does not end the refusal.
     let logs = || fs::read_to_string(database.expand("~/run.log")).unwrap_or_default();
     let mut member = database.command("run", by_port);
     member.args(["--", "/bin/true"]);

@@ -42,7 +42,7 @@ pub(super) enum Response {
     Progress {
         resource: String,
         token: u64,
-        /// Only `true` has an effect. It is not a type of its own, which older releases would log as invalid.
+        /// Only `true` has an effect.
         #[serde(default)]
         failed: Value,
     },
