@@ -106,6 +106,11 @@ pub fn run(mut directory: Directory<'_>) -> Result<(), MigrationError> {
             source,
         })?;
 
+        // An unreadable history may still need its conversion, so the next start repeats the steps.
+        if !history::is_readable(&directory.path.join(HISTORY)) {
+            continue;
+        }
+
         // A node must start on a full disk, and the next start may repeat the step.
         let path = directory.path.join(FORMAT_FILE);
         if let Err(error) = files::replace(&path, |new| fs::write(new, format!("{format}\n"))) {

@@ -124,7 +124,13 @@ fn spreadsheet(bytes: &[u8], options: Options<'_>) -> Result<Items, Refusal> {
     list::add(&mut builder, file, "", bytes, CHECKS_MAX).map_err(|errors| {
         match errors[0].line {
             // A file that does not even start like a list is probably none.
-            1 => file_error(file, UNKNOWN),
+            1 => file_error(
+                file,
+                &format!(
+                    "{UNKNOWN}; as a CSV file, it has this error: {}",
+                    errors[0].message
+                ),
+            ),
             _ => errors,
         }
     })?;

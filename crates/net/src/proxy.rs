@@ -62,6 +62,9 @@ impl Proxy {
                 authorization: login.map(|(user, password)| basic(&user, &password).into()),
                 connect_lines: connect_lines.into(),
             },
+            "socks5" | "socks5h" if url.username().is_empty() != url.password().is_none() => {
+                return Err("a SOCKS5 login needs both a user name and a password");
+            }
             "socks5" | "socks5h" => Protocol::Socks(login),
             _ => return Err("the URL must start with http:// or socks5://"),
         };

@@ -239,14 +239,13 @@ mod tests {
     }
 
     /// A machine with data, whose `roundsman` and `systemctl` log their arguments. A backup fails if the variable
-    /// `FAILS` names its kind.
+    /// `FAILS` is not empty.
     fn machine_with_node(is_running: bool) -> tempfile::TempDir {
         let machine = tempfile::tempdir().unwrap();
         let root = machine.path();
-        let program = r#"kind=online; [ "$2" = - ] && kind=offline
-            echo $kind >> "$DPKG_ROOT/calls"
-            case "$FAILS" in *$kind*) echo torn; exit 1 ;; esac
-            if [ $kind = online ]; then echo $kind > "$2"; else echo $kind; fi"#;
+        let program = r#"echo backup >> "$DPKG_ROOT/calls"
+            [ -z "$FAILS" ] || { echo torn; exit 1; }
+            echo whole"#;
         let systemctl = format!(
             r#"[ "$2" = is-active ] && exec {is_running}; echo "$1" >> "$DPKG_ROOT/calls""#
         );
@@ -272,16 +271,10 @@ mod tests {
     fn an_upgrade_takes_a_private_backup_or_stops() {
         use std::os::unix::fs::PermissionsExt;
         for (is_running, fails, calls, content) in [
-            (true, "", "online", Some("online\n")),
-            (false, "", "offline", Some("offline\n")),
-            (
-                true,
-                "online",
-                "online stop offline start",
-                Some("offline\n"),
-            ),
-            (true, "online offline", "online stop offline start", None),
-            (false, "offline", "offline", None),
+            (true, "", "stop backup start", Some("whole\n")),
+            (false, "", "backup", Some("whole\n")),
+            (true, "yes", "stop backup start", None),
+            (false, "yes", "backup", None),
         ] {
             let machine = machine_with_node(is_running);
             let root = machine.path();

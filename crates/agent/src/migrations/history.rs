@@ -23,6 +23,9 @@ pub(crate) fn upgrade(path: &Path, now: Wall) -> io::Result<()> {
     let converted = path.with_extension(CONVERTED);
     if latest(path)? == converted {
         files::rename(&converted, path)?;
+    } else if !is_readable(path) {
+        // The node must check its targets even so. It records its history in another file meanwhile.
+        return Ok(());
     } else if is_format_1(path)? {
         // An outdated or unfinished conversion has what was recorded since it began.
         let earlier = [converted.clone(), path.with_extension(STAND_IN)];
@@ -63,6 +66,11 @@ pub(super) fn create(path: &Path, now: Wall) -> io::Result<()> {
     files::replace(path, |new| {
         migrations::create(Box::new(HistoryFile::open(new)), now).map_err(failed(path))
     })
+}
+
+/// Whether the format of the history in `path` can be determined, if that file exists.
+pub(super) fn is_readable(path: &Path) -> bool {
+    is_format_1(path).is_ok()
 }
 
 fn is_format_1(path: &Path) -> io::Result<bool> {

@@ -214,3 +214,14 @@ fn a_restore_converts_format_1_in_the_backup_and_in_the_directory() {
         assert!(totals.targets > 0 && totals.damaged == 0 && !totals.has_gap);
     }
 }
+
+#[test]
+fn a_node_with_an_unreadable_history_starts_and_repeats_the_steps_later() {
+    let directory = unpack("b0805461");
+    let path = directory.path().join(HISTORY);
+    fs::remove_file(&path).unwrap();
+    // Reading the start of this file fails even for root.
+    std::os::unix::fs::symlink("/proc/self/mem", &path).unwrap();
+    start(directory.path());
+    assert_eq!(format_of(directory.path()).unwrap(), 0);
+}

@@ -3,7 +3,7 @@
 //! MiniJinja's own escaping knows neither forms nor where in the document a value is. Here, each value is
 //! rendered as an [`Inserted`] between two [`MARK`]s, and [`Escape::apply`] writes it for its position.
 
-use minijinja::value::{Rest, ValueKind};
+use minijinja::value::{Rest, ValueKind, ValueOrKwargs};
 use minijinja::{Environment, Error, HtmlEscape, State, Value, filters};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
@@ -88,14 +88,17 @@ impl Escape {
             ("urlencode", Value::from_function(urlencode)),
         ];
         for (name, filter) in encoders {
-            environment.add_filter(name, move |state: &mut State<'_, '_>, all: Rest<Value>| {
-                let text = filter.call(state, &all)?.to_string();
-                Ok::<_, Error>(if self.trusts(name) {
-                    Value::from_safe_string(text)
-                } else {
-                    text.into()
-                })
-            });
+            environment.add_filter(
+                name,
+                move |state: &mut State<'_, '_>, all: Rest<ValueOrKwargs>| {
+                    let text = filter.call(state, &all.into_values())?.to_string();
+                    Ok::<_, Error>(if self.trusts(name) {
+                        Value::from_safe_string(text)
+                    } else {
+                        text.into()
+                    })
+                },
+            );
         }
 
         environment.add_filter("$inserted", move |state: &mut State<'_, '_>, it: &Value| {
@@ -174,6 +177,7 @@ pub(super) struct Body {
     /// The text ends inside a JSON string or a CDATA section.
     pub(super) is_quoted: bool,
     is_after_backslash: bool,
+    last_visible: Option<char>,
 }
 
 impl Body {
@@ -183,6 +187,7 @@ impl Body {
             text: String::new(),
             is_quoted: false,
             is_after_backslash: false,
+            last_visible: None,
         }
     }
 
@@ -196,6 +201,9 @@ impl Body {
                 _ => {}
             }
             self.is_after_backslash = c == '\\' && !self.is_after_backslash;
+            if !c.is_whitespace() {
+                self.last_visible = Some(c);
+            }
         }
     }
 
@@ -226,7 +234,7 @@ impl Body {
 
     /// Whether JSON needs a value between the text so far and `next`.
     fn lacks_value_before(&self, next: &str) -> bool {
-        self.text.trim_end().ends_with([':', ',', '['])
+        matches!(self.last_visible, Some(':' | ',' | '['))
             && next.trim_start().starts_with([',', ']', '}'])
     }
 

@@ -17,17 +17,17 @@ impl Escape {
             Self::Json => {
                 "JSON syntax in an expression or block, as in {{ ',' if not loop.last }}, is sent as text; \
                  write it outside, as in {% if not loop.last %},{% endif %}, or add '| safe' to the \
-                 string, in the body of"
+                 string, but delete a 'replace' that escapes, in the body of"
             }
             Self::Form => {
                 "an '&', '=', '+' or '%20' in an expression or block is percent-encoded; write it outside, \
                  as in a={{ title }}&b=1, or add '| safe' to the string if it is syntax and \
-                 '| urlencode' if it is text, in the body of"
+                 '| urlencode' if it is text, but delete a 'replace' that escapes, in the body of"
             }
             Self::Xml => {
                 "markup in an expression or block is sent as text; write it outside, as in \
                  <b>{{ title }}</b>, or add '| safe' to the string if it is markup and '| escape' if it \
-                 is text, in the body of"
+                 is text, but delete a 'replace' that escapes, in the body of"
             }
         }
     }

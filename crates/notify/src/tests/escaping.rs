@@ -123,3 +123,8 @@ fn the_limits_apply_to_escaped_bodies() {
         assert!(error.contains("too expensive"), "{source}: {error}");
     }
 }
+
+#[test]
+fn a_filter_that_encodes_takes_keyword_arguments() {
+    assert_eq!(body(Json, "{{ [n] | tojson(indent=1) }}"), "[\n 1\n]");
+}

@@ -87,6 +87,14 @@ fn socks_opens_a_way_to_plain_and_secured_targets() {
 }
 
 #[test]
+fn a_socks_login_without_a_password_is_an_error_in_the_config() {
+    let check = crate::http::config::check_proxy;
+    assert!(check("socks5://me:pw@proxy:1080").is_ok() && check("http://me@proxy:3128").is_ok());
+    let error = check("socks5://me@proxy:1080").unwrap_err();
+    assert!(error.contains("both a user name and a password"));
+}
+
+#[test]
 fn a_socks_proxy_may_skip_the_login_and_reply_with_a_name() {
     let proxy = serve(|mut stream| {
         stream.read_exact(&mut [0; 4]).unwrap();

@@ -149,8 +149,13 @@ impl Member {
     fn is_garbage(&self, id: &RecordId) -> bool {
         let view = &self.view;
         match id {
-            // A removed resource's free lock can go, because the floor preserves its token.
-            RecordId::Lock(name) => !view.resources.contains_key(name) && self.has_free_lock(name),
+            // A removed resource's free lock can go, because the floor preserves its token. A member that is
+            // too old cannot be kept from joining, and would reuse that token.
+            RecordId::Lock(name) => {
+                !view.resources.contains_key(name)
+                    && self.has_free_lock(name)
+                    && view.outdated_sessions().next().is_none()
+            }
             // This warning about a vanished resource is obsolete once the resource is back, or if
             // the members restore their resources from a list that they all declare.
             RecordId::Lost(name) => {

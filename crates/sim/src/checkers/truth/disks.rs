@@ -44,8 +44,14 @@ impl Truth<'_> {
             let later = met.clone() & &Spans::since(loss.from);
             (loss.from, later.first().unwrap_or(NEVER))
         };
+        let is_in_backup = |loss: &Effect| {
+            let mut backups = self.env.effects_of(&[Action::Backup]);
+            let is_between = |it: &Effect| (at + SECOND * 10..loss.from).contains(&it.from);
+            loss.step.action == Action::Restore
+                && backups.any(|it| it.on.contains(&node) && is_between(it))
+        };
         losses
-            .filter(|it| it.from > at && it.on.contains(&node))
+            .filter(|it| it.from > at && it.on.contains(&node) && !is_in_backup(it))
             .map(until_met)
             .collect()
     }
