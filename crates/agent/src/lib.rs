@@ -4,14 +4,13 @@
 //! crate performs the I/O. Each module imports only from the layers below it:
 //!
 //! 1. [`driver`] (the event loop) and [`discover`] (target discovery), which the binary starts after the
-//!    [`migrations`] of the data directory.
+//!    [migrations](storage::migrations) of the data directory.
 //! 2. [`handle`]: the state that the driver publishes and the requests that it accepts.
 //! 3. [`storage`], [`telemetry`] and [`upgrade`].
 
 pub mod discover;
 pub mod driver;
 pub mod handle;
-pub mod migrations;
 pub mod storage;
 pub mod telemetry;
 pub mod upgrade;

@@ -1,5 +1,6 @@
-//! The data directory: the store file, the history file, and backups of both.
+//! The data directory: the store file, the history file, their backups and their migrations.
 
 pub mod backup;
 pub mod disk;
 pub mod history;
+pub mod migrations;

@@ -1,6 +1,6 @@
 //! Converts the time that only the buckets have recorded into records of the ledger.
 //!
-//! This needs the peers, so it runs in the background. `agent::migrations` converts local files at the start.
+//! This needs the peers, so it runs in the background. `agent::storage::migrations` converts local files at the start.
 //!
 //! That history has only the totals of hours, days and weeks, and only for the targets that exist now. It is
 //! converted once, so that it changes no further. Until then, readers mark their figures as partial.

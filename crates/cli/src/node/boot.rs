@@ -9,8 +9,8 @@ use agent::driver::{
 };
 use agent::handle::NodeHandle;
 use agent::handle::running::RestartSettings;
-use agent::migrations;
 use agent::storage::disk::{self, Disk};
+use agent::storage::migrations;
 use base::{Duration, NodeId, Origin};
 use config::{Config, DeferredTargets};
 use health::ProbeSpec;

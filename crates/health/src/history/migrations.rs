@@ -1,4 +1,4 @@
-//! Converts a history file of format 1. `agent::migrations` provides the files.
+//! Converts a history file of format 1. `agent::storage::migrations` provides the files.
 //!
 //! Format 1 has a header page, then 1 MiB for each 256 targets: a page of names, then the rings. A ring is a
 //! circular buffer with one page per slot. A cell does not store its period number. That number is derived

@@ -1,4 +1,4 @@
-//! Converts the disk records of a node that ran without the replicated store. `agent::migrations` commits the result.
+//! Converts the disk records of a node that ran without the replicated store. `agent::storage::migrations` commits the result.
 //!
 //! Such a node kept each status, definition and alert in a record of its own, and most events only in its statuses.
 

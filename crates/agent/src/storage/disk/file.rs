@@ -15,7 +15,7 @@ use thiserror::Error;
 
 use super::backend::{Overlay, Syncs, Watched};
 use super::{DEGRADED, loss};
-use crate::migrations::{self, MigrationError};
+use crate::storage::migrations::{self, MigrationError};
 
 pub(super) const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
 pub(super) const ABOUT: TableDefinition<'_, &str, u64> = TableDefinition::new("about");

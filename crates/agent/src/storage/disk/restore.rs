@@ -18,9 +18,9 @@ use thiserror::Error;
 use super::amend::{self, Amendments, RestoredItems};
 use super::file::{AT_ONCE, OpenError, RECORDS, Store, begin, open, path_in, remove_if_exists};
 use super::reset::ResetTag;
-use crate::migrations;
 use crate::storage::backup::{self, InvalidBackup, Pair};
 use crate::storage::history::{RestoredHistory, StagedHistory, ledger};
+use crate::storage::migrations;
 
 /// How to restore.
 #[derive(Clone, Copy, Debug)]

@@ -10,8 +10,8 @@ use base::{Duration, Wall};
 use health::history::{Broken, History, Pages, is_history};
 
 use super::deferred::{Deferred, SHARED_MEMORY};
-use crate::migrations;
 use crate::storage::backup::Piece;
+use crate::storage::migrations;
 
 pub(crate) const FILE: &str = "history";
 /// The extension of the file that is written while the history file cannot be read.

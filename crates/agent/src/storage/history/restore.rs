@@ -12,7 +12,7 @@ use base::Wall;
 use health::history::{Broken, Merged, Pages, merge};
 
 use super::file::{FILE, STAND_IN};
-use crate::migrations;
+use crate::storage::migrations;
 
 /// What a restore has done with the history.
 #[derive(Debug)]
