@@ -266,10 +266,12 @@ async fn run_work<W: Future<Output = ()>>(work: Arc<impl Fn(Work) -> W>, resourc
     let held = PanicGuard(resource.clone());
     let held = &held.0;
     tokio::select! {
-        () = work(resource) => {}
+        // After a stall, both may be ready, and the resource may have a new owner. The work must not resume then.
+        biased;
         () = held.overdue() => {
             tracing::warn!(event = "work_cancelled", resource = held.resource(), "work did not stop in time and was cancelled");
         }
+        () = work(resource) => {}
     }
 }
 

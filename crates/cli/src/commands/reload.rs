@@ -8,7 +8,11 @@ use crate::out;
 use crate::table::{plain, thousands};
 
 pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<(), Failure> {
-    let diff = node.post_with_long_timeout(&format!("/-/reload?force={force}"))?;
+    let diff = node.post_with_long_timeout(if force {
+        "/-/reload?force=true"
+    } else {
+        "/-/reload"
+    })?;
 
     if json {
         out::json(&diff);

@@ -488,7 +488,7 @@ fn invalid_arguments_are_rejected_with_a_remedy() {
             "use a time from 2s",
         ),
         (
-            &["--progress-deadline", "900y", "--", "true"],
+            &["--progress-deadline", "47000w", "--", "true"],
             "out of range",
         ),
         (

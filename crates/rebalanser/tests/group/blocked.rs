@@ -45,6 +45,33 @@ async fn work_is_stopped_at_its_deadline_and_stays_stopped_when_the_lease_is_ren
 }
 
 #[tokio::test]
+async fn a_function_does_not_resume_after_its_deadline() {
+    let group = Group::in_memory("orders");
+    group.add(numbered(30)).await.expect("in memory");
+    let steps = Arc::new(Mutex::new(Vec::new()));
+    let (resume, resumed) = tokio::sync::watch::channel(false);
+    let seen = steps.clone();
+    let member = group.join_with(config(&group, "ann").with_ttl(TTL), move |work| {
+        let (seen, mut resumed) = (seen.clone(), resumed.clone());
+        async move {
+            if !*resumed.borrow() {
+                seen.lock().expect("not poisoned").push("started");
+                drop(resumed.changed().await);
+                seen.lock().expect("not poisoned").push("resumed");
+            }
+            work.stopped().await;
+        }
+    });
+    let member = member.expect("the config is valid");
+    until("all work starts", || steps.lock().unwrap().len() >= 30).await;
+
+    block(TTL * 2);
+    resume.send_replace(true);
+    member.leave().await;
+    assert!(!steps.lock().unwrap().contains(&"resumed"));
+}
+
+#[tokio::test]
 async fn work_that_waits_on_another_executor_is_woken() {
     struct Notify(std::sync::mpsc::Sender<()>, Work);
     impl Wake for Notify {
