@@ -5,6 +5,7 @@ use testkit::webhook::Webhook;
 
 use crate::cluster::config;
 use crate::support::assert_has;
+use crate::support::client::TOKEN;
 use crate::support::node::Node;
 use crate::support::targets::{Mode, Targets};
 
@@ -94,7 +95,10 @@ fn syntax_in_an_expression_is_named_by_validate_and_for_a_saved_sink_by_a_fault(
     let quoted = "{{ ['a=1', 'b=2'] | join('&') }}";
     let sinks = sink("kept", "a={{ sink }}&b={{ text }}") + &sink("quoted", quoted);
     let config = format!("alerts:\n{sinks}targets: []\n");
-    let node = Node::start_with_api("allow_targets: [127.0.0.1/32]", &config);
+    let node = Node::start_with_api(
+        &format!("token: {TOKEN}, allow_targets: [127.0.0.1/32]"),
+        &config,
+    );
 
     let report = crate::support::process::roundsman(&["validate", &node.config()]).success();
     assert!(!report.contains("kept"), "{report}");

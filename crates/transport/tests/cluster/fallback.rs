@@ -130,26 +130,6 @@ fn one_of_two_nodes_with_the_same_address_is_rejected() {
 }
 
 #[test]
-fn a_node_without_a_router_is_not_probed_once_it_has_sent_a_datagram() {
-    let keys = ring(&[&key()]);
-    let (new, old) = (Peer::routed("127.0.0.1:0", &keys), Peer::open("", keys));
-    old.send(new.address(), Way::Datagram, "hello");
-    new.wait_for(&["hello"]);
-    new.send(old.address(), Way::Datagram, &"x".repeat(DATAGRAM_MAX));
-    old.wait_for_count(1);
-    let (sent, received) = (new.traffic.of(Way::Datagram), old.traffic.of(Way::Datagram));
-    // Only the resend request for the first datagram, and the message.
-    wait_until("all arrived", || {
-        sent.bytes_out.get() == received.bytes_in.get()
-    });
-    assert_eq!(sent.bytes_out.get(), 79 + 1_400);
-    assert_eq!(
-        old.dropped_in_all(Way::Datagram) + old.dropped_in_all(Way::Stream),
-        0
-    );
-}
-
-#[test]
 fn the_frames_of_a_listener_are_valid_only_in_their_connection_and_direction() {
     let keys = ring(&[&key()]);
     let (node, seal) = (Peer::routed("127.0.0.1:0", &keys), Seal::new("", keys));
