@@ -4,6 +4,29 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
+/// The events of released versions, which log no `event` field, by message.
+const LEGACY_EVENTS: [(&str, &str); 19] = [
+    ("running", "node_started"),
+    ("member", "member_state_changed"),
+    ("does not answer", "member_unresponsive"),
+    ("transition", "target_state_changed"),
+    ("asks others what they see", "vote_requested"),
+    ("said what it sees", "vote_sent"),
+    ("ruled", "vote_decided"),
+    ("took over", "targets_acquired"),
+    ("handed over", "targets_released"),
+    ("stale", "results_stale"),
+    ("fresh again", "results_fresh"),
+    ("promises", "watermark_advanced"),
+    ("fault", "fault_injected"),
+    ("joins", "member_joining"),
+    ("started", "command_started"),
+    ("stopped", "command_stopped"),
+    ("work starts", "work_started"),
+    ("work must stop", "work_stopping"),
+    ("work has ended", "work_ended"),
+];
+
 /// One line of a node's log.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Line {
@@ -15,7 +38,7 @@ pub(super) struct Line {
     /// Whether rebalanser wrote it.
     is_of_group: bool,
     level: String,
-    /// Empty for a line without an `event` field.
+    /// Empty for a line without an `event` field whose message is not in [`LEGACY_EVENTS`].
     event: String,
     message: String,
     fields: Map<String, Value>,
@@ -54,7 +77,16 @@ fn parse(text: &str) -> Option<Line> {
 
     let mut take = |key| Some(fields.remove(key)?.as_str()?.to_owned());
     let message = take("message").unwrap_or_default();
-    let event = take("event").unwrap_or_default();
+    let legacy = || {
+        Some(
+            LEGACY_EVENTS
+                .iter()
+                .find(|(old, _)| *old == message)?
+                .1
+                .to_owned(),
+        )
+    };
+    let event = take("event").or_else(legacy).unwrap_or_default();
 
     Some(Line {
         at: u64::try_from(at.as_microsecond()).ok()?,
