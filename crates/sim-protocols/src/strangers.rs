@@ -10,6 +10,9 @@ use ::membership::{Incarnation, Member, Meta, Standing, State};
 use base::NodeId;
 use base::wire::Writer;
 
+/// The first byte of a packet between nodes.
+const PACKET_FORMAT: u8 = 3;
+
 /// Returns the join request of the fake member with this number and address.
 #[must_use]
 pub fn join(number: u64, address: SocketAddr) -> Vec<u8> {
@@ -64,7 +67,7 @@ fn packet(message: Message, claims: Vec<Claim>) -> Vec<u8> {
     };
     let mut sections = Writer::new();
     sections.field_bytes(1, &encode(&packet));
-    let head = [health::WIRE_OLDEST];
+    let head = [PACKET_FORMAT];
     [&head[..], &sender.0.to_le_bytes(), &sections.finish()].concat()
 }
 
