@@ -147,7 +147,6 @@ impl Node {
 
         // A node passes on (*yields*) a target that it cannot check. Take back the expired yields.
         self.with_verdicts(Verdicts::expire_yields);
-        // If a member's release is too old for a target's probe, yield the target on its behalf.
 
         // Clean up after the nodes that are gone, and after the IDs that nodes no longer use.
         self.origins
