@@ -62,9 +62,6 @@ impl Proxy {
                 authorization: login.map(|(user, password)| basic(&user, &password).into()),
                 connect_lines: connect_lines.into(),
             },
-            "socks5" | "socks5h" if url.username().is_empty() != url.password().is_none() => {
-                return Err("a SOCKS5 login needs both a user name and a password");
-            }
             "socks5" | "socks5h" => Protocol::Socks(login),
             _ => return Err("the URL must start with http:// or socks5://"),
         };
@@ -190,14 +187,11 @@ async fn negotiate_socks(
     };
     let login = login.map(|(user, password)| (&**user, &**password));
     let opened = socks::negotiate(stream, target, login).await;
-    opened.map_err(|error| match &error {
-        tokio_socks::Error::Io(cause) if cause.kind() != std::io::ErrorKind::UnexpectedEof => {
-            io_error(cause, Phase::Connect)
+    opened.map_err(|failure| match failure {
+        socks::Failure::Io(cause) => io_error(&cause, Phase::Connect),
+        socks::Failure::Refused(why) => {
+            refused(&format!("the proxy cannot connect to the target: {why}"))
         }
-        _ => refused(&format!(
-            "the proxy cannot connect to the target: {}",
-            socks::reason(&error)
-        )),
     })
 }
 

@@ -186,15 +186,6 @@ fn a_header_that_is_not_ascii_is_sent_as_it_is() {
 }
 
 #[test]
-fn an_underscore_in_a_mail_domain_is_an_error_that_names_the_address() {
-    let keys = "mail: { server: relay, from: ops@mon_01.example, to: ops_1@relay }";
-    let errors = parse(keys).unwrap_err();
-    assert_eq!(errors.len(), 1);
-    let expected = ["ops@mon_01.example", "only letters, digits, hyphens"];
-    assert!(expected.iter().all(|it| errors[0].message.contains(it)));
-}
-
-#[test]
 fn invalid_sinks_and_templates_are_config_errors() {
     assert!(parse_list("[{ webhook: 'http://x/' }]").is_err());
     for (keys, expected) in [

@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn stored_sinks_that_need_editing_load_and_are_named() {
-        let mail = json!({ "server": "relay", "from": "a@mon_01.example", "to": "b@example.org" });
+        let mail = json!({ "server": "relay", "from": "a@mon..example", "to": "b@example.org" });
         let headers = json!({ "Content-Type": "application/x-www-form-urlencoded" });
         let form =
             |body| json!({ "webhook": { "url": "http://a/", "headers": headers, "body": body } });
@@ -271,6 +271,6 @@ mod tests {
         assert!(ops.contains("'ops' is invalid"), "{ops}");
         let item = items.get(ALERTS, "ops").unwrap();
         assert_eq!(item.settings["mail"], mail);
-        assert!(matches!(&item.resolved, Some(Err(why)) if why.contains("a@mon_01.example")));
+        assert!(matches!(&item.resolved, Some(Err(why)) if why.contains("a@mon..example")));
     }
 }

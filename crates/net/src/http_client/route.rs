@@ -201,7 +201,7 @@ pub(crate) async fn tunnel(
         Some("socks5" | "socks5h") => {
             let target = endpoint_of(&url).ok_or_else(invalid)?;
             let opened = socks::negotiate(&mut stream, &target, proxy.raw_auth()).await;
-            opened.map(|()| stream).map_err(|it| socks::reason(&it))
+            opened.map(|()| stream).map_err(|it| it.to_string())
         }
         other => Err(format!(
             "the proxy scheme '{}' is not supported",

@@ -2,6 +2,7 @@
 //!
 //! The server accepts or refuses each recipient separately (RFC 5321, 3.3).
 
+mod addresses;
 mod names;
 mod transport;
 
@@ -12,7 +13,7 @@ use config_reader::secret::Secret;
 use config_reader::values::secret;
 use config_reader::yaml::Node;
 use config_reader::{message, term};
-use lettre::message::header::{ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0};
+use lettre::message::header::{self, ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0};
 use lettre::message::{Mailbox, Mailboxes};
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
 use lettre::transport::smtp::client::AsyncSmtpConnection;
@@ -104,10 +105,10 @@ impl SinkKind for Mail {
         let before = decoder.errors.count();
         let addresses = |r: &mut Decoder<'_>, key: &str, node: &Node<'_>| {
             let text = r.expanded(key, node)?;
-            let parsed = text.parse::<Mailboxes>().map_err(|_| {
+            let parsed = addresses::parse(&text).map_err(|_| {
                 format!(
                     "{} is not a valid mail address; expected ops@example.org or \
-                     Ops <ops@example.org>, with only letters, digits, hyphens and dots after the @",
+                     Ops <ops@example.org>",
                     quote(&text)
                 )
             });
@@ -231,7 +232,8 @@ impl Mail {
         };
 
         let mail = lettre::Message::builder()
-            .from(self.from.clone())
+            .from(addresses::placeholder())
+            .to(addresses::placeholder())
             .message_id(Some(id))
             .header(MIME_VERSION_1_0)
             .header(ContentType::TEXT_PLAIN)
@@ -247,8 +249,12 @@ impl Mail {
             HeaderName::new_from_ascii_str(name),
             value.to_owned(),
         ));
-        let mail = to.iter().fold(mail, |mail, to| mail.to(to.clone()));
-        mail.body(format!("{}\n", content.body))
+        let mut mail = mail.body(format!("{}\n", content.body))?;
+
+        let headers = mail.headers_mut();
+        headers.set(header::From::from(Mailboxes::from(self.from.clone())));
+        headers.set(header::To::from(Mailboxes::from_iter(to.iter().cloned())));
+        Ok(mail)
     }
 
     /// Connects, encrypts and logs in.
@@ -675,6 +681,24 @@ pub(crate) mod tests {
             assert!(transcript.contains(header), "{header}\n{transcript}");
         }
         assert!(!transcript.contains("EHLO [127"), "{transcript}");
+    }
+
+    #[test]
+    fn a_domain_may_have_an_underscore() {
+        let (port, server) = serve(false);
+        let sink = mail(port, "to: 'On_call <ops_1@my_relay>, boss@shop.example'");
+        let sink = sink.replace("ops@shop.example", "ops@mon_01.example");
+        assert_eq!(send(&sink), Answer::Delivered);
+
+        let transcript = server.recv().unwrap();
+        for line in [
+            "MAIL FROM:<ops@mon_01.example>",
+            "RCPT TO:<ops_1@my_relay>",
+            "From: ops@mon_01.example",
+            "To: On_call <ops_1@my_relay>, boss@shop.example",
+        ] {
+            assert!(transcript.contains(line), "{line}: {transcript}");
+        }
     }
 
     #[test]

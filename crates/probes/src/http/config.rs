@@ -297,7 +297,5 @@ pub(crate) fn check_proxy(text: &str) -> Result<(), Message> {
     if login.split(':').any(|part| part == HIDDEN) {
         return Err("'***' is the placeholder for hidden credentials; use the real values".into());
     }
-    check_address(place).map_err(|_| example)?;
-    let url = url::Url::parse(text).map_err(|_| example)?;
-    Ok(net::proxy::Proxy::at(&url, String::new()).map(drop)?)
+    check_address(place).map_err(|_| example.into())
 }

@@ -87,11 +87,23 @@ fn socks_opens_a_way_to_plain_and_secured_targets() {
 }
 
 #[test]
-fn a_socks_login_without_a_password_is_an_error_in_the_config() {
-    let check = crate::http::config::check_proxy;
-    assert!(check("socks5://me:pw@proxy:1080").is_ok() && check("http://me@proxy:3128").is_ok());
-    let error = check("socks5://me@proxy:1080").unwrap_err();
-    assert!(error.contains("both a user name and a password"));
+fn a_socks_login_may_lack_a_password() {
+    let proxy = serve(|mut stream| {
+        stream.read_exact(&mut [0; 4]).unwrap();
+        stream.write_all(&[5, 2]).unwrap();
+        let mut login = [0; 5];
+        stream.read_exact(&mut login).unwrap();
+        assert_eq!(login, *b"\x01\x02me\0");
+        stream.write_all(&[1, 0]).unwrap();
+        stream.read_exact(&mut [0; 16]).unwrap();
+        stream.write_all(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]).unwrap();
+        stream.read_exact(&mut [0; 4]).unwrap();
+        stream.write_all(ok("").as_bytes()).unwrap();
+        stream.read_to_end(&mut Vec::new()).ok();
+    });
+    let mut http = Http::get("http://shop.test/");
+    http.proxy = Some(format!("socks5://me@{proxy}").into());
+    assert_passed(&run_http(http));
 }
 
 #[test]
