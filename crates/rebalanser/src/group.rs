@@ -125,6 +125,7 @@ impl Group {
     ///
     /// The function should use its resource until [`Work::stopped`] completes, then clean up and
     /// return. If it is still running at [`Work::ends_by`], it is cancelled at its next `await`. If
+    /// the process has stalled, its destructors may run after the next owner has started. If
     /// it panics or returns early, it is called again after a delay, with a new token. If it keeps
     /// failing, the resource moves to another member. A function that can fail should return its error
     /// through [`Self::try_join_with`], or call [`Work::mark_failed`]. Run blocking code

@@ -71,6 +71,21 @@ async fn a_function_does_not_resume_after_its_deadline() {
     assert!(!steps.lock().unwrap().contains(&"resumed"));
 }
 
+/// The watchdog wakes the overdue functions from its own thread, and the runtime takes such tasks up late.
+#[tokio::test]
+async fn no_function_runs_beside_its_successor_after_a_stall() {
+    const RESOURCES: usize = 500;
+    let (group, tracker) = (Group::in_memory("orders"), Tracker::default());
+    group.add(numbered(RESOURCES)).await.expect("in memory");
+    let member = tracker.join_with(&group, config(&group, "ann").with_ttl(TTL * 4));
+    tracker.until(&["ann"], RESOURCES).await;
+
+    block(TTL * 8);
+    until("all work restarts", || tracker.starts() >= 2 * RESOURCES).await;
+    tracker.until(&["ann"], RESOURCES).await;
+    member.leave().await;
+}
+
 #[tokio::test]
 async fn work_that_waits_on_another_executor_is_woken() {
     struct Notify(std::sync::mpsc::Sender<()>, Work);

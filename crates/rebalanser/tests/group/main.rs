@@ -9,12 +9,13 @@ mod interface;
 mod serving;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use rebalanser::{Config, Event, Group, Silence, Work};
 use testkit::fixtures::block_on;
 use testkit::{Wait, until};
+use tokio::time::Instant;
 
 /// Tracks which member works on each resource, and records every overlap.
 #[derive(Clone, Default)]
@@ -23,13 +24,15 @@ struct Tracker(Arc<Mutex<Observed>>);
 #[derive(Default)]
 struct Observed {
     by: BTreeMap<String, (String, u64)>,
+    /// The latest work on each resource. A strong reference would keep it from ending.
+    latest: BTreeMap<String, Weak<Work>>,
     overlaps: Vec<String>,
     tokens: BTreeMap<String, u64>,
     starts: usize,
 }
 
 impl Tracker {
-    fn enter(&self, member: &str, work: &Work) {
+    fn enter(&self, member: &str, work: &Arc<Work>) {
         let mut seen = self.0.lock().expect("the lock is not poisoned");
         let resource = work.resource().to_owned();
         seen.starts += 1;
@@ -37,9 +40,28 @@ impl Tracker {
         if let Some(before) = seen.tokens.insert(resource.clone(), token) {
             assert!(token > before, "{resource}: {token} after {before}");
         }
-        if let Some(other) = seen.by.insert(resource.clone(), (member.to_owned(), token)) {
+
+        // After a stall, the runtime may not have dropped an overdue function yet. `resume` checks that it never runs again.
+        let previous = seen.latest.insert(resource.clone(), Arc::downgrade(work));
+        let previous = previous.and_then(|it| it.upgrade());
+        let is_overdue =
+            previous.is_some_and(|it| it.is_stopped() && it.ends_by() <= Instant::now());
+        if let Some(other) = seen.by.insert(resource.clone(), (member.to_owned(), token))
+            && !is_overdue
+        {
             seen.overlaps
                 .push(format!("{resource}: {member} beside {other:?}"));
+        }
+    }
+
+    /// Records that a function runs again after an `await`.
+    fn resume(&self, work: &Work) {
+        let mut seen = self.0.lock().expect("the lock is not poisoned");
+        let resource = work.resource();
+        if seen.tokens[resource] > work.token() {
+            let token = work.token();
+            seen.overlaps
+                .push(format!("{resource}: {token} runs after its successor"));
         }
     }
 
@@ -95,9 +117,11 @@ impl Tracker {
         let work = move |work: Work| {
             let (tracker, member) = (tracker.clone(), member.clone());
             async move {
+                let work = Arc::new(work);
                 tracker.enter(&member, &work);
                 let running = Running { tracker, work };
                 running.work.stopped().await;
+                running.tracker.resume(&running.work);
             }
         };
         group.join_with(config, work).expect("the config is valid")
@@ -107,7 +131,7 @@ impl Tracker {
 /// Work also ends when its future is dropped, as it is if a stalled process outlasts its lease.
 struct Running {
     tracker: Tracker,
-    work: Work,
+    work: Arc<Work>,
 }
 
 impl Drop for Running {
