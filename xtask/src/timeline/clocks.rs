@@ -109,17 +109,12 @@ mod tests {
     use super::*;
 
     fn request(node: &str, ms: u64) -> Line {
-        line(
-            node,
-            ms,
-            "asks others what they see",
-            ",\"name\":\"web\",\"case\":1",
-        )
+        line(node, ms, "vote_requested", ",\"name\":\"web\",\"case\":1")
     }
 
     fn response(node: &str, ms: u64, to: &str) -> Line {
         let fields = format!(",\"name\":\"web\",\"case\":1,\"to\":\"{to}\"");
-        line(node, ms, "said what it sees", &fields)
+        line(node, ms, "vote_sent", &fields)
     }
 
     #[test]

@@ -93,16 +93,16 @@ mod tests {
             r#","resource":"q","token":6"#,
         );
         let lines = [
-            line("ann", 1_000, "work starts", first),
-            line("faults", 2_000, "fault", r#","what":"ann stalls""#),
-            line("ben", 6_000, "work starts", second),
+            line("ann", 1_000, "work_started", first),
+            line("faults", 2_000, "fault_injected", r#","what":"ann stalls""#),
+            line("ben", 6_000, "work_started", second),
             line(
                 "ann",
                 8_000,
-                "work must stop",
+                "work_stopping",
                 &format!(r#"{first},"why":"late""#),
             ),
-            line("ann", 8_500, "work has ended", first),
+            line("ann", 8_500, "work_ended", first),
         ];
         let expected = [
             "q:",

@@ -4,29 +4,6 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-/// The events of released versions, which log no `event` field, by message.
-const LEGACY_EVENTS: [(&str, &str); 19] = [
-    ("running", "node_started"),
-    ("member", "member_state_changed"),
-    ("does not answer", "member_unresponsive"),
-    ("transition", "target_state_changed"),
-    ("asks others what they see", "vote_requested"),
-    ("said what it sees", "vote_sent"),
-    ("ruled", "vote_decided"),
-    ("took over", "targets_acquired"),
-    ("handed over", "targets_released"),
-    ("stale", "results_stale"),
-    ("fresh again", "results_fresh"),
-    ("promises", "watermark_advanced"),
-    ("fault", "fault_injected"),
-    ("joins", "member_joining"),
-    ("started", "command_started"),
-    ("stopped", "command_stopped"),
-    ("work starts", "work_started"),
-    ("work must stop", "work_stopping"),
-    ("work has ended", "work_ended"),
-];
-
 /// One line of a node's log.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Line {
@@ -38,7 +15,7 @@ pub(super) struct Line {
     /// Whether rebalanser wrote it.
     is_of_group: bool,
     level: String,
-    /// Empty for a line without an `event` field whose message is not in [`LEGACY_EVENTS`].
+    /// Empty for a line without an `event` field.
     event: String,
     message: String,
     fields: Map<String, Value>,
@@ -77,16 +54,7 @@ fn parse(text: &str) -> Option<Line> {
 
     let mut take = |key| Some(fields.remove(key)?.as_str()?.to_owned());
     let message = take("message").unwrap_or_default();
-    let legacy = || {
-        Some(
-            LEGACY_EVENTS
-                .iter()
-                .find(|(old, _)| *old == message)?
-                .1
-                .to_owned(),
-        )
-    };
-    let event = take("event").or_else(legacy).unwrap_or_default();
+    let event = take("event").unwrap_or_default();
 
     Some(Line {
         at: u64::try_from(at.as_microsecond()).ok()?,
@@ -211,11 +179,11 @@ impl Line {
 pub(super) mod tests {
     use super::*;
 
-    /// A line without an `event` field, `ms` milliseconds after the epoch.
-    pub(in super::super) fn line(node: &str, ms: u64, message: &str, fields: &str) -> Line {
+    /// A line whose message is the name of its `event`, `ms` milliseconds after the epoch.
+    pub(in super::super) fn line(node: &str, ms: u64, event: &str, fields: &str) -> Line {
         let at = jiff::Timestamp::UNIX_EPOCH + std::time::Duration::from_millis(ms);
         let text = format!(
-            "{{\"timestamp\":\"{at}\",\"level\":\"INFO\",\"fields\":{{\"message\":\"{message}\"{fields}}},\"target\":\"a\"}}"
+            "{{\"timestamp\":\"{at}\",\"level\":\"INFO\",\"fields\":{{\"message\":\"{event}\",\"event\":\"{event}\"{fields}}},\"target\":\"a\"}}"
         );
         let mut read = read(node, &text);
         assert_eq!(read.len(), 1, "{text}");
@@ -224,24 +192,11 @@ pub(super) mod tests {
 
     #[test]
     fn the_startup_line_names_the_node_and_other_text_is_skipped() {
-        let text = "thread 'x' panicked\n\n[1]\n{\"timestamp\":\"1970-01-01T00:00:01Z\",\"level\":\"INFO\",\"fields\":{\"message\":\"running\",\"node\":\"n7\"},\"target\":\"a\"}\n";
+        let text = "thread 'x' panicked\n\n[1]\n{\"timestamp\":\"1970-01-01T00:00:01Z\",\"level\":\"INFO\",\"fields\":{\"event\":\"node_started\",\"node\":\"n7\"},\"target\":\"a\"}\n";
         let lines = read("log", text);
         assert_eq!(lines.len(), 1);
         assert_eq!((&*lines[0].node, lines[0].at), ("n7", 1_000_000));
-        assert_eq!(&*line("n1", 5, "member", "").node, "n1");
-    }
-
-    #[test]
-    fn the_event_field_decides_whatever_the_message_is() {
-        let fields = r#","member":"n2","state":"dead","incarnation":3"#;
-        let event = format!(r#","event":"member_state_changed"{fields}"#);
-        let expected = "n2 is dead (incarnation 3)";
-        assert_eq!(line("n1", 0, "reworded", &event).describe(), expected);
-        assert_eq!(line("n1", 0, "member", fields).describe(), expected);
-        assert_eq!(
-            line("n1", 0, "member", r#","event":"other""#).describe(),
-            "member"
-        );
+        assert_eq!(&*line("n1", 5, "member_state_changed", "").node, "n1");
     }
 
     #[test]
@@ -249,15 +204,15 @@ pub(super) mod tests {
         let t = line(
             "n1",
             0,
-            "transition",
+            "target_state_changed",
             ",\"name\":\"web\",\"from\":\"up\",\"to\":\"down\",\"number\":4,\"reason\":\"refused\"",
         );
         assert_eq!(t.describe(), "web goes from up to down (number 4): refused");
         assert!(t.concerns("web") && !t.concerns("we"));
         let fields = ",\"name\":\"web\",\"from\":\"down\",\"to\":\"up\",\"number\":5,\"reason\":\"\",\"detail\":\"\"";
-        let up = line("n1", 0, "transition", fields).describe();
+        let up = line("n1", 0, "target_state_changed", fields).describe();
         assert_eq!(up, "web goes from down to up (number 5)");
-        let moved = line("n1", 0, "took over", ",\"first\":\"web db\"");
+        let moved = line("n1", 0, "targets_acquired", ",\"first\":\"web db\"");
         assert!(moved.concerns("db"));
         let other = line("n1", 0, "something", ",\"a\":1,\"b\":\"c\"");
         assert_eq!(other.describe(), "something a=1 b=c");

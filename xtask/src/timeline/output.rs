@@ -108,8 +108,8 @@ mod tests {
         let gone = ",\"member\":\"n9\",\"state\":\"dead\",\"incarnation\":3";
         let long = format!(",\"x\":\"{}\"", "é".repeat(300));
         let lines = [
-            line("n1", 1_000, "member", gone),
-            line("n2", 1_010, "member", gone),
+            line("n1", 1_000, "member_state_changed", gone),
+            line("n2", 1_010, "member_state_changed", gone),
             line("n1", 2_000, "again", ""),
             line("n1", 3_000, "again", ""),
             line("n2", 4_000, "other", &long),
