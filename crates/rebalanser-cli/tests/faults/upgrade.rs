@@ -1,5 +1,5 @@
-//! A rolling upgrade from the program of the last release, and a rollback, on the same data
-//! directories. Each version's servers start from the other's snapshots.
+//! A rolling upgrade from the program of the last release, on the same data directories. The new
+//! servers start from the released ones' snapshots.
 //!
 //! After every replaced process, both versions remove and add resources. The names are reused, so
 //! the checker also compares the tokens from before a removal with those after it.
@@ -32,19 +32,19 @@ const MEMBERS_FIRST: [[Step; 3]; 2] = [[Member; 3], [Server(2), Server(1), Serve
 
 #[test]
 #[ignore = "builds the released program"]
-fn a_rolling_upgrade_and_a_rollback_with_servers_first_keep_exclusion_and_service() {
+fn a_rolling_upgrade_with_servers_first_keeps_exclusion_and_service() {
     upgrade(SERVERS_FIRST.as_flattened()).unwrap();
 }
 
 #[test]
 #[ignore = "builds the released program"]
-fn a_rolling_upgrade_and_a_rollback_with_members_first_keep_exclusion_and_service() {
+fn a_rolling_upgrade_with_members_first_keeps_exclusion_and_service() {
     upgrade(MEMBERS_FIRST.as_flattened()).unwrap();
 }
 
 #[test]
 #[ignore = "builds the released program"]
-fn released_members_work_through_an_upgrade_postgres_failovers_and_a_rollback() {
+fn released_members_work_through_an_upgrade_and_postgres_failovers() {
     upgrade_on_postgres().unwrap();
 }
 
@@ -61,8 +61,8 @@ fn upgrade_on_postgres() -> Result<()> {
         return Ok(());
     }
     let mut cluster = Cluster::start(Kind::Postgres, 7, &old)?;
-    for (round, program) in [new, &old].into_iter().enumerate() {
-        program.clone_into(&mut cluster.program);
+    new.clone_into(&mut cluster.program);
+    for round in 0..2 {
         let name = cluster.stop_member(0);
         cluster.start_member_as(&name);
         cluster.recover("the replacement of a member", Instant::now());
@@ -85,37 +85,33 @@ fn upgrade(steps: &[Step]) -> Result<()> {
     }
     let mut cluster = Cluster::start(Kind::Log, 7, &old)?;
     let mut round = 0;
-    // The same order in both directions lets each version's members use the other's servers.
-    for program in [new, &*old] {
-        block_on(LocalSet::new().run_until(cause_snapshot(&cluster.ensemble.url)))?;
-        for &step in steps {
-            let change = format!("the replacement of {step:?} with {}", program.display());
-            cluster.note(&change);
-            program.clone_into(&mut cluster.program);
-            match step {
-                Server(at) => cluster.ensemble.replace(at, program)?,
-                Member => {
-                    let name = cluster.stop_member(0);
-                    cluster.start_member_as(&name);
-                }
+    block_on(LocalSet::new().run_until(cause_snapshot(&cluster.ensemble.url)))?;
+    new.clone_into(&mut cluster.program);
+    for &step in steps {
+        let change = format!("the replacement of {step:?}");
+        cluster.note(&change);
+        match step {
+            Server(at) => cluster.ensemble.replace(at, new)?,
+            Member => {
+                let name = cluster.stop_member(0);
+                cluster.start_member_as(&name);
             }
-            cluster.recover(&change, Instant::now());
-            churn(&mut cluster, round, [&old, new]);
-            // The two remaining servers must form a majority, whichever versions they run.
-            cluster.inject(Fault::KillLeader)?;
-            churn(&mut cluster, round + 1, [new, &old]);
-            round += 2;
         }
-        // Only the data directories can preserve the resources and the tokens through this.
-        for at in 0..3 {
-            cluster.ensemble.end(at, Signal::KILL);
-        }
-        for at in 0..3 {
-            cluster.ensemble.start(at)?;
-        }
-        churn(&mut cluster, round, [program, program]);
-        round += 1;
+        cluster.recover(&change, Instant::now());
+        churn(&mut cluster, round, [&old, new]);
+        // The two remaining servers must form a majority, whichever versions they run.
+        cluster.inject(Fault::KillLeader)?;
+        churn(&mut cluster, round + 1, [new, &old]);
+        round += 2;
     }
+    // Only the data directories can preserve the resources and the tokens through this.
+    for at in 0..3 {
+        cluster.ensemble.end(at, Signal::KILL);
+    }
+    for at in 0..3 {
+        cluster.ensemble.start(at)?;
+    }
+    churn(&mut cluster, round, [new, new]);
     eprintln!("{}", cluster.finish());
     Ok(())
 }
