@@ -358,7 +358,6 @@ pub(crate) struct Run {
     /// The data directory of the log server started by --serve; keep it across restarts
     #[arg(
         long,
-        alias = "data-dir",
         value_name = "FOLDER",
         default_value = "rebalanser-data",
         requires = "serve"
@@ -395,12 +394,7 @@ pub(crate) struct Serve {
     pub(crate) join: Vec<String>,
 
     /// The data directory; keep it across restarts
-    #[arg(
-        long,
-        alias = "data-dir",
-        value_name = "FOLDER",
-        default_value = "rebalanser-data"
-    )]
+    #[arg(long, value_name = "FOLDER", default_value = "rebalanser-data")]
     pub(crate) data: PathBuf,
 
     #[command(flatten)]

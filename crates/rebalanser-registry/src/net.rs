@@ -92,13 +92,6 @@ pub(crate) async fn connect(server: &str) -> io::Result<TcpStream> {
     }
 }
 
-/// Makes [`connect`] try `address` last, for a server that accepts connections but is unusable.
-pub(crate) fn demote(server: &str, address: SocketAddr) {
-    if server.parse::<SocketAddr>().is_err() {
-        name(server).reorder(|other| *other == address);
-    }
-}
-
 /// Connects to one address, within 2 s.
 pub(crate) async fn connect_to(address: SocketAddr) -> io::Result<TcpStream> {
     let Ok(stream) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await else {

@@ -22,7 +22,7 @@ const STANDALONE_GRACE: Duration = Duration::from_millis(2500);
 /// What a server reports about its registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Report {
-    /// `None` if the server is too old to report one. Such a server is used without verification.
+    /// `None` if etcd is too full to store one. Such a server is used without verification.
     pub(crate) identity: Option<Identity>,
     /// Whether the registry is known to consist of this server only.
     pub(crate) is_standalone: bool,

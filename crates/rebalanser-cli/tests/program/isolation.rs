@@ -86,7 +86,7 @@ fn pid_1_reaps_orphans_and_still_gets_the_exit_codes_of_commands() {
     let children = |pid| children(pid).expect("a process");
     for (arguments, guards) in [
         (&run[..], 1),
-        (&["serve", "--listen", &address, "--data-dir", "data"], 0),
+        (&["serve", "--listen", &address, "--data", "data"], 0),
     ] {
         let Some(mut container) = in_container() else {
             return;
