@@ -60,10 +60,6 @@ pub enum Defect {
 }
 
 impl Defect {
-    /// The former name of [`Self::IgnoresLateLeave`].
-    #[expect(non_upper_case_globals, reason = "the former name of a variant")]
-    pub const DeafToFarewells: Self = Self::IgnoresLateLeave;
-
     /// Whether this defect is enabled. Always false outside tests and the feature `defects`.
     pub(crate) fn is_in(self, enabled: Self) -> bool {
         cfg!(any(test, feature = "defects")) && enabled == self

@@ -24,7 +24,7 @@ pub use codec::{is_overall_in, locations_in};
 pub use locations::is_zone_check;
 pub use locations::{DownIf, Locations, Zones, split_zone, zone_check_name};
 pub use phase::phase;
-pub use probe::{ProbeKinds, ProbeSpec, probe_wire_version};
+pub use probe::{ProbeKinds, ProbeSpec};
 pub use push::{Push, Schedule};
 pub use secret::{SecretSource, get_source, put_source};
 

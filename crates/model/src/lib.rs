@@ -25,8 +25,7 @@ pub use calendar::{Calendar, between};
 pub use definition::{
     Alerting, Definition, DefinitionError, DownIf, Locations, ProbeKinds, ProbeSpec, Push, Rule,
     Schedule, SecretSource, Source, Zones, check_name, codec, decode as decode_definition,
-    encode as encode_definition, get_source, probe_wire_version, put_source, split_zone,
-    zone_check_name,
+    encode as encode_definition, get_source, put_source, split_zone, zone_check_name,
 };
 pub use detail::{ByZone, Detail, TlsAdvice};
 pub use expiry::{Asset, Expiry};

@@ -16,7 +16,7 @@ use crate::{Discovered, Preparer, Run};
 pub(crate) trait ProbeKind: Sized {
     /// The key in a target, and the kind's name in the API.
     const NAME: &'static str;
-    /// The tags under which it is stored; see [`model::probe_wire_version`]. Tags never change.
+    /// The tags under which it is stored; see [`model::ProbeSpec::new`]. Tags never change.
     const TAGS: &'static [u64];
     /// Its keys for `roundsman schema`, from the `schema.yaml` in its folder.
     const SCHEMA: &'static str;

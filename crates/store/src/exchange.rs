@@ -32,8 +32,7 @@ use sender::Transfer;
 /// The receiver of a sync sends one confirmation per this many messages. Both ends must use the same value.
 const CONFIRM_EVERY: u32 = 4;
 /// The lowest part number that marks a probe. A part is one message of a sync, and a probe is an empty part.
-/// A stalled receiver echoes each probe, so that the sender can tell lost parts from slow ones. Older
-/// releases neither send nor echo probes.
+/// A stalled receiver echoes each probe, so that the sender can tell lost parts from slow ones.
 const FIRST_PROBE: u32 = 1 << 31;
 /// A part (message) with this number tells the receiver that the sender cannot continue the sync.
 const ABORT: u32 = u32::MAX;

@@ -1,7 +1,7 @@
 //! Two-way connections, which carry the router's frames in both directions.
 //!
-//! The handshake is that of a stream, with additional fields in the hello. A listener that knows
-//! them responds with its own hello; an older one stays silent, and the dial fails.
+//! The handshake is that of a stream, with additional fields in the hello. The listener
+//! responds with its own hello.
 
 use std::net::SocketAddr;
 

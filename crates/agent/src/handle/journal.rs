@@ -8,17 +8,10 @@ use super::NodeHandle;
 
 /// The journal that the driver writes and that readers copy.
 #[derive(Debug, Default)]
-pub(super) struct SharedJournal(Mutex<Versioned>);
-
-#[derive(Debug, Default)]
-struct Versioned {
-    journal: Journal,
-    /// The number of changes so far.
-    version: u64,
-}
+pub(super) struct SharedJournal(Mutex<Journal>);
 
 impl SharedJournal {
-    fn lock(&self) -> MutexGuard<'_, Versioned> {
+    fn lock(&self) -> MutexGuard<'_, Journal> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -26,18 +19,11 @@ impl SharedJournal {
 impl NodeHandle {
     /// Adds a record to the journal, or deletes it.
     pub(crate) fn set_journal(&self, id: RecordId, record: Option<(Arc<[u8]>, usize)>) {
-        let mut shared = self.journal.lock();
-        shared.journal.set(id, record);
-        shared.version += 1;
-    }
-
-    /// Returns a number that changes with the journal.
-    pub fn journal_version(&self) -> u64 {
-        self.journal.lock().version
+        self.journal.lock().set(id, record);
     }
 
     /// Returns a copy of the journal, so that a search does not block the driver.
     pub fn journal(&self) -> Journal {
-        self.journal.lock().journal.clone()
+        self.journal.lock().clone()
     }
 }

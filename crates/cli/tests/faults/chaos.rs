@@ -80,7 +80,7 @@ fn inject(scenario: &mut Scenario, node_fault: NodeFault, nth: usize, span: Dura
         nodes[nth].signal("CONT");
     }
     for nth in restarted {
-        scenario.fleet.start_one(nth, &[]);
+        scenario.fleet.start_one(nth);
     }
 }
 
@@ -89,7 +89,7 @@ fn random_faults(network: Network) {
     let seed = given.and_then(|seed| seed.parse().ok());
     let seed = seed.unwrap_or_else(|| u64::from(std::process::id()));
     let mut rng = Rng::new(seed);
-    let mut scenario = Scenario::start(&format!("chaos, seed {seed}"), network, LONG, &[]);
+    let mut scenario = Scenario::start(&format!("chaos, seed {seed}"), network, LONG);
     for step in 0..STEPS {
         let (network_fault, node_fault) = (network_fault(&mut rng), node_fault(&mut rng));
         let nth = below(&mut rng, NODES);

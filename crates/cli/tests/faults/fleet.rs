@@ -49,20 +49,14 @@ pub(crate) fn always_fails(nth: usize) -> bool {
 }
 
 impl Fleet {
-    /// Starts five nodes with `more` arguments of `run`, and waits until all agree on `count`
-    /// targets; as many again can be made through the API.
-    pub(crate) fn start(network: Network, count: usize, more: &[&str]) -> Self {
-        Self::start_with(testkit::roundsman!(), "", network, count, more)
+    /// Starts five nodes, and waits until all agree on `count` targets; as many again can be made
+    /// through the API.
+    pub(crate) fn start(network: Network, count: usize) -> Self {
+        Self::start_with(testkit::roundsman!(), "", network, count)
     }
 
     /// The same with another program, and with `extra` sections in the config.
-    pub(crate) fn start_with(
-        program: &str,
-        extra: &str,
-        network: Network,
-        count: usize,
-        more: &[&str],
-    ) -> Self {
+    pub(crate) fn start_with(program: &str, extra: &str, network: Network, count: usize) -> Self {
         let targets = Targets::start_at(network.targets);
         for nth in 0..count {
             if let Some((_, mode)) = FAILING.iter().find(|(of, _)| *of == nth % 100) {
@@ -82,16 +76,16 @@ impl Fleet {
             count,
             _key: key,
         };
-        (0..NODES).for_each(|nth| fleet.start_one(nth, more));
+        (0..NODES).for_each(|nth| fleet.start_one(nth));
         fleet.nodes.iter().for_each(Node::wait_ready);
         let from = Instant::now();
         fleet.wait_agreement(from);
         fleet
     }
 
-    pub(crate) fn start_one(&mut self, nth: usize, more: &[&str]) {
+    pub(crate) fn start_one(&mut self, nth: usize) {
         let command = self.network.command(nth, &self.program);
-        self.nodes[nth].spawn_program(command, more);
+        self.nodes[nth].spawn_program(command);
     }
 
     /// Waits until all running nodes agree on every target, see each other alive and report nothing
@@ -133,8 +127,7 @@ impl Fleet {
     pub(crate) fn changes(&self) -> BTreeSet<(String, u64, String, String)> {
         let mut all = BTreeSet::new();
         for fields in self.nodes.iter().flat_map(Node::logged_fields) {
-            // The oldest releases log no `event`.
-            if fields["event"] != "target_state_changed" && fields["message"] != "transition" {
+            if fields["event"] != "target_state_changed" {
                 continue;
             }
             let text = |key: &str| fields[key].as_str().unwrap_or_default().to_owned();

@@ -23,7 +23,7 @@ fn kill_some(scenario: &mut Scenario, nodes: usize) {
         scenario.expect_members(others[0], &others);
         scenario.expect_gaps(&format!("kill -9 of n{nth}"), from, DETECTION + INTERVAL);
         scenario.monitor.require_results(false);
-        scenario.rejoin(&format!("n{nth} is back"), nth, &[]);
+        scenario.rejoin(&format!("n{nth} is back"), nth);
     }
 }
 
@@ -32,7 +32,7 @@ fn bounce(scenario: &mut Scenario, nodes: usize) {
     for nth in 0..nodes {
         let from = Instant::now();
         scenario.fleet.nodes[nth].kill();
-        scenario.rejoin(&format!("n{nth} killed and started at once"), nth, &[]);
+        scenario.rejoin(&format!("n{nth} killed and started at once"), nth);
         scenario.sleep(INTERVAL * 2);
         scenario.expect_gaps("killed and started", from, DETECTION + INTERVAL);
     }
@@ -58,11 +58,7 @@ fn rolling_restart(scenario: &mut Scenario, nodes: usize) {
         let from = Instant::now();
         scenario.fleet.nodes[nth].stop();
         let took = from.elapsed().as_secs_f64();
-        scenario.rejoin(
-            &format!("n{nth} restarted, drained in {took:.1} s"),
-            nth,
-            &[],
-        );
+        scenario.rejoin(&format!("n{nth} restarted, drained in {took:.1} s"), nth);
         scenario.sleep(INTERVAL * 3);
         scenario.expect_gaps(&format!("n{nth} restarted"), from, GAP_MAX);
     }
@@ -71,7 +67,7 @@ fn rolling_restart(scenario: &mut Scenario, nodes: usize) {
 /// All five at once.
 fn kill_all(scenario: &mut Scenario) {
     scenario.fleet.nodes.iter_mut().for_each(Node::kill);
-    (0..NODES).for_each(|nth| scenario.fleet.start_one(nth, &[]));
+    (0..NODES).for_each(|nth| scenario.fleet.start_one(nth));
     scenario.fleet.nodes.iter().for_each(Node::wait_ready);
     let back = Instant::now();
     scenario.expect_agreement("all killed and restarted", back);
@@ -80,7 +76,7 @@ fn kill_all(scenario: &mut Scenario) {
 }
 
 fn all_faults(size: Size) {
-    let mut scenario = Scenario::start("loopback", Network::loopback(), size, &[]);
+    let mut scenario = Scenario::start("loopback", Network::loopback(), size);
     let from = Instant::now();
     scenario.sleep(INTERVAL * 3);
     scenario.expect_gaps("nothing happens", from, GAP_MAX);

@@ -3,8 +3,8 @@
 //! These tests are short. `cargo xtask bench fleet` runs their long form and prints each
 //! requirement with its measurement. The bounds are product guarantees rather than speed
 //! measurements, and are extended by the machine's own stalls (`stalls.rs`). Start reading at
-//! `scenario.rs`; the faults are in `loopback.rs`, `partitions.rs` and `versions.rs`. `sites.rs`
-//! spreads the nodes over three sites, and `upgrade.rs` starts from the programs of earlier releases.
+//! `scenario.rs`; the faults are in `loopback.rs` and `partitions.rs`. `sites.rs`
+//! spreads the nodes over three sites, and `upgrade.rs` starts from the program of the last release.
 //! `soak.rs` and `wear.rs` measure what nodes use in the long run.
 
 mod chaos;

@@ -15,7 +15,7 @@ fn heal(scenario: &mut Scenario, what: &str) {
 }
 
 fn all_faults(network: Network, size: Size) {
-    let mut scenario = Scenario::start("namespaces", network, size, &[]);
+    let mut scenario = Scenario::start("namespaces", network, size);
     let from = Instant::now();
     scenario.set_fault(&NetworkFault::partition(&[0, 1]));
     scenario.sleep(size.partition / 2);

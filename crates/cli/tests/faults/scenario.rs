@@ -75,8 +75,8 @@ pub(crate) struct Scenario {
 }
 
 impl Scenario {
-    pub(crate) fn start(title: &str, network: Network, size: Size, more: &[&str]) -> Self {
-        Self::observe(title, Fleet::start(network, size.targets, more), size)
+    pub(crate) fn start(title: &str, network: Network, size: Size) -> Self {
+        Self::observe(title, Fleet::start(network, size.targets), size)
     }
 
     /// Starts to observe a running fleet.
@@ -242,8 +242,8 @@ impl Scenario {
     }
 
     /// Starts a node that is not running, and requires all nodes to agree once it is ready.
-    pub(crate) fn rejoin(&mut self, what: &str, nth: usize, flags: &[&str]) {
-        self.fleet.start_one(nth, flags);
+    pub(crate) fn rejoin(&mut self, what: &str, nth: usize) {
+        self.fleet.start_one(nth);
         self.fleet.nodes[nth].wait_ready();
         self.expect_agreement(what, Instant::now());
     }

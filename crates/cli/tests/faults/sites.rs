@@ -108,7 +108,7 @@ impl Cluster {
                 site.host(),
             );
             let mut node = node(nth.into(), api, &config);
-            node.spawn_program(internet.site(site).command(testkit::roundsman!()), &[]);
+            node.spawn_program(internet.site(site).command(testkit::roundsman!()));
             node
         });
         let mut cluster = Self {

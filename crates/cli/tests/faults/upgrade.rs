@@ -67,7 +67,7 @@ fn go_back(fleet: &mut Fleet, old: String, backup: &str) {
     run(restore.arg(fleet.nodes[0].data())).success();
 
     fleet.program = old;
-    (0..NODES).for_each(|nth| fleet.start_one(nth, &[]));
+    (0..NODES).for_each(|nth| fleet.start_one(nth));
     fleet.nodes.iter().for_each(Node::wait_ready);
     fleet.wait_agreement(Instant::now());
 }
@@ -181,7 +181,7 @@ impl Upgrade {
         let hook = notifications.webhook.listen([127, 0, 0, 1].into());
         let sink = format!("alerts: [{{ name: hook, webhook: 'http://{hook}/' }}]\n");
         let old = old.to_str().expect("the path is UTF-8");
-        let fleet = Fleet::start_with(old, &sink, Network::loopback(), SHORT.targets, &[]);
+        let fleet = Fleet::start_with(old, &sink, Network::loopback(), SHORT.targets);
         let mut upgrade = Self {
             scenario: Scenario::observe("upgrade", fleet, SHORT),
             notifications,
@@ -326,7 +326,7 @@ impl Upgrade {
             let outage = self.scenario.outage(Some(nth));
             self.scenario.fleet.nodes[nth].stop();
             self.scenario.expect_down(&what, outage, &others, DETECTION);
-            self.scenario.fleet.start_one(nth, &[]);
+            self.scenario.fleet.start_one(nth);
             self.scenario.watch_processes();
             self.scenario.fleet.nodes[nth].wait_ready();
             self.scenario.expect_agreement(&what, Instant::now());

@@ -50,7 +50,7 @@ fn a_lost_uplink_is_no_outage_but_the_loss_of_all_targets_is() {
         config += &format!("- {{ name: web{nth}, http: '{}' }}\n", targets.url(nth));
     }
     let mut node = node(0, api, &config);
-    node.spawn_program(office.command(testkit::roundsman!()), &[]);
+    node.spawn_program(office.command(testkit::roundsman!()));
     let get = |path: &str| office.enter(|| node.get_or_null(path));
     node.wait("all targets are up", || {
         let up = get("/v1/targets?state=up");

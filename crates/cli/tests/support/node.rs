@@ -217,11 +217,11 @@ impl Node {
     }
 
     /// Starts the process with `program`, and appends to its log in JSON.
-    pub(crate) fn spawn_program(&mut self, mut program: Command, flags: &[&str]) {
+    pub(crate) fn spawn_program(&mut self, mut program: Command) {
         program
             .env("NODE_NAME", &self.name)
             .args(["--log-format", "json"]);
-        program.args(self.arguments()).args(flags);
+        program.args(self.arguments());
         self.spawn_as(program, testkit::log(self.directory.path(), "node").into());
     }
 

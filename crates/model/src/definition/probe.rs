@@ -33,7 +33,7 @@ impl ProbeSpec {
     /// Creates a probe of kind `tag`, whose fields `encode` writes.
     ///
     /// # Panics
-    /// If `tag` is not reserved for probes; see [`probe_wire_version`].
+    /// If `tag` is not reserved for probes. The reserved tags are 2, 3, 11 to 17, 30 to 32 and 400 to 25,599.
     #[must_use]
     pub fn new(tag: u64, encode: impl FnOnce(&mut Writer)) -> Self {
         assert!(is_probe_tag(tag), "{tag} is not a probe tag");
@@ -77,20 +77,9 @@ impl fmt::Debug for ProbeSpec {
     }
 }
 
-/// The first wire version whose nodes can run probes with this tag, or `None` if the tag is not
-/// reserved for probes. A new tag is 100 times its wire version plus a number below 100.
-#[must_use]
-pub fn probe_wire_version(tag: u64) -> Option<u8> {
-    match tag {
-        2 | 3 => Some(1),
-        11..=17 | 30..=32 => Some(3),
-        400.. => u8::try_from(tag / 100).ok(),
-        _ => None,
-    }
-}
-
-pub(super) fn is_probe_tag(tag: u64) -> bool {
-    probe_wire_version(tag).is_some()
+/// Whether `tag` is reserved for probes.
+pub(super) const fn is_probe_tag(tag: u64) -> bool {
+    matches!(tag, 2 | 3 | 11..=17 | 30..=32 | 400..25_600)
 }
 
 /// The functions through which the core interprets a [`ProbeSpec`].

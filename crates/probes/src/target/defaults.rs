@@ -47,11 +47,6 @@ impl Defaults {
         }
     }
 
-    /// Whether `retry_interval` is set.
-    pub const fn has_retry_interval(&self) -> bool {
-        self.retry_interval.is_some()
-    }
-
     /// Overrides `retry_interval` if `fields` has that key.
     pub fn read_retry_interval(&mut self, decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) {
         let own = fields.read(decoder, "retry_interval", interval);

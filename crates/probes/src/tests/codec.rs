@@ -315,11 +315,11 @@ fn newer_settings_use_a_tag_that_older_nodes_reject() {
 }
 
 #[test]
-fn registered_tags_are_unique_and_belong_to_a_wire_version_of_this_build() {
+fn registered_tags_are_unique_and_reserved_for_probes() {
     let mut seen = std::collections::BTreeSet::new();
     for tag in KINDS.iter().flat_map(|kind| kind.tags) {
         assert!(seen.insert(tag), "{tag} is registered twice");
-        let since = model::probe_wire_version(*tag);
-        assert!(since.is_some_and(|wire| wire <= model::WIRE), "{tag}");
+        // This panics for a tag that is not reserved.
+        let _ = model::ProbeSpec::new(*tag, |_| {});
     }
 }

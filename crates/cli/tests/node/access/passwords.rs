@@ -1,4 +1,4 @@
-//! Passwords on real nodes: replication, backups, partitions and older members.
+//! Passwords on real nodes: replication, backups and partitions.
 
 use testkit::free_address;
 
