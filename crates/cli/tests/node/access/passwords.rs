@@ -1,4 +1,4 @@
-//! Passwords on real nodes: replication, backups and partitions.
+//! Passwords on real nodes: replication, backups, partitions and older members.
 
 use testkit::free_address;
 
