@@ -1,6 +1,6 @@
 //! Brings a data directory to the only format that the rest of the code knows.
 //!
-//! The file `format` holds the number of [`STEPS`] that are done. A directory without it is new, has just been
+//! The file `format` holds the number of `STEPS` that are done. A directory without it is new, has just been
 //! restored, or comes from release 0.5.0 or earlier.
 //!
 //! A step recognizes what it has to convert, so repeating it changes nothing. It writes and syncs a new file before

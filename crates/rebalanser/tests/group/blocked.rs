@@ -33,7 +33,7 @@ async fn work_is_stopped_at_its_deadline_and_stays_stopped_when_the_lease_is_ren
     let (member, mut events, work) = start(Silence::Fence).await;
     block(TTL);
     assert!(work.is_stopped());
-    assert!(work.ends_by() <= tokio::time::Instant::now());
+    assert!(work.ends_by() <= Instant::now());
     assert!(!member.is_present());
     assert!(member.statistics().since_last_turn >= TTL);
     assert!(matches!(events.next().await, Some(Event::Stop { .. })));
