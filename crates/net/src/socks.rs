@@ -66,7 +66,9 @@ pub(crate) async fn negotiate(
     };
     let port = target.port.to_be_bytes();
     let request = [&[VERSION, CONNECT, 0][..], &address, &port].concat();
-    let [_, code, _, address_type] = exchange(stream, &request).await?;
+    let [VERSION, code, _, address_type] = exchange(stream, &request).await? else {
+        return Err(Failure::Refused(NOT_SOCKS));
+    };
     if code != 0 {
         let why = REFUSALS.get(usize::from(code) - 1);
         return Err(Failure::Refused(why.unwrap_or(&"unknown error")));

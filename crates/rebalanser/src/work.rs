@@ -1,8 +1,11 @@
 //! The right to use a resource, and the signal to stop.
 
 use std::fmt;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -179,11 +182,21 @@ impl Work {
 
     /// Waits until the work must have ended.
     pub(crate) async fn overdue(&self) {
-        self.stopped().await;
-        // A renewal of the lease may extend the deadline meanwhile.
-        while Instant::now() < self.ends_by() {
-            tokio::time::sleep_until(self.ends_by()).await;
-        }
+        let mut alarm = pin!(async {
+            self.stopped().await;
+            // A renewal of the lease may extend the deadline meanwhile.
+            while Instant::now() < self.ends_by() {
+                tokio::time::sleep_until(self.ends_by()).await;
+            }
+        });
+        // After a stall, the task may be polled before the watchdog or the timer has woken it.
+        poll_fn(|context| {
+            if self.is_stopped() && self.ends_by() <= Instant::now() {
+                return Poll::Ready(());
+            }
+            alarm.as_mut().poll(context)
+        })
+        .await;
     }
 }
 

@@ -686,16 +686,16 @@ pub(crate) mod tests {
     #[test]
     fn a_domain_may_have_an_underscore() {
         let (port, server) = serve(false);
-        let sink = mail(port, "to: 'On_call <ops_1@my_relay>, boss@shop.example'");
+        let sink = mail(port, "to: 'On_call <x0z_1@my_relay>, boss@shop.example'");
         let sink = sink.replace("ops@shop.example", "ops@mon_01.example");
         assert_eq!(send(&sink), Answer::Delivered);
 
         let transcript = server.recv().unwrap();
         for line in [
             "MAIL FROM:<ops@mon_01.example>",
-            "RCPT TO:<ops_1@my_relay>",
+            "RCPT TO:<x0z_1@my_relay>",
             "From: ops@mon_01.example",
-            "To: On_call <ops_1@my_relay>, boss@shop.example",
+            "To: On_call <x0z_1@my_relay>, boss@shop.example",
         ] {
             assert!(transcript.contains(line), "{line}: {transcript}");
         }
