@@ -27,7 +27,7 @@ const ELSEWHERE: &str = "(binary_id(=roundsman::faults) & test(/^(upgrade|soak):
     | binary_id(=rebalanser-cli::faults) | package(=rebalanser-rabbitmq) \
     | (binary_id(=rebalanser::group) & test(/^churn::/)) \
     | test(=stored::a_release_writes_its_data) | test(/^stored::record::/) \
-    | (binary_id(=roundsman-web::web) & test(screenshots_of))";
+    | test(post_quantum) | (binary_id(=roundsman-web::web) & test(screenshots_of))";
 /// The time for each fuzz target.
 const FUZZ_SECONDS: u64 = 30;
 
@@ -294,6 +294,13 @@ fn vendored_tls() -> Result<Outcome> {
     }
     let mut command = development("run");
     command.args(["-E", "package(=roundsman-probes) | package(=roundsman-net)"]);
+    let outcome = run_tests(command)?;
+    if !matches!(outcome, Outcome::Passed) {
+        return Ok(outcome);
+    }
+
+    let mut command = development("run");
+    command.args(["--run-ignored", "only", "-E", "test(post_quantum)"]);
     run_tests(command)
 }
 

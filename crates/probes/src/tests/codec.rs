@@ -320,6 +320,6 @@ fn registered_tags_are_unique_and_reserved_for_probes() {
     for tag in KINDS.iter().flat_map(|kind| kind.tags) {
         assert!(seen.insert(tag), "{tag} is registered twice");
         // This panics for a tag that is not reserved.
-        let _ = model::ProbeSpec::new(*tag, |_| {});
+        let _ = ProbeSpec::new(*tag, |_| {});
     }
 }

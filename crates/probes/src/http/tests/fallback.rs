@@ -111,12 +111,11 @@ fn tls_1_0_and_1_1_require_an_explicit_minimum() {
 }
 
 #[test]
+#[ignore = "needs the vendored OpenSSL: `cargo xtask campaign --only vendored-tls`"]
 fn a_server_that_requires_a_post_quantum_key_exchange_is_reachable() {
     let ca = Authority::default();
     let mut server = openssl_server(&ca.leaf(|_| {}));
-    if server.set_groups_list("X25519MLKEM768").is_err() {
-        return testkit::skip("needs OpenSSL 3.5");
-    }
+    server.set_groups_list("X25519MLKEM768").unwrap();
     let (address, _) = https(server);
     for min in [None, Some(TlsVersion::V1_3)] {
         assert_fallback(&run_http(get(address, &ca, min)), "TLS 1.3");
