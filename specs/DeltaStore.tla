@@ -8,7 +8,7 @@
 (* tombstone). The vector rises only at the end of a complete exchange, or    *)
 (* when the dots beyond it close up to it.                                    *)
 (*                                                                            *)
-(* The actions are the inputs of crates/store/src/input.rs: Tick, Received,   *)
+(* The actions are the inputs of crates/roundsman/store/src/input.rs: Tick, Received,   *)
 (* Put, Delete, Peers, Persisted, Retire; and the environment's: Crash,       *)
 (* Rollback (a crash after which the disk is an old copy).                    *)
 (*                                                                            *)

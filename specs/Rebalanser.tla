@@ -2,7 +2,7 @@
 (* A group shares resources: evenly, and no resource is ever used by two at   *)
 (* once. The members meet only in a registry, by writes that pass if what     *)
 (* they compare is still so. The rules are those of                           *)
-(* crates/rebalanser/src/protocol.rs:                                         *)
+(* crates/rebalanser/rebalanser/src/protocol.rs:                                         *)
 (*                                                                            *)
 (* - Every write of a member compares and renews the member's own beat. So a  *)
 (*   write of unknown outcome is void once a later one has passed, and who    *)

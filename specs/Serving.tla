@@ -7,7 +7,7 @@
 (* responses, so here a lock passes in one step. Time is left out: a       *)
 (* deadline may expire as soon as the work hangs or the watch is behind.   *)
 (*                                                                         *)
-(* Each Boolean constant is one rule of crates/rebalanser/src/protocol.    *)
+(* Each Boolean constant is one rule of crates/rebalanser/rebalanser/src/protocol.    *)
 (***************************************************************************)
 EXTENDS Naturals
 

@@ -5,7 +5,7 @@
 (* raises its incarnation, and it goes past every claim about itself that is  *)
 (* not its own. The dead are remembered and asked again.                      *)
 (*                                                                            *)
-(* The actions are the inputs of crates/membership/src/input.rs: Tick,        *)
+(* The actions are the inputs of crates/roundsman/membership/src/input.rs: Tick,        *)
 (* Received, Join, Leave, Describe, Moved, Forget; and the environment's:     *)
 (* Crash, Restart, Good.                                                      *)
 (*                                                                            *)

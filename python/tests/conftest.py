@@ -19,7 +19,7 @@ from typing import IO
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-EXAMPLE = ROOT / "crates/rebalanser-cli/examples/multiplex.py"
+EXAMPLE = ROOT / "crates/rebalanser/rebalanser-cli/examples/multiplex.py"
 PROGRAM = os.environ.get("ROUNDSMAN_TEST_REBALANSER", str(ROOT / "target/debug/rebalanser"))
 #: The seconds after which a wait fails.
 TIMEOUT_S = 60

@@ -60,7 +60,7 @@ fn scripts(strict: bool) -> Result<()> {
         eprintln!("skipped: biome is missing");
         return Ok(());
     };
-    let files = std::fs::read_dir(root().join("crates/web/src/ui/static"))?;
+    let files = std::fs::read_dir(root().join("crates/roundsman/web/src/ui/static"))?;
     let files = files.flatten().map(|entry| entry.path());
     let scripts = files.filter(|file| file.extension().is_some_and(|it| it == "js"));
     run(Command::new(biome)

@@ -90,7 +90,10 @@ mod tests {
     #[test]
     fn tests_locate_the_programs_only_through_testkit() {
         let mut files = Vec::new();
-        for folder in ["crates/cli/tests", "crates/rebalanser-cli/tests"] {
+        for folder in [
+            "crates/roundsman/cli/tests",
+            "crates/rebalanser/rebalanser-cli/tests",
+        ] {
             crate::check::file_names::collect(&root().join(folder), &mut files).unwrap();
         }
         files.retain(|file| {

@@ -35,7 +35,7 @@ const CONSUMER_TOOLS: [&str; 6] = [
     "PyYAML==6.0.5",
 ];
 const CONSUMER: &str = "examples/rabbitmq-python/consumer.py";
-const EXAMPLE: &str = "crates/rebalanser-cli/examples/multiplex.py";
+const EXAMPLE: &str = "crates/rebalanser/rebalanser-cli/examples/multiplex.py";
 const MACHINE_TRIAL: &str = "xtask/src/machine/trial";
 pub(crate) const MISSING: &str = "needs Python 3.10 or later with venv, and access to PyPI";
 

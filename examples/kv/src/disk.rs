@@ -120,7 +120,7 @@ impl Inbox {
                 && let Err(error) = commit(database, writes)
             {
                 // Nothing is confirmed from here on. A real product would retry and report the
-                // error to its callers, as crates/agent/src/storage/disk.rs does.
+                // error to its callers, as crates/roundsman/agent/src/storage/disk.rs does.
                 tracing::error!(%error, "the disk has failed: restart this node when it is mended");
                 return;
             }

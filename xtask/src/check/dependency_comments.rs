@@ -57,7 +57,7 @@ mod tests {
 [workspace]
 members = ["a"]
 [workspace.dependencies]
-base = { path = "crates/base" }
+base = { path = "crates/roundsman/base" }
 # Errors.
 thiserror = "2"
 anyhow = "1" # one error type

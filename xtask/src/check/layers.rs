@@ -192,16 +192,16 @@ const CORES_MAY_USE: [&str; 2] = ["jiff", "thiserror"];
 
 /// Directories that need identical `clippy.toml` files: clippy reads only the nearest one.
 const PURE_FOLDERS: [&str; 10] = [
-    "crates/base",
-    "crates/sim-world",
-    "crates/membership",
-    "crates/store",
-    "crates/ownership",
-    "crates/links",
-    "crates/model",
-    "crates/health",
-    "crates/sim",
-    "crates/sim-protocols",
+    "crates/roundsman/base",
+    "crates/testing/sim-world",
+    "crates/roundsman/membership",
+    "crates/roundsman/store",
+    "crates/roundsman/ownership",
+    "crates/roundsman/links",
+    "crates/roundsman/model",
+    "crates/roundsman/health",
+    "crates/testing/sim",
+    "crates/testing/sim-protocols",
 ];
 
 /// Fails if a crate has a dependency that its layer does not allow.
@@ -357,7 +357,7 @@ mod tests {
 
     #[test]
     fn a_missing_clippy_config_is_reported() {
-        let errors = differing(&root(), &["crates/base", "xtask"]);
+        let errors = differing(&root(), &["crates/roundsman/base", "xtask"]);
         assert_eq!(errors, ["xtask/clippy.toml is missing"]);
     }
 }

@@ -90,7 +90,7 @@ fn subjects_of_api(files: &Files) -> usize {
 }
 
 fn files_of(name: &str) -> Result<Files> {
-    let folder = root().join(format!("crates/{name}/src"));
+    let folder = root().join(format!("crates/roundsman/{name}/src"));
     let mut files = Files::new();
     read(&folder, &folder, &mut files)?;
     Ok(files)

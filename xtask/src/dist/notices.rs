@@ -34,7 +34,7 @@ pub(super) fn generate(product: &Product) -> Result<String> {
             notices.add_crate(&package)?;
         } else if package.name.as_str() == "roundsman-web" {
             notices.list += "\nJavaScript libraries of the web UI\n";
-            notices.add_folder(&root().join("crates/web/src/ui/static/vendor"))?;
+            notices.add_folder(&root().join("crates/roundsman/web/src/ui/static/vendor"))?;
         }
     }
 

@@ -101,7 +101,7 @@ pub(super) const REBALANSER: Product = Product {
     ],
     generated: &[],
     archive_files: &[
-        ("../../crates/rebalanser-cli/README.md", ""),
+        ("../../crates/rebalanser/rebalanser-cli/README.md", ""),
         ("debian/copyright", ""),
     ],
     image_files: &[

@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn a_crate_is_named_by_its_folder_or_its_package() {
         let workspace = Workspace::load().unwrap();
-        for name in ["web", "roundsman-web", "crates/web/"] {
+        for name in ["web", "roundsman-web", "crates/roundsman/web/"] {
             let targets = workspace.targets_of(name).unwrap();
             let ids = Vec::from_iter(targets.iter().map(Target::id));
             assert_eq!(ids, ["roundsman-web", "roundsman-web::web"]);
