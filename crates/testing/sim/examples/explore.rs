@@ -7,6 +7,7 @@
 //! trace SCENARIO             the same with every probe
 //! search GENERATOR:FROM..TO  print the violations, and the rates of serious and minor ones
 //! collect GENERATOR:FROM..TO print entries to append to the known failures
+//! digest GENERATOR:FROM..TO  print a hash of each trace and its rings, to compare two commits
 //! minimize SCENARIO          reduce it while its most harmful violation remains
 //! logs SCENARIO              write JSON logs to standard output, for `cargo xtask timeline`
 //! ```
@@ -38,7 +39,9 @@ type Scenarios = Box<dyn Iterator<Item = Scenario> + Send>;
 fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [command, subject, rest @ ..] = &arguments[..] else {
-        bail!("expected run|trace|search|collect|minimize|logs, a scenario and an optional defect");
+        bail!(
+            "expected run|trace|search|collect|digest|minimize|logs, a scenario and maybe a defect"
+        );
     };
     let defect = rest.first().map(|name| defect(name)).transpose()?;
 
@@ -55,6 +58,7 @@ fn main() -> Result<()> {
         "logs" => scenarios.for_each(|it| print_logs(&it, defect, &run(&it))),
         "minimize" => scenarios.for_each(|it| print!("{}", minimized(&it, defect))),
         "search" => print_rates(&in_parallel(scenarios, |it| search(&known, &run(it)))),
+        "digest" => print_digests(&in_parallel(scenarios, |it| Digest::of(it, defect))),
         "collect" => {
             let entries = in_parallel(scenarios, |scenario| {
                 let run = run(scenario);
@@ -109,6 +113,34 @@ fn print_rates(runs: &[BTreeSet<Harm>]) {
     });
     let count = runs.len();
     println!("{count} scenarios: {serious} with serious and {minor} with minor violations");
+}
+
+/// A summary of one run. A change that only moves code must not affect it.
+struct Digest {
+    scenario: String,
+    trace_hash: u64,
+    rings: usize,
+}
+
+impl Digest {
+    fn of(scenario: &Scenario, defect: Option<Defect>) -> Self {
+        let record = Cluster::new(scenario).with_defect(defect).with_log().run();
+        let trace = format!("{:?}{:?}", record.log, record.notifications);
+        let keys = BTreeSet::from_iter(record.notifications.iter().map(|it| (it.sink, it.group)));
+        Self {
+            scenario: scenario.name.clone(),
+            trace_hash: base::hash64(trace.as_bytes()),
+            rings: keys.len(),
+        }
+    }
+}
+
+fn print_digests(digests: &[Digest]) {
+    for it in digests {
+        println!("{} {:016x} {} rings", it.scenario, it.trace_hash, it.rings);
+    }
+    let rings: usize = digests.iter().map(|it| it.rings).sum();
+    println!("{} scenarios: {rings} rings", digests.len());
 }
 
 fn defect(name: &str) -> Result<Defect> {
