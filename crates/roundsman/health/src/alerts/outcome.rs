@@ -251,7 +251,13 @@ impl Alerts {
 
         // Let a peer take over, because its secrets or routes may work. Stay the sender while the
         // message is being split in halves, because a peer would send it whole again.
-        if diagnosis != Diagnosis::Splitting {
+        let has_had_turn = delivery.failures.get(&self.me).is_some();
+        let stays_sender = match diagnosis {
+            Diagnosis::Splitting => true,
+            Diagnosis::SinkOrMessage => has_had_turn && delivery.senders.len() > 1,
+            Diagnosis::Message | Diagnosis::Sink => false,
+        };
+        if !stays_sender {
             self.set_own_failure(sink, delivery, now, failure);
         }
         self.mark_failing_if_all_failed(sink, delivery, now);

@@ -33,6 +33,8 @@ use crate::timing::{RETRY_REJECTED, RETRY_TEMPORARY};
 /// How many messages may fail in a row before back-off begins. This is enough to split the largest message in
 /// half repeatedly until a single alert is left.
 const BURST: u32 = 16;
+/// A message is split at this failure if nothing points to the message or to the sink.
+const FIRST_SPLIT: u32 = 2;
 /// After this many failed deliveries, a target's outage alert stops suppressing the alerts of its dependents.
 const STUCK: u32 = 3;
 /// A recovery is abandoned after this many rejections, which takes about a day.
@@ -116,6 +118,9 @@ pub(super) enum Diagnosis {
     Splitting,
     /// The sink does not accept this message.
     Message,
+    /// The sink may be unavailable, but this node tries one half of the message before it gives way.
+    /// The next node would start again with the whole message.
+    SinkOrMessage,
     /// The sink may be unavailable.
     Sink,
 }
@@ -336,6 +341,7 @@ impl Retries {
     ) -> Diagnosis {
         let is_splitting = will_split || self.has_untried_part(retry.batch_number);
         match message_fault {
+            None if will_split && retry.failures == FIRST_SPLIT => Diagnosis::SinkOrMessage,
             None => Diagnosis::Sink,
             Some(_) if is_splitting && self.failures_in_a_row <= BURST => Diagnosis::Splitting,
             Some(_) => Diagnosis::Message,
@@ -362,7 +368,7 @@ impl Retries {
         let pause = match diagnosis {
             Diagnosis::Splitting => Duration::ZERO,
             Diagnosis::Message => shortest,
-            Diagnosis::Sink => delay(RETRY_TEMPORARY, failures),
+            Diagnosis::Sink | Diagnosis::SinkOrMessage => delay(RETRY_TEMPORARY, failures),
         };
 
         // A running back-off may be shortened, but never extended. First attempts are sent during a
@@ -425,6 +431,6 @@ fn should_split(batch: &Batch, answer: &Answer, retry: &Retry) -> bool {
 const fn tolerated_failures(answer: &Answer) -> u32 {
     match answer {
         Answer::Later(..) => 4,
-        _ => 1,
+        _ => FIRST_SPLIT - 1,
     }
 }
