@@ -223,6 +223,33 @@ impl Verdicts {
             .push_back(Effect::Event(LogEvent::Collapsed { target: name }));
     }
 
+    /// Writes this node's outage again if it has lost to a concurrent `up` that is older and merely
+    /// has more transitions. Only a passed check may end that outage.
+    pub(crate) fn restore_outage(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        replaced: &StatusEntry,
+    ) {
+        let outage = &replaced.status;
+        let is_own = replaced.by == cx.members().name && cx.active[slot.index()].has_failed;
+        if !is_own || !outage.is_outage() {
+            return;
+        }
+
+        let winner = self.newest_status(cx, slot);
+        // A recovery has the outage among its transitions, even if its writer's clock is behind.
+        let knows_outage = winner.recent.iter().any(|it| it.at == outage.since);
+        if winner.state != State::Up || winner.since >= outage.since || knows_outage {
+            return;
+        }
+
+        let mut status = after_transition(&winner, outage.state, outage.since, outage.reason);
+        status.detail.clone_from(&outage.detail);
+        status.onset = outage.onset;
+        self.write_entry(cx, slot, status, replaced.votes.as_deref().cloned());
+    }
+
     /// Tells the journal that the outages in the stored statuses are over, because `next`, which is
     /// no outage, is about to replace these statuses. Writes nothing to the store.
     fn end_concurrent_outages_in_journal(&mut self, cx: &Context<'_>, slot: Slot, next: &Status) {

@@ -181,10 +181,12 @@ impl<'a> Recency<'a> {
         let is_recent = |age: Option<Duration>| !view.is_stale(row, age);
         // `at` may come from a clock that runs ahead. `abs_diff` makes a time far in the future count as old.
         let age = |at: Wall| Duration::from_millis(observer.wall().0.abs_diff(at.0));
+        // The previous process stands in only until the first check, which may show that the target's
+        // last results were already in doubt.
         let last_run = || {
-            observer
-                .last_run()
-                .filter(|it| it.was_current && self.trusts_last_run)
+            observer.last_run().filter(|it| {
+                it.was_current && self.trusts_last_run && !observer.is_inconclusive(row.slot)
+            })
         };
         self.is_checked_here(row) && is_recent(self.own_result(row).map(|at| self.now.since(at)))
             || is_recent(view.last_check_by_watermarks(row).map(|at| at.age(self.now)))

@@ -111,6 +111,7 @@ impl Node {
         }
 
         if self.owns(slot) {
+            self.with_verdicts(|verdicts, cx| verdicts.restore_outage(cx, slot, &previous));
             self.reconcile_status_as_owner(slot);
         }
     }

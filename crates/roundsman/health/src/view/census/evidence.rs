@@ -199,7 +199,7 @@ impl Evidence {
         };
         let owned = context.view.owned(slot);
         let carried = || owned.carried.get().map(|at| at.age(context.now));
-        if class.is_last_run_recent
+        if class.is_last_run_recent && !context.observer.is_inconclusive(slot)
             || class.covers(owned, entry.name)
             || carried().is_some_and(|age| age <= class.recent_for)
         {
