@@ -27,17 +27,13 @@
 
 mod acknowledgements;
 mod batching;
-pub mod bulletins;
 mod cursor;
 mod delivery;
 mod dispatch;
 mod due;
 mod evaluation;
-mod faults;
 mod groups;
-pub(crate) mod incidents;
 mod inputs;
-mod long_pauses;
 mod message;
 mod open;
 mod outcome;
@@ -68,10 +64,6 @@ use ownership::Member;
 pub(crate) use crate::cluster::keys::alerts::Key;
 pub use acknowledgements::{AlertId, AlertKind, Scope};
 use delivery::Delivery;
-pub use faults::FaultDelivery;
-pub(crate) use faults::Faults;
-pub(crate) use incidents::absences::Absences;
-pub(crate) use long_pauses::{LongPauses, add_long_pause};
 pub(crate) use model::alerting::*;
 pub use open::{AlertQuery, OpenAlert, OpenAlerts};
 pub(crate) use record::DeliveryRecord;
@@ -81,6 +73,7 @@ use silences::Silences;
 pub use status::{AlertStatus, AwaitedRun, Standing};
 use subjects::SharedTexts;
 pub(crate) use usable_sinks::UsableSinks;
+pub(crate) use writes::RecordsWrite;
 
 use crate::defect::Defect;
 use crate::uplink::Avoided;
@@ -240,6 +233,10 @@ impl Alerts {
         output
     }
 
+    pub(crate) fn has_outputs(&self) -> bool {
+        !self.outputs.is_empty()
+    }
+
     /// When [`Self::turn`] must be called next.
     pub(crate) fn deadline(&self) -> Option<Time> {
         let next_evaluation = self.next_slice_at.or(self.next_evaluation());
@@ -250,7 +247,7 @@ impl Alerts {
 
     /// When work that did not fit into one turn continues: an evaluation, the silences' backlog, or
     /// the queued writes.
-    fn next_slice(&self) -> Option<Time> {
+    pub(crate) fn next_slice(&self) -> Option<Time> {
         let silences = self.next_dispatch.filter(|_| self.silences.has_backlog());
         let slices = [self.next_slice_at, silences, self.next_writes()];
         let next_slice = slices.into_iter().flatten().min();

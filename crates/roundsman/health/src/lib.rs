@@ -6,6 +6,7 @@
 //! the probes themselves are in other crates.
 
 mod alerts;
+pub mod bulletins;
 mod cluster;
 mod config;
 mod context;
@@ -13,6 +14,7 @@ mod defect;
 mod explain;
 mod heartbeats;
 pub mod history;
+mod incidents;
 mod node;
 mod schedule;
 mod targets;
@@ -40,9 +42,10 @@ pub mod alerting {
     pub use model::alerting::*;
 
     pub use crate::alerts::{
-        AlertId, AlertKind, AlertQuery, AlertStatus, AwaitedRun, Failure, FaultDelivery, OpenAlert,
-        OpenAlerts, Scope, Standing, bulletins,
+        AlertId, AlertKind, AlertQuery, AlertStatus, AwaitedRun, Failure, OpenAlert, OpenAlerts,
+        Scope, Standing,
     };
+    pub use crate::incidents::FaultDelivery;
 }
 pub use cluster::commits::{Answer, Batch, Request};
 pub use cluster::disk::{Key, Record, Write};

@@ -55,7 +55,6 @@ use base::{NodeId, Slot, Time, Wall, Way};
 use model::definition::is_zone_check;
 use model::outcome::Probed;
 
-use crate::alerts::incidents::Incidents;
 use crate::alerts::{self, Key};
 use crate::cluster::{
     Answer, Batch, Cluster, Commits, Dropped, Known, Origins, Reply, Request, Responder, Section,
@@ -67,6 +66,7 @@ use crate::explain::{Explanation, OwnerStats, RecentResults, StatsQuery, StatsRe
 use crate::heartbeats::Heartbeats;
 use crate::history::EventLog;
 use crate::history::journal::JournalWriter;
+use crate::incidents::Incidents;
 use crate::schedule::{self, Scheduler, Totals};
 use crate::targets::{PauseStore, Role, Row};
 use crate::uplink::{self, Contact};
@@ -760,7 +760,7 @@ impl Node {
 
     /// How far the warning about `fault` has got.
     #[must_use]
-    pub fn fault_delivery(&self, fault: alerts::Fault) -> alerts::FaultDelivery {
+    pub fn fault_delivery(&self, fault: alerts::Fault) -> crate::incidents::FaultDelivery {
         self.incidents
             .fault_delivery(&self.shared.members().name, fault)
     }

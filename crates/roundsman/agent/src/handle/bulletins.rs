@@ -7,7 +7,7 @@ use base::Wall;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use health::alerting::Answer;
-use health::alerting::bulletins::Record;
+use health::bulletins::Record;
 use health::{ApiItem, ItemId};
 use net::http_client::HttpClient;
 use notify::Bulletin;

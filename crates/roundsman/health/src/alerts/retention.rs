@@ -36,7 +36,7 @@ impl Alerts {
     ///
     /// `is_announced` returns whether any node can use a sink. Pass `None` as `retention` while
     /// this node's knowledge may be incomplete, so that nothing expires.
-    pub(super) fn expire_sinks(
+    pub(crate) fn expire_sinks(
         &mut self,
         now: Time,
         retention: Option<Duration>,

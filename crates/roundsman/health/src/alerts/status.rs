@@ -92,7 +92,7 @@ impl Alerts {
     }
 
     /// Publishes the waits of jobs, if they have changed.
-    pub(super) fn show_awaited_runs(&mut self, runs: BTreeMap<Arc<str>, AwaitedRun>) {
+    pub(crate) fn show_awaited_runs(&mut self, runs: BTreeMap<Arc<str>, AwaitedRun>) {
         if *self.status.awaited_runs != runs {
             Arc::make_mut(&mut self.status).awaited_runs = Arc::new(runs);
             self.outputs

@@ -63,10 +63,10 @@ impl AwaitedWrites {
 
 /// A write of delivery records that has left the queue.
 #[derive(Debug)]
-pub(super) struct RecordsWrite {
-    pub(super) number: u64,
+pub(crate) struct RecordsWrite {
+    pub(crate) number: u64,
     /// `None` deletes the records.
-    pub(super) value: Option<Vec<u8>>,
+    pub(crate) value: Option<Vec<u8>>,
 }
 
 /// The writes of one sink that wait for their turn.
@@ -206,14 +206,14 @@ impl Alerts {
     }
 
     /// When the next slice of the queued writes is due; `None` if there are none.
-    pub(super) fn next_writes(&self) -> Option<Time> {
+    pub(crate) fn next_writes(&self) -> Option<Time> {
         let mut deliveries = self.deliveries.values();
         let has_queued_writes = deliveries.any(|delivery| !delivery.writes.order.is_empty());
         has_queued_writes.then_some(self.writes_paused_until)
     }
 
     /// Issues the next slice of the queued writes, if it is due.
-    pub(super) fn continue_writes(&mut self, now: Time) {
+    pub(crate) fn continue_writes(&mut self, now: Time) {
         self.rest.advance(now);
 
         let is_due = self.next_writes().is_some_and(|due| due <= now);
@@ -258,7 +258,7 @@ impl Alerts {
     }
 
     /// Takes the write of `key` out of the queue, if it is there. The caller must execute it.
-    pub(super) fn take_queued_write(&mut self, key: &Key, now: Time) -> Option<RecordsWrite> {
+    pub(crate) fn take_queued_write(&mut self, key: &Key, now: Time) -> Option<RecordsWrite> {
         let Key::Delivery(sink, id) = key else {
             return None;
         };

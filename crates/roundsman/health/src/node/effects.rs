@@ -29,7 +29,6 @@ use model::{Check, Reason, State};
 
 use super::Node;
 use super::input::Output;
-use crate::alerts::incidents::{self, Incidents};
 use crate::alerts::{self, Key};
 use crate::cluster::{LogEvent, Reply, Request};
 use crate::config::{self, ConfigSync};
@@ -38,6 +37,7 @@ use crate::defect::Defect;
 use crate::explain::requests;
 use crate::heartbeats::{self, Heartbeats};
 use crate::history::{EventLog, event_log};
+use crate::incidents::{self, Incidents};
 use crate::schedule::{self, Scheduler};
 use crate::uplink;
 use crate::verdicts::{self, Verdicts};

@@ -18,10 +18,10 @@ use base::{Duration, Time};
 use model::{Source, Status};
 
 use crate::alerts::Key;
-use crate::alerts::incidents::Incidents;
 use crate::cluster::{definition_key, status_key};
 use crate::context::Context;
 use crate::heartbeats::Heartbeats;
+use crate::incidents::Incidents;
 use crate::timing::LEFTOVERS_KEPT;
 
 /// How long the store entries of an undefined target are kept, in case a peer sends its definition later.

@@ -46,12 +46,12 @@ use base::{Duration, Slot};
 
 use super::Node;
 use super::input::Output;
-use crate::alerts::incidents::{Attendance, Incidents};
 use crate::cluster::Interruption;
 use crate::config::ConfigSync;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::heartbeats::Heartbeats;
+use crate::incidents::{Attendance, Incidents};
 use crate::schedule::{Scheduler, Start, UncheckedPeriod};
 use crate::verdicts::Verdicts;
 

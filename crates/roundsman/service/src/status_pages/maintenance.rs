@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::Wall;
 use health::alerting::Quiet;
-use health::alerting::bulletins::AHEAD_MS;
+use health::bulletins::AHEAD_MS;
 
 use super::period::Period;
 use super::services::Services;

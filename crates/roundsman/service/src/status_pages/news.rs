@@ -8,7 +8,7 @@ use base::{Wall, hash64};
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use health::alerting::Quiet;
-use health::alerting::bulletins::{AGE_MAX_MS, News, Planned, Post, Snapshot, Span};
+use health::bulletins::{AGE_MAX_MS, News, Planned, Post, Snapshot, Span};
 use health::notice::{Progress, Update};
 use health::section::MAINTENANCE;
 use notify::{Bulletin, MaintenanceWindow};

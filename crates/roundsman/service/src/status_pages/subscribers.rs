@@ -13,7 +13,7 @@ use config::replicated::ALERTS;
 use config::status_page::Access;
 use health::MemberState;
 use health::alerting::Answer;
-use health::alerting::bulletins::{Input, Output, Snapshot, Subscription};
+use health::bulletins::{Input, Output, Snapshot, Subscription};
 use notify::Bulletin;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep_until, timeout_at};

@@ -4,7 +4,7 @@ use agent::handle::NodeHandle;
 use base::Wall;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
-use health::alerting::bulletins::AHEAD_MS;
+use health::bulletins::AHEAD_MS;
 use maud::{Html, html};
 use net::text::rfc3339;
 use ring::digest::{SHA256, digest};

@@ -16,7 +16,7 @@ use store::Held;
 use super::gaps::{Gaps, zone_loss_key};
 use super::{Effect, Incidents};
 use crate::alerts;
-use crate::alerts::writes::RecordsWrite;
+use crate::alerts::RecordsWrite;
 use crate::alerts::{DeliveryRecord, Key, UsableSinks, Warning};
 use crate::context::Context;
 use crate::timing::SPREAD;

@@ -7,8 +7,9 @@
 
 use std::sync::Arc;
 
+use super::FaultDelivery;
 use super::Incidents;
-use crate::alerts::{self, Fault, FaultDelivery, Key, Kind, fault_id};
+use crate::alerts::{self, Fault, Key, Kind, fault_id};
 use crate::context::Context;
 use crate::targets::Pauses;
 use crate::uplink::Uplink;

@@ -371,7 +371,7 @@ impl Incidents {
         });
         subject.dependency_titles = titles.collect();
 
-        alerts::add_long_pause(&mut subject, pauses, row, wall);
+        crate::incidents::long_pauses::add_long_pause(&mut subject, pauses, row, wall);
         subject
     }
 

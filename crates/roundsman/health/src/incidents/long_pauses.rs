@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base::Wall;
 
-use super::{Incident, Kind, Subject, after};
+use crate::alerts::{Incident, Kind, Subject, after};
 use crate::targets::{Pause, Pauses, Row};
 use crate::timing::PAUSE_TOO_LONG;
 

@@ -34,10 +34,12 @@ mod condition;
 mod containers;
 mod dependents;
 mod entries;
+mod fault_reports;
 mod faults;
 pub(crate) mod gaps;
 pub(crate) mod holds;
 mod journal_gaps;
+mod long_pauses;
 mod nodes;
 mod recurrence;
 mod targets;
@@ -49,18 +51,22 @@ use std::sync::Arc;
 use base::{Slot, Time, Version, Wall};
 use model::{ProbeKinds, State};
 
-use super::{Absences, Alerts, Faults, LongPauses, Patterns, Plan, UsableSinks, Warning};
 use crate::alerts;
+use crate::alerts::{Alerts, Patterns, Plan, UsableSinks, Warning};
 use crate::cluster::{Cluster, Interruption, PendingWrites};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::heartbeats::Heartbeats;
 use crate::targets::{Pauses, Row};
 use crate::verdicts::{Verdicts, Warnings};
+use absences::Absences;
 use dependents::Dependents;
+pub use fault_reports::FaultDelivery;
+use fault_reports::Faults;
 use gaps::Gaps;
 use holds::{Holds, Sources};
 use journal_gaps::JournalGaps;
+use long_pauses::LongPauses;
 pub(crate) use nodes::Attendance;
 use recurrence::Recurrences;
 use warnings::Thresholds;
@@ -397,7 +403,7 @@ impl Incidents {
 
     /// Whether [`Self::execute_outputs`] has work.
     pub(crate) fn has_outputs(&self) -> bool {
-        !self.alerts.outputs.is_empty()
+        self.alerts.has_outputs()
     }
 
     /// Carries out what the alerts state machine has asked for: writes, messages and status

@@ -5,7 +5,7 @@
 //! - An *absence* is a time in which a node or a zone is missing.
 //! - A *pending* incident lacks evidence, so *sinks* (the destinations of notifications) get
 //!   neither an alert nor a recovery. A
-//!   [`ResultWait`](crate::alerts::incidents::condition::ResultWait) is the state of the wait for
+//!   [`ResultWait`](crate::incidents::condition::ResultWait) is the state of the wait for
 //!   that evidence.
 
 use std::sync::Arc;
@@ -13,11 +13,12 @@ use std::sync::Arc;
 use base::{NodeId, Slot, Time, Wall};
 use model::{State, split_zone};
 
-use crate::alerts::incidents::absences::name_in_id;
-use crate::alerts::incidents::gaps::{disk_only_member_key, zone_loss_key};
-use crate::alerts::incidents::{Effect, Incidents};
-use crate::alerts::{self, Absences, Key};
+use crate::alerts::{self, Key};
 use crate::context::Context;
+use crate::incidents::absences::Absences;
+use crate::incidents::absences::name_in_id;
+use crate::incidents::gaps::{disk_only_member_key, zone_loss_key};
+use crate::incidents::{Effect, Incidents};
 use crate::targets::Role;
 use crate::timing::{CONFIRM_MAX, ZONE_LOSS_KEPT};
 use crate::verdicts::Verdicts;
@@ -162,7 +163,7 @@ impl Incidents {
     ///
     /// After a partition, an alert waits up to [`CONFIRM_MAX`] for a check to confirm the outage.
     /// The next regular check may be too late for that.
-    pub(in crate::alerts::incidents) fn schedule_early_checks(&mut self, cx: &Context<'_>) {
+    pub(in crate::incidents) fn schedule_early_checks(&mut self, cx: &Context<'_>) {
         for (slot, active) in cx.active.iter() {
             // Any role counts, because an owner that has just rejoined may hand the target back.
             let is_checked_here = active.role != Role::None;
@@ -186,7 +187,7 @@ impl Incidents {
 
     /// Makes all outages wait for a new check after a long stall, because they may have ended
     /// meanwhile. For the same reason, forgets the absences.
-    pub(in crate::alerts::incidents) fn make_outages_pending(&mut self, cx: &Context<'_>) {
+    pub(in crate::incidents) fn make_outages_pending(&mut self, cx: &Context<'_>) {
         self.absences = Absences::default();
         self.have_members_changed = true;
 

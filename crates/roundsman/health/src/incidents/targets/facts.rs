@@ -11,11 +11,11 @@
 use base::{Slot, Time, Wall};
 use model::{Reason, State, Transition};
 
-use crate::alerts::incidents::Incidents;
-use crate::alerts::incidents::condition::{Facts, Gap, OutageFacts, ResultWait};
 use crate::alerts::{self, after};
 use crate::context::Context;
 use crate::defect::Defect;
+use crate::incidents::Incidents;
+use crate::incidents::condition::{Facts, Gap, OutageFacts, ResultWait};
 use crate::targets::{OpenRow, Role};
 use crate::timing::{CLOCK_AHEAD, CONFIRM_MAX, OUTAGE_OUTDATED_AFTER};
 use crate::verdicts::{Cause, Verdicts};

@@ -17,7 +17,7 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, Wall};
 use model::State;
 
-use super::{Fault, Incident, Kind, Subject, fault_id};
+use crate::alerts::{Fault, Incident, Kind, Subject, fault_id};
 use crate::timing::{FAULT_GRACE, GATHER, PROPAGATION_MAX};
 
 /// How long the entry of a node that is not a member is kept. The entry may arrive before the news
