@@ -25,6 +25,8 @@
 //!
 //! This crate does not depend on rebalanser's groups, members or resources.
 
+#![warn(missing_docs)]
+
 #[cfg(feature = "conformance")]
 pub mod conformance;
 mod error;

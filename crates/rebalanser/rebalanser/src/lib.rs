@@ -78,6 +78,8 @@
 //! - For thousands of ownership changes per second, use a partitioned log.
 //! - If the registry is unreachable for longer than the TTL, all work stops.
 
+#![warn(missing_docs)]
+
 mod backup;
 mod catalog;
 mod clock;

@@ -6,11 +6,6 @@
 //! The CLI may talk to an older or a newer node. A response therefore has a default for every field,
 //! and a name from a fixed list is a string.
 
-#![expect(
-    missing_docs,
-    reason = "comments are published, so a field whose name says it all has none"
-)]
-
 mod alerts;
 mod changes;
 mod checks;
