@@ -38,7 +38,6 @@ pub struct Definition {
     pub name: Arc<str>,
     /// What the target is shown as, if that differs from its name. It has the form of a name.
     pub title: Option<Arc<str>>,
-    /// How the target is checked.
     pub probe: ProbeSpec,
     /// Time between two checks. Default 10 s; at least [`Definition::INTERVAL_MIN`].
     pub interval: Duration,
@@ -77,7 +76,6 @@ impl Rule {
 }
 
 impl Definition {
-    /// A target with the default settings.
     #[must_use]
     pub fn new(name: &str, probe: ProbeSpec) -> Self {
         Self {
@@ -112,7 +110,6 @@ impl Definition {
         Self { title, ..self }
     }
 
-    /// The sinks that the target names.
     #[must_use]
     pub fn notify(&self) -> &[Arc<str>] {
         self.alerting.as_ref().map_or(&[], |it| &it.notify)
@@ -241,17 +238,13 @@ impl Definition {
     }
 }
 
-/// Where a definition comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Source {
-    /// The config file.
     File,
-    /// A write through the API.
     Api,
 }
 
 impl Source {
-    /// The source's name in the API.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -313,19 +306,15 @@ impl Default for Rule {
     }
 }
 
-/// Why a definition is invalid.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum DefinitionError {
     /// The name is empty or too long.
     #[error("a target name must have 1 to 200 characters, not {0}")]
     NameLength(usize),
-    /// The name holds a control character.
     #[error("a target name must not contain control characters")]
     NameControl,
-    /// The interval is out of bounds.
     #[error("'interval' must be from 100ms to 24h, not {0:?}")]
     Interval(Duration),
-    /// The retry interval is out of bounds.
     #[error(
         "'retry_interval' must be from 100ms to the interval of {interval:?}, not {retry_interval:?}"
     )]
@@ -335,10 +324,8 @@ pub enum DefinitionError {
         /// Time between two checks.
         interval: Duration,
     },
-    /// A `push` target has a retry interval.
     #[error("'retry_interval' does not apply to a 'push' target, because it is not probed")]
     PushRetry,
-    /// The timeout is zero.
     #[error("timeout must be longer than zero")]
     NoTimeout,
     /// The timeout exceeds the interval, so a probe could still be running when the next one is due.
@@ -351,7 +338,6 @@ pub enum DefinitionError {
         /// Time between two checks.
         interval: Duration,
     },
-    /// Too many labels.
     #[error("'labels' has {0} entries (limit: 64)")]
     Labels(usize),
     /// The definition is too long for the cluster's store.
@@ -360,10 +346,8 @@ pub enum DefinitionError {
     /// The list of zones is empty or too long, or a name in it is invalid.
     #[error("'from' must list 1 to 64 different zones of 1 to 64 bytes each")]
     Zones,
-    /// A `push` target has zones.
     #[error("'from' does not apply to a 'push' target, because any node accepts its heartbeats")]
     PushFrom,
-    /// Fall or rise is zero.
     #[error("fall and rise must be at least 1")]
     ZeroCount,
     /// `of` is smaller than `fall`, or larger than [`Rule::WINDOW_MAX`].

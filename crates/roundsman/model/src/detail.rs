@@ -33,16 +33,13 @@ pub enum Detail<'a> {
     ForbiddenMatch(&'a str),
     /// Pings without a reply, as in `2 of 3 packets to 10.0.0.9 lost`.
     LostPackets {
-        /// The number of packets without a reply.
         lost: usize,
-        /// The number of all packets.
         sent: usize,
         /// The text after the numbers, such as `to 10.0.0.9 lost`.
         rest: &'a str,
     },
     /// A domain that is registered, as in `example.org is registered`.
     Registered {
-        /// The name of the domain.
         domain: &'a str,
         /// Any further text, with its leading space or punctuation.
         rest: &'a str,
@@ -145,7 +142,6 @@ pub enum TlsAdvice {
 }
 
 impl TlsAdvice {
-    /// The phrase in a detail.
     #[must_use]
     pub const fn text(self) -> &'static str {
         match self {
@@ -178,7 +174,6 @@ pub struct ByZone<'a> {
     pub down: Option<&'a str>,
     /// The zones in which too few nodes could confirm a failure.
     pub unconfirmed: Option<&'a str>,
-    /// The zones from which the target is up.
     pub up: Option<&'a str>,
     /// The zones without a recent result.
     pub no_data: Option<&'a str>,

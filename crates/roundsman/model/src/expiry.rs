@@ -7,9 +7,7 @@ use crate::alerting::Kind;
 /// Something that expires unless it is renewed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asset {
-    /// A TLS certificate.
     Certificate,
-    /// The registration of a domain.
     Domain,
 }
 
@@ -46,24 +44,19 @@ impl Asset {
     }
 }
 
-/// The expiry time of an asset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expiry {
-    /// The asset that expires.
     pub of: Asset,
-    /// When it expires.
     pub at: Wall,
 }
 
 impl Expiry {
-    /// The expiry of a certificate.
     #[must_use]
     pub const fn certificate(at: Wall) -> Self {
         let of = Asset::Certificate;
         Self { of, at }
     }
 
-    /// The expiry of a domain registration.
     #[must_use]
     pub const fn domain(at: Wall) -> Self {
         let of = Asset::Domain;

@@ -26,7 +26,6 @@ pub struct File {
     pub sections: BTreeMap<Arc<str>, Vec<Item>>,
     /// The ids of the items in `sections` that have an unset placeholder for a secret.
     pub lacking_secrets: BTreeSet<u64>,
-    /// Why the file was read.
     pub cause: Cause,
 }
 
@@ -54,12 +53,9 @@ struct Encoded {
     sum: u64,
 }
 
-/// An order of the targets of a file.
 #[derive(Clone, Copy, Debug)]
 pub enum Order {
-    /// As in the file.
     File,
-    /// By name.
     Name,
     /// By interval, then by offset within the interval. If targets are added to a node in this order, targets
     /// that are checked one after another get adjacent slots.
@@ -104,7 +100,6 @@ impl Targets {
         Self { encoded, written }
     }
 
-    /// The number of targets.
     #[must_use]
     pub fn count(&self) -> usize {
         self.encoded.ends.len()
@@ -136,7 +131,6 @@ impl Targets {
         Some((definition::name_in(entry), entry))
     }
 
-    /// Whether a target has this name.
     pub fn contains(&self, name: &str) -> bool {
         let all = &self.encoded.by_hash;
         let hash = short_hash(name);
@@ -162,12 +156,10 @@ impl fmt::Debug for Targets {
     }
 }
 
-/// Decodes a definition that [`Targets::get`] returned.
 pub fn decode_entry(entry: &[u8]) -> Arc<Definition> {
     Arc::new(definition::decode(entry).expect("this process has encoded it"))
 }
 
-/// Why a file was read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Cause {
     /// The process has started, or an operator has requested a reload.

@@ -8,7 +8,6 @@ use std::net::IpAddr;
 pub struct Network(IpAddr);
 
 impl Network {
-    /// The network of an address.
     #[must_use]
     pub fn of(address: IpAddr) -> Self {
         Self(match address.to_canonical() {

@@ -15,14 +15,12 @@ use crate::{Asset, Expiry};
 pub struct Outcome {
     /// Passed, failed or inconclusive.
     pub result: CheckResult,
-    /// The duration of each phase.
     pub phases: Phases,
     /// Values that explain the result, such as "expected 200-299". After a pass it is usually `None`,
     /// but may name an address that did not respond. Write text that other code reads with [`crate::Detail`].
     pub detail: Option<Arc<str>>,
     /// The address that was probed, if the name was resolved.
     pub address: Option<IpAddr>,
-    /// The status code of an HTTP response.
     pub http_status: Option<u16>,
     /// The earliest expiry in the certificate chain. If the chain was not verified, the expiry of the
     /// server's own certificate.
@@ -100,11 +98,9 @@ pub enum CheckResult {
 /// A phase of a probe, named as in blackbox_exporter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Phase {
-    /// Name resolution.
     Resolve,
     /// TCP handshake.
     Connect,
-    /// TLS handshake.
     Tls,
     /// From sending the request until the first byte of the response.
     Processing,
@@ -144,20 +140,17 @@ pub struct Phases(pub [u64; 5]);
 impl Phases {
     const MICROS_MAX: u64 = 365 * 86_400_000_000;
 
-    /// Adds `span` to `phase`.
     pub fn add(&mut self, phase: Phase, span: Duration) {
         let micros = u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
         let at = &mut self.0[phase as usize];
         *at = at.saturating_add(micros).min(Self::MICROS_MAX);
     }
 
-    /// Time spent in `phase`.
     #[must_use]
     pub const fn get(&self, phase: Phase) -> Duration {
         Duration::from_micros(self.0[phase as usize])
     }
 
-    /// The sum of all phases.
     #[must_use]
     pub fn total(&self) -> Duration {
         Duration::from_micros(self.0.iter().sum())
@@ -170,21 +163,16 @@ pub enum Reason {
     /// The target passed, or has not been checked yet.
     #[default]
     None,
-    /// The connection was refused.
     Refused,
-    /// The connection was reset.
     Reset,
     /// There is no route to the host, or a router reported that the host is unreachable.
     Unreachable,
-    /// The probe timed out in this phase.
     Timeout(Phase),
-    /// The name does not exist.
     NameNotFound,
     /// The name servers resolve other names, but return an error for this one.
     NameServer,
     /// The connection was closed before the response was complete.
     ClosedEarly,
-    /// The response is not HTTP.
     NotHttp,
     /// The status is not among the expected ones.
     Status(u16),
@@ -200,13 +188,10 @@ pub enum Reason {
     RedirectLoop,
     /// A redirect has a missing or unsupported location.
     BadRedirect,
-    /// The certificate has expired.
     CertExpired,
-    /// The certificate is not valid yet.
     CertNotYetValid,
     /// The certificate expires within `cert_valid_for`.
     CertExpiresSoon,
-    /// The certificate is for other names.
     CertWrongHost,
     /// The certificate's chain ends at an authority that is not trusted.
     CertUntrusted,
@@ -228,7 +213,6 @@ pub enum Reason {
     Deleted,
     /// No heartbeat arrived in time.
     Missed,
-    /// The job reported a failure.
     Reported,
     /// A plugin exited with this status.
     Exit(u8),
@@ -242,7 +226,6 @@ pub enum Reason {
     QueryFailed,
     /// The target has no recent result. Each node computes this reason locally; it is never stored.
     Unchecked,
-    /// The registration of the domain has expired.
     DomainExpired,
     /// The registry does not know the domain.
     DomainNotRegistered,
@@ -258,9 +241,7 @@ pub enum Reason {
     ContainerNotStarted,
     /// The container's health check fails, or has not passed in time.
     ContainerUnhealthy,
-    /// The container is paused.
     ContainerPaused,
-    /// The container keeps restarting.
     ContainerRestarting,
     /// The kernel has killed the container for lack of memory.
     ContainerOutOfMemory,
@@ -542,12 +523,10 @@ impl Reason {
     }
 }
 
-/// The problem that made a check inconclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum InconclusiveReason {
     /// The node stalled during the probe.
     Late,
-    /// No file descriptor was left.
     Descriptors,
     /// No local port or socket memory was left.
     Ports,
@@ -574,7 +553,6 @@ pub enum InconclusiveReason {
 }
 
 impl InconclusiveReason {
-    /// All reasons.
     pub const ALL: [Self; 13] = [
         Self::Late,
         Self::Descriptors,
@@ -603,7 +581,6 @@ impl InconclusiveReason {
         )
     }
 
-    /// A human-readable description.
     #[must_use]
     pub const fn description(self) -> &'static str {
         match self {
@@ -631,29 +608,22 @@ pub struct Probed {
     pub slot: Slot,
     /// The ticket of the `Check` that this result belongs to.
     pub ticket: Ticket,
-    /// What the probe found.
     pub result: CheckResult,
     /// How long the node stalled during the probe.
     pub late: Duration,
-    /// The probe's timeout.
     pub timeout: Duration,
     /// Whether the target's address is on this machine. If so, a lost uplink cannot cause a failure.
     pub local: bool,
-    /// The address that was probed, if there was one.
     pub address: Option<IpAddr>,
-    /// How the target was reached.
     pub transit: crate::Transit,
     /// How long the target took to respond, if that is known.
     pub latency: Option<Duration>,
     /// When the certificate or the domain expires, if the probe saw one.
     pub expiry: Option<Expiry>,
-    /// See [`Outcome::cert_lifetime`].
     pub cert_lifetime: Option<Duration>,
-    /// See [`Outcome::asset_name`].
     pub asset_name: Option<Arc<str>>,
     /// Values that explain the result.
     pub detail: Option<Arc<str>>,
-    /// See [`Outcome::excerpt`].
     pub excerpt: Option<Arc<str>>,
     /// What the check of a container has learned.
     pub container: Option<Box<crate::container::Report>>,
@@ -662,7 +632,6 @@ pub struct Probed {
 /// A probe to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Check {
-    /// The target to probe.
     pub slot: Slot,
     /// Identifies this check. The agent returns the ticket with the result, in [`Probed`].
     pub ticket: Ticket,

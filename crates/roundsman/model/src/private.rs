@@ -46,13 +46,11 @@ impl Private {
         self.show(audience).unwrap_or(Self::WITHHELD)
     }
 
-    /// The text for a notification.
     #[must_use]
     pub fn for_sink(&self) -> Arc<str> {
         Arc::clone(&self.0)
     }
 
-    /// The text for the node's log.
     #[must_use]
     pub fn for_log(&self) -> &str {
         &self.0

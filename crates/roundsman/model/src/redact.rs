@@ -13,7 +13,6 @@ use crate::SecretSource;
 
 pub use key::is_key;
 
-/// The placeholder for a secret.
 pub const HIDDEN: &str = "***";
 
 /// Returns `text` if it consists of `${NAME}` references only, and `***` otherwise.

@@ -14,7 +14,6 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// Classifies an address by its range.
     #[must_use]
     pub const fn of(address: IpAddr) -> Self {
         let address = address.to_canonical();

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use base::hash64;
 use base::wire::{DecodeError, Reader, Writer};
 
-/// The name of the section of maintenance windows.
 pub const MAINTENANCE: &str = "maintenance";
 /// The largest encoded section, in bytes.
 pub const BYTES_MAX: usize = 16 << 20;
@@ -69,11 +68,9 @@ impl Section {
 /// The effect of a reload on one section.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// Names of new items.
     pub added: Vec<Arc<str>>,
     /// Names of items whose settings have changed.
     pub changed: Vec<Arc<str>>,
-    /// Names of removed items.
     pub removed: Vec<Arc<str>>,
     /// Names of items that still differ between the cluster's config and this node's file.
     pub differing: Vec<Arc<str>>,
@@ -121,7 +118,6 @@ pub fn encode(items: &[Item]) -> Vec<u8> {
     w.finish()
 }
 
-/// The inverse of [`encode`].
 pub fn decode(bytes: &[u8]) -> Result<Vec<Item>, DecodeError> {
     let mut r = Reader::new(bytes);
     let mut items = Vec::new();

@@ -106,7 +106,6 @@ pub fn thousands(count: impl ToString) -> String {
     groups.join(",")
 }
 
-/// `text` as one word of a shell command.
 #[must_use]
 pub fn shell_word(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/.,:_-".contains(c);

@@ -54,7 +54,6 @@ pub fn host_id(server: &str) -> u64 {
 pub struct Server {
     /// The server's `HOST:PORT`.
     pub address: Arc<str>,
-    /// The proxy through which the server is reached.
     pub proxy: Option<Arc<Proxy>>,
     /// Whether it is one of the system's name servers, to which no address restriction applies.
     pub is_name_server: bool,
@@ -73,7 +72,6 @@ impl From<&str> for Server {
 /// A request to open one connection to a server, and to close it without sending anything.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dial {
-    /// The server.
     pub server: Server,
     /// The address family to use if the server has no proxy.
     pub is_ipv6: bool,
@@ -101,7 +99,6 @@ pub enum Connection {
 /// A range of addresses whose [`Distance`] the machine's interfaces reveal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subnet {
-    /// An address in the range.
     pub address: IpAddr,
     /// The length of the prefix in bits.
     pub length: u8,
@@ -112,7 +109,6 @@ pub struct Subnet {
 }
 
 impl Subnet {
-    /// Whether `address` is in the range.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         let common = match (self.address, address) {

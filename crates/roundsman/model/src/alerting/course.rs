@@ -47,7 +47,6 @@ impl IncidentKind {
         }
     }
 
-    /// The inverse of [`Self::name`].
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)

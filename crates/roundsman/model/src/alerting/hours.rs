@@ -26,7 +26,6 @@ impl Hours {
         }
     }
 
-    /// Whether `at` is inside the hours.
     #[must_use]
     pub fn includes(&self, at: Wall) -> bool {
         (self.includes)(at)

@@ -194,7 +194,6 @@ impl Kind {
         self.row().number.into()
     }
 
-    /// The inverse of [`Self::number`].
     #[must_use]
     pub fn from_number(number: u64) -> Option<Self> {
         Self::ALL.iter().copied().find(|it| it.number() == number)

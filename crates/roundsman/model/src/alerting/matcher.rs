@@ -9,7 +9,6 @@ use crate::definition::Definition;
 /// A condition on a label, as in Alertmanager.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Matcher {
-    /// The label's name.
     pub name: Box<str>,
     /// The value or regular expression to compare with.
     pub value: Box<str>,
@@ -69,7 +68,6 @@ pub const fn alert_name(subject: &Subject, kind: Kind) -> &'static str {
 }
 
 impl Matcher {
-    /// A matcher for an exact value.
     #[must_use]
     pub fn equal(name: &str, value: &str) -> Self {
         Self {
@@ -172,7 +170,6 @@ fn longest_literal(pattern: &str) -> Option<&str> {
     }
 }
 
-/// The labels of an alert.
 #[derive(Clone, Copy, Debug)]
 pub struct Labels<'a> {
     name: &'a str,
@@ -185,7 +182,6 @@ pub struct Labels<'a> {
 }
 
 impl<'a> Labels<'a> {
-    /// The labels of one incident of a subject.
     pub fn of(subject: &'a Subject, kind: Kind) -> Self {
         Self {
             name: &subject.name,

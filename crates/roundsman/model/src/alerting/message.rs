@@ -8,12 +8,10 @@ use super::course::IncidentKind;
 use super::kind::Kind;
 use super::subject::Subject;
 
-/// One message to one sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The ID by which an [`Answer`] is matched to this message.
     pub id: u64,
-    /// The name of the sink.
     pub sink: Arc<str>,
     /// Whether the message reports new problems, recoveries or all current incidents.
     pub act: Act,
@@ -65,7 +63,6 @@ pub enum Act {
 pub struct Item {
     /// The target or node.
     pub subject: Arc<Subject>,
-    /// The kind of incident.
     pub kind: Kind,
     /// When the incident began; for a certificate or domain, when it expires. This is part of the key.
     pub began: Wall,
@@ -85,7 +82,6 @@ pub struct Item {
     pub rings_again: bool,
     /// Whether this recovery ends the last open incident with this `group`.
     pub closes_group: bool,
-    /// When the incident ended, and how.
     pub ended: Option<(Wall, End)>,
     /// The silence or maintenance window that delayed this notification, if any.
     pub held_by: Option<Arc<str>>,
@@ -117,19 +113,16 @@ impl Item {
     }
 }
 
-/// How an incident ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     /// The subject has recovered.
     Well,
-    /// The target was paused.
     Paused,
     /// The target was deleted.
     Gone,
 }
 
 impl End {
-    /// A human-readable description.
     #[must_use]
     pub const fn description(self) -> &'static str {
         match self {
@@ -140,10 +133,8 @@ impl End {
     }
 }
 
-/// The result of a delivery attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The message was delivered.
     Delivered,
     /// The message reached only these recipients. Delivery to the others is retried.
     Partial(Vec<u64>, Arc<str>),

@@ -24,12 +24,12 @@ pub struct Plan {
     pub is_new: bool,
 }
 
-/// A destination of notifications.
+/// A *sink* is a destination of notifications, such as a chat room or a pager, with the rules for which
+/// alerts it receives and when.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sink {
     /// The sink's unique name. It has 1 to [`Sink::NAME_MAX`] bytes and no control characters.
     pub name: Arc<str>,
-    /// Which kinds of alerts the sink receives.
     pub subscriptions: Subscriptions,
     /// The filter: the matchers that an alert must satisfy unless its target names this sink. An empty list
     /// accepts all alerts.
@@ -65,7 +65,6 @@ impl Sink {
     /// Nodes store such names and clients send them, so this text must never change.
     pub const PLACEHOLDER_SUFFIX: &str = " (not imported)";
 
-    /// Whether a sink can have this name.
     #[must_use]
     pub fn is_valid_name(name: &str) -> bool {
         (1..=Self::NAME_MAX).contains(&name.len()) && !name.contains(char::is_control)
@@ -101,7 +100,6 @@ impl Sink {
 /// The kinds of alerts that a sink receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Subscriptions {
-    /// Targets that are down.
     pub down: bool,
     /// Targets that cannot be checked.
     pub unchecked: bool,

@@ -15,31 +15,26 @@ use super::matcher::{Matcher, Patterns};
 use super::subject::{Subject, after};
 use super::warning::FLAPS_FOR;
 
-/// Suppresses the alerts of matching targets for a time.
+/// A *silence* is a rule that suppresses matching alerts for a time, while checks continue. Acknowledgements
+/// and maintenance windows have the same form; see [`Quieting`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Silence {
     /// The ID, or the name of a maintenance window.
     pub id: Arc<str>,
     /// The matchers that select the alerts to suppress. An alert must satisfy all of them.
     pub of: Box<[Matcher]>,
-    /// When the silence begins.
     pub from: Wall,
-    /// When the silence ends.
     pub until: Wall,
-    /// Who created the silence.
     pub by: Arc<str>,
     /// The author's comment.
     pub why: Arc<str>,
     /// Whether this is a silence, an acknowledgement or a maintenance window.
     pub kind: Quieting,
-    /// When the silence was last changed.
     pub updated: Wall,
 }
 
-/// The type of a [`Silence`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Quieting {
-    /// An operator has created a silence.
     Silence,
     /// An operator has acknowledged the incident that began at this time. The silence ends with that incident.
     Acknowledgement(Wall),
@@ -50,7 +45,6 @@ pub enum Quieting {
 }
 
 impl Quieting {
-    /// Whether this is a maintenance window.
     #[must_use]
     pub const fn is_window(&self) -> bool {
         matches!(self, Self::Window(_) | Self::UnannouncedWindow(_))
@@ -71,13 +65,11 @@ impl Silence {
         }
     }
 
-    /// Whether the silence is in effect.
     #[must_use]
     pub fn is_active(&self, now: Wall) -> bool {
         self.from <= now && now < self.until
     }
 
-    /// Whether the silence suppresses notifications of this incident now.
     #[must_use]
     pub fn suppresses(&self, subject: &Subject, kind: Kind, now: Wall, patterns: Patterns) -> bool {
         let is_its_outage = match self.kind {
@@ -96,7 +88,6 @@ impl Silence {
         self.is_active(now) && is_its_outage && of.all(|m| m.holds(subject, kind, patterns))
     }
 
-    /// Encodes the silence for the store.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
@@ -118,7 +109,6 @@ impl Silence {
         w.finish()
     }
 
-    /// The inverse of [`Self::encode`].
     pub fn decode(id: Arc<str>, bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let mut of = Vec::new();

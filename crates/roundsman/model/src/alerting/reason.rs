@@ -27,14 +27,12 @@ pub enum AlertReason {
 /// How much of its network a node cannot reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LostPath {
-    /// The node has lost its uplink.
     Uplink,
     /// The internet responds, but no host of the target's network does.
     Network,
 }
 
 impl LostPath {
-    /// A human-readable description.
     #[must_use]
     pub const fn description(self) -> &'static str {
         match self {

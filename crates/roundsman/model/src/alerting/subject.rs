@@ -17,14 +17,13 @@ use crate::detail::Detail;
 use crate::outcome::{Phase, Reason};
 use crate::status::{Onset, State, Status, Transition};
 
-/// A target or node that alerts are about.
+/// A *subject* is what an alert is about: a target, a node, or all nodes of a zone. It carries its open
+/// [`Incident`]s, and the facts that decide who is notified of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
     /// The target's name, or the node's.
     pub name: Arc<str>,
-    /// The target's title, if it has one.
     pub title: Option<Arc<str>>,
-    /// Whether the subject is a node.
     pub is_node: bool,
     /// Whether the subject stands for all nodes of the zone `name`. If so, `is_node` is set too.
     pub is_zone: bool,
@@ -48,11 +47,8 @@ pub struct Subject {
     pub onset: Option<Onset>,
     /// The zones that the target's `from` lists.
     pub zones: Option<Zones>,
-    /// The target's group.
     pub group: Option<Arc<str>>,
-    /// The target's labels.
     pub labels: Box<[(Arc<str>, Arc<str>)]>,
-    /// The sinks that the target names.
     pub notify: Box<[Arc<str>]>,
     /// The targets whose outage suppresses this one's alerts.
     pub depends_on: Box<[Arc<str>]>,
@@ -60,9 +56,7 @@ pub struct Subject {
     pub dependency_titles: Box<[(Arc<str>, Arc<str>)]>,
     /// The address of the target's probe, with variables unexpanded.
     pub address: Arc<str>,
-    /// The current state.
     pub state: State,
-    /// When the subject entered `state`.
     pub since: Wall,
     /// The description of `typed_reason`, which messages show; empty while the subject is up.
     pub reason: Arc<str>,
@@ -97,14 +91,12 @@ pub struct Subject {
     pub flapping: Option<Flapping>,
     /// Until when the current outage continues the alert about the flapping; `None` if it has its own.
     pub continues_until: Option<Wall>,
-    /// Whether the target's definition was deleted.
     pub is_gone: bool,
 }
 
-/// An outage or a warning.
+/// An *incident* is one problem of one [`Subject`], such as an outage or a warning, from its start to its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incident {
-    /// The kind of incident.
     pub kind: Kind,
     /// When the incident began. For an expiring certificate or domain, this is the expiry time.
     pub began: Wall,
@@ -468,7 +460,6 @@ impl Subject {
         }
     }
 
-    /// The incident of this kind.
     #[must_use]
     pub fn incident(&self, kind: Kind) -> Option<&Incident> {
         self.incidents.iter().find(|incident| incident.kind == kind)
@@ -498,7 +489,6 @@ pub fn zone_as_node(zone: &str) -> Arc<str> {
     format!("{ZONE}{zone}").into()
 }
 
-/// The inverse of [`zone_as_node`].
 pub fn node_as_zone(name: &str) -> Option<&str> {
     name.strip_prefix(ZONE)
 }
@@ -508,7 +498,6 @@ pub fn is_node(id: &str) -> bool {
     id.starts_with('\u{1}')
 }
 
-/// Adds a duration to a wall-clock time.
 pub fn after(at: Wall, span: Duration) -> Wall {
     Wall(at.0.saturating_add(i64::try_from(span.as_millis()).unwrap_or(i64::MAX)))
 }

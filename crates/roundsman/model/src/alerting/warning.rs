@@ -26,9 +26,7 @@ pub enum Warning {
     Partial(Wall),
     /// A container has crashed and was restarted, once or repeatedly.
     Crashed {
-        /// When the first crash was found.
         first: Wall,
-        /// When the last crash was found.
         last: Wall,
         /// The cause of the last crash; [`Reason::ContainerRestarting`] if it is unknown.
         cause: Reason,

@@ -23,7 +23,6 @@ const AWAITS_RETURN: u64 = 12;
 const IS_GONE: u64 = 13;
 
 impl Watch {
-    /// Encodes the watch for the store.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();

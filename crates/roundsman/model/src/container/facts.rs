@@ -18,30 +18,25 @@ pub struct Inspection {
     pub container: Option<Container>,
 }
 
-/// A container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Container {
     /// Its ID, which changes when it is replaced.
     pub id: String,
-    /// Its name.
     pub name: String,
     /// What it is for.
     pub role: Role,
     /// Whether it is the second or a later container of a Compose service.
     pub is_extra_replica: bool,
-    /// When it was created.
     pub created: Wall,
     /// The start of its current or last run.
     pub started: Wall,
     /// The end of the last run that has ended.
     pub finished: Wall,
-    /// The phase of its life.
     pub phase: Phase,
     /// How its last run ended. The daemon forgets this when the next run begins.
     pub exit: Exit,
     /// The restarts by its policy since it was last started in another way.
     pub restart_count: u32,
-    /// Its health check, if it has one.
     pub health_check: Option<HealthCheck>,
 }
 
@@ -63,18 +58,15 @@ pub enum Role {
     Shell,
 }
 
-/// The phase of a container's life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// It has not run yet.
     Created,
-    /// Its process runs.
     Running,
     /// Its processes are frozen.
     Paused,
     /// It has exited, and waits for its restart.
     Restarting,
-    /// It has ended.
     Exited,
 }
 
@@ -86,7 +78,6 @@ impl Phase {
     }
 }
 
-/// The state and the settings of a health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HealthCheck {
     /// The daemon's verdict.
@@ -104,7 +95,6 @@ pub struct HealthCheck {
 pub enum Health {
     /// There is no verdict yet.
     Starting,
-    /// The health check passes.
     Healthy,
     /// The health check fails, or was interrupted by a pause.
     Unhealthy,
@@ -113,7 +103,6 @@ pub enum Health {
 /// The end of a container's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exit {
-    /// The exit status.
     pub status: i64,
     /// Whether the kernel has killed any of the container's processes for lack of memory.
     pub has_oom_flag: bool,
@@ -137,7 +126,6 @@ impl Exit {
         self.status == KILLED
     }
 
-    /// The exit as the reason of a failure.
     #[must_use]
     pub fn reason(self) -> Reason {
         if self.lacked_memory() {
@@ -147,7 +135,6 @@ impl Exit {
         Reason::ContainerExited(u8::try_from(self.status).unwrap_or(u8::MAX))
     }
 
-    /// The inverse of [`Self::reason`].
     pub(super) fn of_reason(reason: Reason) -> Option<Self> {
         let (status, has_oom_flag) = match reason {
             Reason::ContainerExited(status) => (status.into(), false),
@@ -173,11 +160,9 @@ pub struct Events {
 /// The end of a run, according to the daemon's recent events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ending {
-    /// The container's ID.
     pub id: String,
     /// The start of the run, if the events still include it.
     pub started: Option<Wall>,
-    /// How the process ended.
     pub exit: Exit,
     /// What has ended it.
     pub by: EndedBy,

@@ -29,7 +29,6 @@ pub(super) struct Restart {
 /// What has started a container again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Restarter {
-    /// Its restart policy.
     Policy,
     /// Something outside the daemon, such as systemd.
     Supervisor,

@@ -46,7 +46,6 @@ impl Stopwatch {
     }
 }
 
-/// How a run has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     /// It has done its work.

@@ -13,7 +13,6 @@ use crate::{Reason, State, Status, between};
 pub struct Rules {
     /// How long a new container, or a host that boots, may take.
     pub grace: Duration,
-    /// Whether the container must exist.
     pub presence: Presence,
 }
 
@@ -28,7 +27,6 @@ pub enum Presence {
     Discovered,
 }
 
-/// What a check has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
     /// The container runs and is healthy, or has done its work.
@@ -43,9 +41,7 @@ pub enum Finding {
     NotStarted,
     /// It is paused.
     Paused,
-    /// It keeps restarting.
     Restarting,
-    /// It has ended.
     Exited(Exit),
     /// Its health check fails.
     Unhealthy,

@@ -11,7 +11,6 @@ use base::{Duration, Wall};
 use super::probe::is_probe_tag;
 use super::{Alerting, Definition, Locations, ProbeSpec, Rule};
 
-/// Encodes a definition.
 #[must_use]
 pub fn encode(definition: &Definition) -> Vec<u8> {
     let mut w = Writer::new();
@@ -82,7 +81,6 @@ pub fn is_stored_as(content: &[u8], stored: &[u8]) -> bool {
     rest.is_some_and(|rest| fields_in(rest).all(|(tag, _)| tag == WRITTEN_AT))
 }
 
-/// Decodes a definition.
 pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
     let mut r = Reader::new(bytes);
     let mut name = None;
@@ -166,14 +164,12 @@ fn locations_field(bytes: &[u8]) -> Option<Reader<'_>> {
     (tag == FROM).then_some(field)
 }
 
-/// The name in a valid encoded definition.
 pub fn name_in(bytes: &[u8]) -> &str {
     let name = fields_in(bytes).find(|(tag, _)| *tag == 1);
     let name = name.and_then(|(_, field)| field.rest_text().ok());
     name.expect("a valid definition has a name")
 }
 
-/// The title in a valid encoded definition.
 pub fn title_in(bytes: &[u8]) -> Option<&str> {
     let (_, field) = fields_in(bytes).find(|(tag, _)| *tag == TITLE)?;
     field.rest_text().ok()
@@ -198,13 +194,11 @@ pub fn retry_interval_in(bytes: &[u8]) -> Option<Duration> {
     get_span(field).ok()
 }
 
-/// The group in a valid encoded definition.
 pub fn group_in(bytes: &[u8]) -> Option<&str> {
     let (_, field) = fields_in(bytes).find(|(tag, _)| *tag == 10)?;
     field.rest_text().ok()
 }
 
-/// The labels in a valid encoded definition.
 pub fn labels_in(bytes: &[u8]) -> impl Iterator<Item = (&str, &str)> {
     let labels = fields_in(bytes).filter(|(tag, _)| *tag == 9);
     labels.filter_map(|(_, mut field)| Some((field.text().ok()?, field.text().ok()?)))
@@ -219,7 +213,6 @@ pub fn probe_tag_in(bytes: &[u8]) -> u64 {
     tag.expect("a valid definition has a probe")
 }
 
-/// Whether a valid encoded definition is paused.
 pub fn is_paused_in(bytes: &[u8]) -> bool {
     fields_in(bytes).any(|(tag, _)| tag == 8)
 }
@@ -245,7 +238,6 @@ pub fn put_span(w: &mut Writer, tag: u64, span: Duration) {
     w.field_number(tag, u64::try_from(span.as_micros()).unwrap_or(u64::MAX));
 }
 
-/// The inverse of [`put_span`].
 pub fn get_span(mut r: Reader<'_>) -> Result<Duration, DecodeError> {
     Ok(Duration::from_micros(r.number()?))
 }

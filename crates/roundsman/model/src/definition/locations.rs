@@ -29,12 +29,10 @@ pub enum DownIf {
     /// More than half of the zones.
     #[default]
     Majority = 1,
-    /// All zones.
     All = 2,
 }
 
 impl DownIf {
-    /// All variants.
     pub const ALL: [Self; 3] = [Self::Any, Self::Majority, Self::All];
 
     /// The variant's name in the config and the API.
@@ -59,7 +57,6 @@ impl Locations {
         Self::Only([own_zone(name)].into())
     }
 
-    /// The inverse of [`Self::on_node`].
     #[must_use]
     pub fn node(&self) -> Option<&str> {
         match self {
@@ -149,7 +146,6 @@ pub fn split_zone(name: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Whether this is the name of a check from one zone.
 pub fn is_zone_check(name: &str) -> bool {
     name.contains(SEPARATOR)
 }

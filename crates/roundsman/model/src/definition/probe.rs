@@ -17,14 +17,11 @@ pub struct ProbeSpec {
 }
 
 impl ProbeSpec {
-    /// The tag of the `docker` probe.
     pub const DOCKER_TAG: u64 = 701;
-    /// The tag of the `domain` probe.
     pub const DOMAIN_TAG: u64 = 500;
     /// The tag of a `domain` probe with `expires`.
     pub const MANUAL_DOMAIN_TAG: u64 = 650;
 
-    /// Whether `tag` is one of the `domain` probe.
     #[must_use]
     pub const fn is_domain_tag(tag: u64) -> bool {
         matches!(tag, Self::DOMAIN_TAG | Self::MANUAL_DOMAIN_TAG)
@@ -57,13 +54,11 @@ impl ProbeSpec {
         })
     }
 
-    /// The tag that identifies the probe's kind.
     #[must_use]
     pub const fn tag(&self) -> u64 {
         self.tag
     }
 
-    /// The probe's fields.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
@@ -94,7 +89,6 @@ pub struct ProbeKinds {
 }
 
 impl ProbeKinds {
-    /// Whether this release can decode the probe.
     pub fn is_valid(self, probe: &ProbeSpec) -> bool {
         (self.canonical)(probe).is_some()
     }

@@ -12,7 +12,6 @@ use super::{ProbeSpec, SecretSource};
 pub struct Push {
     /// The expected time between two heartbeats. It is ignored if `schedule` is set.
     pub every: Duration,
-    /// The expected schedule.
     pub schedule: Option<Box<Schedule>>,
     /// How late a heartbeat may arrive.
     pub grace: Duration,
@@ -36,7 +35,6 @@ impl ProbeSpec {
         self.tag() == Push::TAG
     }
 
-    /// The settings of a `push` probe.
     #[must_use]
     pub fn push(&self) -> Option<Push> {
         self.is_push()
@@ -57,7 +55,6 @@ impl From<&Push> for ProbeSpec {
 }
 
 impl Push {
-    /// The tag of `push` probes.
     pub const TAG: u64 = 17;
 
     /// A periodic heartbeat with the default grace: a tenth of the period, from 10 s to one hour.
@@ -72,7 +69,6 @@ impl Push {
         }
     }
 
-    /// Writes the stored form.
     pub fn put(&self, w: &mut Writer) {
         put_span(w, 1, self.every);
         put_span(w, 2, self.grace);
@@ -84,7 +80,6 @@ impl Push {
         }
     }
 
-    /// Reads the stored form.
     pub fn get(mut r: Reader<'_>) -> Result<Self, DecodeError> {
         let mut push = Self::every(Duration::ZERO);
         while let Some((tag, mut field)) = r.field()? {

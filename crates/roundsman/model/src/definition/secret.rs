@@ -11,7 +11,6 @@ pub enum SecretSource {
     File(Box<str>),
 }
 
-/// Writes a reference to a secret.
 pub fn put_source(w: &mut Writer, source: &SecretSource) {
     let (kind, text) = match source {
         SecretSource::Text(text) => (0, text),
@@ -21,7 +20,6 @@ pub fn put_source(w: &mut Writer, source: &SecretSource) {
     w.bytes(text.as_bytes());
 }
 
-/// The inverse of [`put_source`].
 pub fn get_source(r: &mut Reader<'_>) -> Result<SecretSource, DecodeError> {
     let kind = r.number()?;
     let text = r.text()?;
