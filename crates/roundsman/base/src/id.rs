@@ -7,7 +7,6 @@ use std::fmt;
 pub struct Slot(pub u32);
 
 impl Slot {
-    /// The slot as an index.
     #[must_use]
     pub const fn index(self) -> usize {
         self.0 as usize
@@ -47,7 +46,6 @@ impl fmt::Display for Origin {
 /// A position in one writer's history: the writes of `origin` up to and including `seq`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version {
-    /// The writer.
     pub origin: Origin,
     /// The sequence number of the last write; 0 before the first.
     pub seq: u64,

@@ -5,10 +5,8 @@
 
 use thiserror::Error;
 
-/// An error for malformed input.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum DecodeError {
-    /// The bytes ended early.
     #[error("unexpected end of data: {got} bytes left, {need} needed")]
     Truncated {
         /// How many bytes were left.
@@ -24,12 +22,7 @@ pub enum DecodeError {
     NotText,
     /// A value outside its range.
     #[error("unsupported {what}: {value}")]
-    Unknown {
-        /// The name of the value.
-        what: &'static str,
-        /// The rejected value.
-        value: u64,
-    },
+    Unknown { what: &'static str, value: u64 },
     /// A record lacks a field that it must have.
     #[error("field {0} is missing")]
     Missing(&'static str),
@@ -40,7 +33,6 @@ pub enum DecodeError {
 pub struct Writer(Vec<u8>);
 
 impl Writer {
-    /// An empty buffer.
     #[must_use]
     pub const fn new() -> Self {
         Self(Vec::new())
@@ -72,7 +64,6 @@ impl Writer {
         self.0.len()
     }
 
-    /// Whether nothing is written yet.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -105,7 +96,6 @@ impl Writer {
         self.field_bytes(tag, &inner.0);
     }
 
-    /// Returns the encoded bytes.
     #[must_use]
     pub fn finish(self) -> Vec<u8> {
         self.0
@@ -117,13 +107,11 @@ impl Writer {
 pub struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    /// Reads `bytes` from the front.
     #[must_use]
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
 
-    /// Whether nothing is left.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -160,7 +148,6 @@ impl<'a> Reader<'a> {
         Err(DecodeError::TooLong)
     }
 
-    /// A signed number as [`Writer::signed`] wrote it.
     pub fn signed(&mut self) -> Result<i64, DecodeError> {
         let n = self.number()?;
         Ok((n >> 1).cast_signed() ^ -((n & 1).cast_signed()))
@@ -204,7 +191,6 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(self.bytes()?).map_err(|_| DecodeError::NotText)
     }
 
-    /// The remaining bytes as text.
     pub fn rest_text(&self) -> Result<&'a str, DecodeError> {
         std::str::from_utf8(self.0).map_err(|_| DecodeError::NotText)
     }

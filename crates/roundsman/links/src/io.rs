@@ -27,7 +27,6 @@ pub enum Input {
     StreamFailed(SocketAddr, Vec<u8>),
     /// Both ends of a connection have authenticated.
     Opened {
-        /// The connection.
         connection: Connection,
         /// The random id of the process at the other end.
         instance: u64,
@@ -38,19 +37,16 @@ pub enum Input {
     },
     /// An [`Output::Dial`] failed.
     DialFailed(SocketAddr),
-    /// A frame arrived.
     Frame(Connection, Vec<u8>),
     /// A part of a long frame arrived, which shows that the connection is alive.
     Progress(Connection),
     /// The peer closed the connection, or it failed.
     Closed(Connection),
-    /// This node has a new cluster address.
     Moved(SocketAddr),
     /// The deadline has passed.
     Tick,
 }
 
-/// An action for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Send the payload of an [`Input::Send`] as a datagram.
@@ -61,12 +57,10 @@ pub enum Output {
     Control(SocketAddr, Vec<u8>),
     /// Open a connection, then report [`Input::Opened`] or [`Input::DialFailed`].
     Dial {
-        /// The peer.
         to: SocketAddr,
         /// The path drops large packets, so the connection must use small segments.
         is_narrow: bool,
     },
-    /// Send a frame.
     Frame(Connection, Vec<u8>),
     /// Send the queued frames, then close the connection. Frames may still arrive on it.
     Close(Connection),
@@ -105,10 +99,8 @@ impl Route {
     }
 }
 
-/// The state of the link to one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// The route in use.
     pub route: Route,
     /// The smoothed round-trip time on that route, once it has been measured.
     pub rtt: Option<Duration>,

@@ -127,7 +127,6 @@ impl Router {
         }
     }
 
-    /// The next action.
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }

@@ -11,7 +11,6 @@ use base::{Time, Way};
 /// The maximum number of bytes that a router adds to the payload of an [`Input::Send`](crate::Input::Send).
 pub const OVERHEAD_MAX: usize = 128;
 
-/// A message between routers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Message<'a> {
     /// Tests UDP. The response goes to `from`, not to the source address, so that a path that
@@ -39,7 +38,6 @@ pub enum Message<'a> {
     /// Keeps a connection alive and measures its round-trip time. The fields are the send time and whether
     /// the sender needs the connection.
     Ping(Time, bool),
-    /// The response to a ping.
     Pong(Time),
     /// The payload of an [`Input::Send`](crate::Input::Send), and the transport that was requested for it.
     Data(Way, &'a [u8]),
@@ -58,7 +56,6 @@ pub enum Message<'a> {
 /// Identifies a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Echo {
-    /// The address that was probed.
     pub to: SocketAddr,
     /// When the probe was sent, on the sender's clock.
     pub sent: Time,
@@ -67,7 +64,6 @@ pub struct Echo {
 }
 
 impl<'a> Message<'a> {
-    /// The encoded message.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();

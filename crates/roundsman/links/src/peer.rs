@@ -97,7 +97,6 @@ impl Peer {
             .is_some_and(|since| now.since(since) >= LOG_AFTER)
     }
 
-    /// The route to log now, if any.
     pub(crate) fn route_to_log(&mut self, now: Time) -> Option<Route> {
         let route = self.link().map(|link| link.route);
         let Some(route @ (Route::Tcp | Route::Relay(_))) = route else {

@@ -42,7 +42,6 @@ impl Awareness {
         self.score
     }
 
-    /// The multiplier for probe intervals and timeouts.
     pub(crate) fn timeout_multiplier(&self) -> u32 {
         u32::from(self.score) + 1
     }

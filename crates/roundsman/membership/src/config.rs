@@ -15,7 +15,6 @@ pub struct Config {
     /// The member entry that this node advertises to its peers. Derive its initial incarnation number from
     /// the wall time at startup, so that the number is higher than in any earlier run.
     pub me: Member,
-    /// The seed of the random number generator.
     pub seed: u64,
     /// The maximum size of a membership datagram in bytes, from 512 to 65,000. The default is 1,200. The
     /// lower bound ensures that the longest member name fits.
@@ -40,7 +39,6 @@ pub struct Config {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Defect {
-    /// No defect.
     #[default]
     None,
     /// The node never refutes reports that it is suspect or dead.
@@ -118,17 +116,13 @@ fn check<T: Debug + PartialOrd>(
     })
 }
 
-/// An invalid setting.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ConfigError {
     /// The value is outside its allowed range.
     #[error("{name} is {value}; it must be {bounds}")]
     OutOfBounds {
-        /// The name of the setting.
         name: &'static str,
-        /// The rejected value.
         value: String,
-        /// The allowed range.
         bounds: &'static str,
     },
 }

@@ -21,7 +21,6 @@ const MAX_CANDIDATES: usize = 48;
 /// 1,000 updates 16 times.
 const BULK_TRANSMISSIONS: u32 = 2;
 
-/// The gossip queue and its schedule.
 #[derive(Debug, Default)]
 pub(crate) struct GossipState {
     pub(crate) queue: GossipQueue,
@@ -31,7 +30,6 @@ pub(crate) struct GossipState {
     pub(crate) is_merging_large_sync: bool,
     /// The time of the last round, or zero before the first.
     last_round_at: Time,
-    /// The time of the next round, if one is scheduled.
     next_round_at: Option<Time>,
 }
 

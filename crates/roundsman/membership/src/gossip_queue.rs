@@ -32,7 +32,6 @@ struct Priority {
 /// What became of an update that [`GossipQueue::transmit`] offered for a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Offer {
-    /// The update is in the packet.
     Sent,
     /// The update is not in the packet, but later ones may fit.
     Skipped,

@@ -19,7 +19,6 @@ pub enum Input {
     Join(Vec<SocketAddr>),
     /// Leave gracefully; [`Output::Left`] follows once enough members have acknowledged.
     Leave,
-    /// This node's metadata has changed.
     Describe(Meta),
     /// This node's own address has changed.
     Moved(SocketAddr),
@@ -38,18 +37,15 @@ pub enum Output {
     Forgotten(NodeId),
     /// Another live node already has this node's name; this node must exit.
     Refused {
-        /// The name that is taken.
         name: Arc<str>,
         /// The node that has the name.
         holder: NodeId,
-        /// The holder's address.
         at: SocketAddr,
     },
     /// Enough members have acknowledged the leave, or none could be reached.
     Left,
     /// `by` suspects that `member` has failed. Emitted once per accuser, up to four per suspicion.
     Accused {
-        /// The suspect.
         member: NodeId,
         /// The accuser; this node itself when its own probe failed.
         by: NodeId,

@@ -28,7 +28,6 @@ const ALL_BUCKETS: u64 = u64::MAX;
 const HEADER_BYTES: usize = 64;
 const LENGTH_PREFIX_BYTES: usize = 2;
 
-/// The seed addresses to join through.
 #[derive(Debug, Default)]
 pub(crate) struct Seeds {
     unanswered: Vec<SocketAddr>,
@@ -40,7 +39,6 @@ pub(crate) struct Seeds {
 }
 
 impl Seeds {
-    /// Records that a packet arrived from `address`.
     pub(crate) fn mark_answered(&mut self, address: SocketAddr) {
         if let Some(index) = self
             .unanswered

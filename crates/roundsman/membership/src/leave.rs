@@ -12,7 +12,6 @@ const ACKS_NEEDED: usize = 3;
 const FAN_OUT: usize = 5;
 const MAX_ATTEMPTS: u32 = 3;
 
-/// This node's lifecycle state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// The node has not handled any input yet.

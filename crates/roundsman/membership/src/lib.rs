@@ -99,7 +99,6 @@ pub struct Membership {
     /// Members that ignored a request for an indirect probe, and when each was last probed because of that.
     silent_helpers: BTreeMap<NodeId, Time>,
     seeds: Seeds,
-    /// Whether this node has verified that its name is unique.
     is_name_verified: bool,
     /// When this node assumes that its name is unique, even if no seed has responded.
     assume_name_unique_at: Time,
@@ -210,7 +209,6 @@ impl Membership {
         self.table.records().map(|record| &record.member)
     }
 
-    /// One member, if it is known.
     #[must_use]
     pub fn member(&self, id: NodeId) -> Option<&Member> {
         self.table.get(id).map(|record| &record.member)
@@ -222,7 +220,6 @@ impl Membership {
         self.table.tombstone(id).is_some()
     }
 
-    /// This node's own member entry.
     #[must_use]
     pub const fn me(&self) -> &Member {
         &self.config.me

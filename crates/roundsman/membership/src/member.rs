@@ -24,7 +24,6 @@ pub enum State {
 }
 
 impl State {
-    /// All states.
     pub const ALL: [Self; 4] = [Self::Alive, Self::Suspect, Self::Dead, Self::Left];
 
     /// The state as logs, metrics and the API spell it.
@@ -58,23 +57,19 @@ pub struct Meta {
     pub weight: u16,
     /// The oldest and the newest protocol version that the node understands.
     pub wire: (u8, u8),
-    /// Whether the node accepts work.
     pub standing: Standing,
 }
 
-/// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
     /// The member's id, which lasts as long as its data directory.
     pub id: NodeId,
     /// The member's name, of 1 to 128 bytes. It is unique among live members.
     pub name: Arc<str>,
-    /// The address of the member's cluster port.
     pub address: SocketAddr,
     /// The member's state as this node sees it.
     pub state: State,
     /// The member's highest known incarnation number.
     pub incarnation: Incarnation,
-    /// The metadata that the member advertises.
     pub meta: Meta,
 }

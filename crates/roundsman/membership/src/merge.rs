@@ -28,7 +28,6 @@ const LARGE_SYNC_CLAIMS: usize = 16;
 pub(crate) enum Source {
     /// Gossip or piggybacked updates, which are recent.
     Gossip,
-    /// A join request.
     Join,
     /// A table sync, whose claims may be stale.
     Sync,
@@ -77,7 +76,6 @@ impl Membership {
             .is_some_and(|tombstone| claim.rank() < (tombstone.incarnation, FORGOTTEN))
     }
 
-    /// Merges one claim about another member.
     fn merge_claim(&mut self, now: Time, sender: NodeId, claim: Claim, source: Source) {
         match claim {
             Claim::About {
@@ -540,7 +538,6 @@ impl Membership {
         }
     }
 
-    /// The live member named `name`, other than `except`.
     pub(crate) fn other_living_named(&self, name: &Arc<str>, except: NodeId) -> Option<&Record> {
         self.table
             .named(name)

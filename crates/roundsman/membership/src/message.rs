@@ -30,10 +30,8 @@ pub(crate) const MAX_INCARNATION: u64 = 1 << 62;
 /// The number of bytes before the body of a packet: the version and the checksum.
 const PREFIX: usize = 5;
 
-/// A packet that cannot be decoded.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum PacketError {
-    /// The packet has a newer wire version.
     #[error(
         "wire version {0} is newer than the supported version {WIRE_VERSION}; upgrade this node"
     )]
@@ -49,9 +47,7 @@ pub enum PacketError {
 /// A message with its sender and piggybacked membership updates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
-    /// The sending node.
     pub sender: NodeId,
-    /// The request or response.
     pub message: Message,
     /// Piggybacked membership updates.
     pub claims: Vec<Claim>,
@@ -65,7 +61,6 @@ pub enum Message {
     Ping {
         /// The sequence number, echoed in the ack.
         seq: u32,
-        /// The member being probed.
         to: NodeId,
         /// The digest of the sender's member table.
         digest: u64,
@@ -84,9 +79,7 @@ pub enum Message {
     Ask {
         /// The sequence number, echoed in the ack or nack.
         seq: u32,
-        /// The member to probe.
         target: NodeId,
-        /// The target's address.
         address: SocketAddr,
         /// The ping's timeout in milliseconds, after which the receiver responds with a nack.
         patience_ms: u32,
@@ -118,7 +111,6 @@ pub enum Message {
 pub enum Claim {
     /// The member's state and metadata.
     About {
-        /// The member.
         member: Member,
         /// The member's incarnation when its process started. In a name conflict, the lower value wins a tie.
         born: Incarnation,
@@ -130,7 +122,6 @@ pub enum Claim {
     },
     /// A tombstone: forget the member unless it has a later incarnation.
     Forgotten {
-        /// The forgotten member.
         id: NodeId,
         /// The highest incarnation that the tombstone covers.
         incarnation: Incarnation,
@@ -140,7 +131,6 @@ pub enum Claim {
 }
 
 impl Claim {
-    /// The member that the claim is about.
     #[must_use]
     pub const fn id(&self) -> NodeId {
         match self {
@@ -354,7 +344,6 @@ const fn kind_of(message: &Message) -> u64 {
     }
 }
 
-/// Encodes the fields of `message`.
 fn encode_fields(message: &Message) -> Vec<u8> {
     let mut writer = Writer::new();
     match message {
@@ -398,7 +387,6 @@ fn encode_fields(message: &Message) -> Vec<u8> {
     writer.finish()
 }
 
-/// Decodes the fields of a message of this [`kind`].
 fn read_message(kind: u64, mut reader: Reader<'_>) -> Result<Message, DecodeError> {
     Ok(match kind {
         kind::PING => Message::Ping {

@@ -31,7 +31,6 @@ const PULLS_IN_A_ROW: u8 = 3;
 /// The number of peers with which to compare member tables right after this process was stalled.
 const PULLS_AFTER_STALL: usize = 3;
 
-/// Why a member is probed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// SWIM's regular round-robin probe.
@@ -58,17 +57,14 @@ enum Stage {
     Indirect { helper_count: usize },
 }
 
-/// The fields of a received [`Message::Ack`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ack {
     pub(crate) seq: u32,
     /// The hash of the probed member's table.
     pub(crate) digest: u64,
-    /// Whether the probed member has verified that its name is unique.
     pub(crate) is_name_verified: bool,
 }
 
-/// A running probe of one member.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Probe {
     pub(crate) target: NodeId,

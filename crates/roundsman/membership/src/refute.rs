@@ -107,7 +107,6 @@ impl Membership {
         }
     }
 
-    /// Changes this node's address.
     pub(crate) fn move_to(&mut self, address: std::net::SocketAddr) {
         if self.config.me.address != address {
             self.config.me.address = address;

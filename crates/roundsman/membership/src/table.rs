@@ -13,7 +13,6 @@ use crate::rtt::Rtt;
 use crate::suspicion::Suspicion;
 use crate::{Incarnation, Member, State};
 
-/// The table entry of one member.
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
     pub(crate) member: Member,
@@ -312,7 +311,6 @@ impl Table {
         self.digest
     }
 
-    /// The digest of each bucket.
     pub(crate) fn buckets(&self) -> Box<[u32; BUCKETS]> {
         let mut hashes = Box::new([0; BUCKETS]);
         for (hash, &whole) in hashes.iter_mut().zip(self.buckets.iter()) {

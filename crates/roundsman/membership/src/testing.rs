@@ -13,7 +13,6 @@ pub(crate) const fn seconds(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-/// The address of node `id`.
 pub(crate) fn address(id: u64) -> SocketAddr {
     let [.., a, b, c, d] = id.to_be_bytes();
     SocketAddr::from(([10, b, c, d], 7_000 + u16::from(a)))
@@ -175,7 +174,6 @@ impl TestCluster {
         self.world.inflict(Fault::Pause(self.host(id), span));
     }
 
-    /// Partitions `ids` from the other nodes for `span`.
     pub(crate) fn partition(&mut self, ids: impl IntoIterator<Item = u64>, span: Duration) {
         let hosts = ids.into_iter().map(|id| self.host(id)).collect();
         self.world.inflict(Fault::Partition(hosts, span));

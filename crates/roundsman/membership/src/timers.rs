@@ -16,9 +16,7 @@ pub(crate) enum Timer {
     IndirectProbe(u32),
     /// The time at which the suspected member with this id is declared dead, unless it refutes that first.
     SuspicionTimeout(NodeId),
-    /// The next gossip round.
     Gossip,
-    /// The next periodic probe.
     Probe,
     /// The next ping whose purpose is to compare member tables with a peer, and to pull any differences.
     Pull,
@@ -46,7 +44,6 @@ impl Timers {
         self.queue.remove(&(at, timer));
     }
 
-    /// Moves `timer` from the time `from` to the time `to`.
     pub(crate) fn reschedule(&mut self, from: Time, to: Time, timer: Timer) {
         self.unset(from, timer);
         self.set(to, timer);
@@ -121,7 +118,6 @@ impl StallFreeClock {
         }
     }
 
-    /// Converts a stall-free time to the caller's clock.
     pub(crate) fn to_external(&self, own_time: Time) -> Time {
         own_time + self.offset
     }

@@ -25,7 +25,6 @@ pub const MEMBERS_MAX: usize = u16::MAX as usize;
 /// The member index that marks an empty place in a [`Owners`].
 const NO_MEMBER: u16 = u16::MAX;
 
-/// An event for [`Ownership::handle`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
     /// A member joined, or the member with this name changed.
@@ -33,12 +32,10 @@ pub enum Input {
     /// Several members joined or changed. This has the effect of one [`Input::Joined`] per member, but each
     /// target is re-ranked and reported only once.
     AllJoined(Vec<Member>),
-    /// The member with this name left.
     Left(Arc<str>),
     /// A target was added. If the slot held a target with a different hash, that target is replaced
     /// and its [`Input::Unable`] reports are cleared.
     Defined(Slot, KeyHash),
-    /// A target was removed.
     Undefined(Slot),
     /// Sets whether the named member is unable to probe a target, for lack of a secret or a route. An unable
     /// member owns the target only if all eligible members are unable. The flag is cleared when the member or
@@ -49,7 +46,6 @@ pub enum Input {
     Restricted(Slot, Option<Zones>),
 }
 
-/// A notification from [`Ownership::poll`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// A target's top three owners, their order or [`Change::is_fallback`] have changed.
@@ -122,7 +118,6 @@ struct MemberState {
 struct Target {
     key: KeyHash,
     owners: Owners,
-    /// Whether the slot holds a target.
     is_defined: bool,
     is_fallback: bool,
 }
@@ -161,7 +156,6 @@ pub struct Ownership {
     /// Set while targets are re-ranked after a change of members, so that their changes go to
     /// `unpolled_moves`.
     is_applying_member_change: bool,
-    /// The number of members in each zone.
     zone_sizes: BTreeMap<Arc<str>, usize>,
     /// A scoring buffer, kept to reuse its allocation.
     scratch: Vec<Score>,
@@ -259,7 +253,6 @@ impl Ownership {
             .filter_map(|member_index| Some(&self.present_member(member_index)?.member))
     }
 
-    /// The zones that a target is restricted to.
     #[must_use]
     pub fn zones_of(&self, slot: Slot) -> Option<&Zones> {
         self.restricted.get(&slot)
@@ -275,7 +268,6 @@ impl Ownership {
         self.restricted.range(first..).map(|(slot, _)| *slot)
     }
 
-    /// Whether the member of this name is a target's owner.
     #[must_use]
     pub fn is_owner(&self, slot: Slot, name: &str) -> bool {
         self.owners(slot)
@@ -283,7 +275,6 @@ impl Ownership {
             .is_some_and(|owner| &*owner.name == name)
     }
 
-    /// How many targets a member owns.
     #[must_use]
     pub fn owned(&self, name: &str) -> u32 {
         self.member_named(name).map_or(0, |entry| entry.owned)

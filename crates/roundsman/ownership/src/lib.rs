@@ -39,7 +39,6 @@ pub struct Member {
     pub zone: Arc<str>,
     /// The member's relative share of the targets. It is clamped to between 1 and [`WEIGHT_MAX`].
     pub weight: u32,
-    /// Whether the member accepts work.
     pub standing: Standing,
 }
 

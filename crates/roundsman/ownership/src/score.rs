@@ -8,7 +8,6 @@
 
 use base::hash64;
 
-/// The greatest weight.
 pub const WEIGHT_MAX: u32 = 1_000;
 
 /// A target's name, hashed.
@@ -16,7 +15,6 @@ pub const WEIGHT_MAX: u32 = 1_000;
 pub struct KeyHash(pub u64);
 
 impl KeyHash {
-    /// The hash of a target's name.
     #[must_use]
     pub fn of(name: &str) -> Self {
         Self(hash64(name.as_bytes()))
@@ -26,7 +24,6 @@ impl KeyHash {
 /// A member's precomputed inputs for scoring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Scorer {
-    /// The hash of the member's name.
     hash: u64,
     /// The result of `scrambled(hash)`, which is precomputed because [`mix`] needs it for every target.
     scrambled: u64,

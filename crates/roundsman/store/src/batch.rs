@@ -54,7 +54,6 @@ pub(crate) struct DotRange {
 }
 
 impl DotRange {
-    /// The range that contains only `dot`.
     pub(crate) const fn of(dot: Dot) -> Self {
         Self {
             slot: dot.slot,
@@ -63,7 +62,6 @@ impl DotRange {
         }
     }
 
-    /// A range without dots.
     const fn empty(slot: Slot) -> Self {
         Self {
             slot,
@@ -98,7 +96,6 @@ impl Batch {
         self.records.insert(record.key, record.content);
     }
 
-    /// Deletes the record with this key from the disk.
     pub(crate) fn delete(&mut self, key: Vec<u8>) {
         self.records.insert(key, None);
     }

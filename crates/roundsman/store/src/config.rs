@@ -46,7 +46,6 @@ pub struct Config {
 }
 
 impl Config {
-    /// The defaults for a local network.
     #[must_use]
     pub const fn lan(me: NodeId, origin: Origin, seed: u64) -> Self {
         Self {
@@ -135,11 +134,8 @@ pub enum ConfigError {
     /// The value is outside its allowed range.
     #[error("{name} is {value}; it must be {bounds}")]
     OutOfBounds {
-        /// The name of the setting.
         name: &'static str,
-        /// The rejected value.
         value: String,
-        /// The allowed range.
         bounds: &'static str,
     },
     /// A record of the store file cannot be decoded.
@@ -147,10 +143,5 @@ pub enum ConfigError {
         "cannot read the record with key {key:02x?}: {why}; restore the store file from a \
              backup or start with an empty one"
     )]
-    Record {
-        /// The record's key.
-        key: Vec<u8>,
-        /// The reason.
-        why: String,
-    },
+    Record { key: Vec<u8>, why: String },
 }

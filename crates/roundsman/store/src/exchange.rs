@@ -51,7 +51,6 @@ const PULLS_WHEN_ALONE: usize = 3;
 /// The entries in one message of an exchange, grouped by origin.
 pub(crate) type Entries = Vec<(Origin, Vec<Sent>)>;
 
-/// The replication state of one peer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Peer {
     /// The dots that the peer has reported to have on disk.

@@ -9,9 +9,7 @@ pub struct FlushId(pub u64);
 /// A record of the store file: a key, and its new content or `None` to remove it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Record {
-    /// The record's key.
     pub key: Vec<u8>,
-    /// The new content.
     pub content: Option<Vec<u8>>,
 }
 
@@ -20,7 +18,6 @@ pub struct Record {
 pub enum Input {
     /// The deadline has been reached.
     Tick,
-    /// A message arrived from another node.
     Received(NodeId, Way, Vec<u8>),
     /// Write a key and value; [`crate::Store::version`] then identifies the write.
     Put(Vec<u8>, Vec<u8>),

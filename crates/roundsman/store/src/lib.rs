@@ -85,7 +85,6 @@ pub struct Counters {
     pub refused: u64,
     /// Received entries that this node already knew.
     pub known: u64,
-    /// Received entries that were new.
     pub new: u64,
     /// The number of times that the backlog of entries to push was dropped and left to anti-entropy.
     pub backlogs: u64,
@@ -109,7 +108,6 @@ struct Dot {
     seq: u64,
 }
 
-/// The local state of one origin.
 #[derive(Clone, Debug, Default)]
 struct OriginState {
     origin: Origin,
@@ -164,7 +162,6 @@ impl OriginState {
     }
 }
 
-/// One node's replica.
 #[derive(Clone, Debug)]
 pub struct Store {
     config: Config,
@@ -390,7 +387,6 @@ impl Store {
         self.push_round();
     }
 
-    /// The settings.
     #[must_use]
     pub const fn config(&self) -> &Config {
         &self.config
@@ -407,7 +403,6 @@ impl Store {
         (self.origin_of(dot.slot), dot.seq)
     }
 
-    /// The origin with the local index `slot`.
     fn origin_of(&self, slot: Slot) -> Origin {
         self.origins[usize::from(slot)].origin
     }

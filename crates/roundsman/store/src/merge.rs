@@ -71,7 +71,6 @@ pub(crate) enum Merged {
     AlreadySeen,
 }
 
-/// The result of [`Store::insert_entry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Insertion {
     Inserted(EntryId),
@@ -269,7 +268,6 @@ impl Store {
             .put(record::entry(origin, &self.wire_entry(entry_id)));
     }
 
-    /// An entry in its wire form.
     pub(crate) fn wire_entry(&self, entry_id: EntryId) -> Sent {
         let seq = self.table.seq(entry_id);
         let empty = Context::default();

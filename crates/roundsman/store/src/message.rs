@@ -66,7 +66,6 @@ pub struct Vector {
 pub struct Sent {
     /// Its sequence number within its origin.
     pub seq: u64,
-    /// The key.
     pub key: Vec<u8>,
     /// `None` for a delete.
     pub value: Option<Vec<u8>>,
@@ -108,7 +107,6 @@ pub struct Live {
     pub originals: Vec<(Origin, Vec<u64>)>,
 }
 
-/// A message between stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// Starts anti-entropy with a hash of the dots on the sender's disk. Nodes with equal hashes are in sync.
@@ -117,7 +115,6 @@ pub enum Message {
     Same(u64),
     /// Requests an exchange: a transfer of all entries that the sender's version vector does not cover.
     Vector {
-        /// The id of the exchange.
         exchange: u32,
         /// Asks the receiver to respond with its own vector if it lacks any of the dots in `vector`.
         answer: bool,
@@ -194,7 +191,6 @@ impl Live {
         pieces
     }
 
-    /// Appends a piece that [`Self::pieces`] produced.
     pub(crate) fn append(&mut self, mut piece: Self) {
         self.entries.append(&mut piece.entries);
         self.originals.append(&mut piece.originals);

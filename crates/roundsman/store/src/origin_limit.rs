@@ -41,7 +41,6 @@ impl Store {
     }
 }
 
-/// Every origin that a message names.
 fn origins_in(message: &Message) -> BTreeSet<Origin> {
     let mut origins = BTreeSet::new();
     match message {

@@ -51,7 +51,6 @@ pub(crate) struct Push {
     pub(crate) entries: Entries,
 }
 
-/// The entries that are waiting to be pushed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PushQueue {
     entries: BTreeMap<Dot, QueuedEntry>,
@@ -66,7 +65,6 @@ struct QueuedEntry {
     entry_id: EntryId,
     /// How many more times the entry may be sent.
     transmissions_left: usize,
-    /// When the entry was queued.
     queued_at: Time,
     /// The peer that sent the entry, or `None` for a local write.
     from: Option<NodeId>,

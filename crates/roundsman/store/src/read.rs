@@ -74,7 +74,6 @@ impl Store {
         self.table.len()
     }
 
-    /// Whether there are no entries.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
@@ -235,7 +234,6 @@ impl Store {
         })
     }
 
-    /// Describes an entry for a reader.
     fn held(&self, entry_id: EntryId) -> Held<'_> {
         let context = self.contexts.get(&entry_id);
         let copy_of = context.and_then(|context| context.copy_of).map(|copy| {

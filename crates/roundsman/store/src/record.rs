@@ -22,7 +22,6 @@ const FLOOR: u8 = b'f';
 const CLOSED: u8 = b't';
 const OWN: u8 = b'o';
 
-/// A record that stores `content` under `key`.
 const fn with_content(key: Vec<u8>, content: Vec<u8>) -> Record {
     Record {
         key,
@@ -93,7 +92,6 @@ fn number(n: u64) -> Vec<u8> {
     writer.finish()
 }
 
-/// The decoded key of a record.
 struct DecodedKey {
     kind: u8,
     origin: Origin,
@@ -101,7 +99,6 @@ struct DecodedKey {
     seq: u64,
 }
 
-/// The decoded content of a record.
 enum Decoded {
     Entry(Sent),
     /// This node has written under the origin.

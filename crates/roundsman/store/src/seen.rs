@@ -12,7 +12,6 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// The set of all numbers up to `prefix`.
     #[must_use]
     pub const fn up_to(prefix: u64) -> Self {
         Self {
@@ -69,18 +68,15 @@ impl Seen {
         self.beyond.last().map_or(self.prefix, |&(_, last)| last)
     }
 
-    /// Whether no number is seen.
     pub(crate) fn is_empty(&self) -> bool {
         self.last() == 0
     }
 
-    /// Whether a number is seen.
     #[must_use]
     pub fn has(&self, seq: u64) -> bool {
         seq <= self.prefix || self.range_around(seq).is_some()
     }
 
-    /// Whether this set is a superset of `other`.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         self.covers_range(1, other.prefix)
@@ -90,7 +86,6 @@ impl Seen {
                 .all(|&(first, last)| self.covers_range(first, last))
     }
 
-    /// Whether every number from `first` to `last` is seen.
     fn covers_range(&self, first: u64, last: u64) -> bool {
         let first = first.max(self.prefix + 1);
         if first > last {

@@ -38,7 +38,6 @@ use crate::exchange::Peer;
 use crate::table::{EntryId, EntryRef};
 use crate::{Dot, OriginState, Seen, Slot, Store};
 
-/// How often garbage is collected.
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// A tombstone is collected after this long even if some peer still lacks it.
 const TOMBSTONE_AGE_MAX: Duration = Duration::from_hours(1);

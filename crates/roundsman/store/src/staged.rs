@@ -11,7 +11,6 @@ use crate::write::Staged;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StagedWrites {
     queue: VecDeque<Staged>,
-    /// The number of staged writes per key.
     count_by_key: BTreeMap<Vec<u8>, u32>,
     /// The number of staged writes that move an existing entry to this process's origin.
     copy_count: usize,

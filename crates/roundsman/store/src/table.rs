@@ -128,7 +128,6 @@ pub(crate) struct Table {
     entries: Vec<Vec<Entry>>,
     /// The number of allocated entries, including free ones.
     allocated: u32,
-    /// The first entry in the free list.
     first_free: u32,
     /// The number of entries in use.
     len: usize,
@@ -189,12 +188,10 @@ impl Table {
         }
     }
 
-    /// The entry's sequence number.
     pub(crate) fn seq(&self, id: EntryId) -> u64 {
         self.entry(id.0).seq()
     }
 
-    /// The entries under a key.
     pub(crate) fn under(&self, key: &[u8]) -> impl Iterator<Item = EntryId> {
         let (bucket_index, _) = self.find_bucket(key);
         self.walk(self.index[bucket_index].first, |entry| entry.next)
@@ -437,7 +434,6 @@ impl Table {
         id
     }
 
-    /// Removes an entry from its origin's list.
     fn unlink_from_origin(&mut self, id: u32) {
         let Entry {
             origin,

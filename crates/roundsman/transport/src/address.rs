@@ -69,7 +69,6 @@ impl Address {
         self.host.eq_ignore_ascii_case("localhost") || self.literal().is_some_and(is_loopback)
     }
 
-    /// The port.
     #[must_use]
     pub const fn port(&self) -> u16 {
         self.port

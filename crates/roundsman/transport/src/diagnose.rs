@@ -19,11 +19,8 @@ const REJECTION_WITHIN: Duration = Duration::from_millis(1_500);
 /// Why a join address does not lead to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum JoinCause {
-    /// The name has no address.
     Unresolved,
-    /// The connection was refused.
     Refused,
-    /// The connection timed out.
     Timeout,
     /// There is no route.
     Unreachable,
@@ -50,7 +47,6 @@ impl JoinCause {
         }
     }
 
-    /// The cause and its remedy.
     #[must_use]
     pub const fn description(self) -> &'static str {
         match self {

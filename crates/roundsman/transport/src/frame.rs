@@ -110,7 +110,6 @@ pub struct DuplexHello {
 }
 
 impl DuplexHello {
-    /// A hello for a new connection.
     #[must_use]
     pub fn fresh(address: SocketAddr, instance: u64) -> Self {
         Self {
@@ -121,12 +120,10 @@ impl DuplexHello {
     }
 }
 
-/// A decrypted frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Frame<'a> {
     /// The client's cluster address. Required as the first frame, and invalid after that.
     Hello(SocketAddr),
-    /// A message for the node.
     Message(&'a [u8]),
     /// A hello that a port without a router reads as [`Self::Hello`].
     DuplexHello(DuplexHello),
@@ -135,7 +132,6 @@ pub enum Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Appends the encoded frame to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Self::Hello(address) => {

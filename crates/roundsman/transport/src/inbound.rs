@@ -24,7 +24,6 @@ use crate::{Arrival, Sender, duplex};
 const UNAUTHENTICATED_MAX: usize = 64;
 /// The most unauthenticated connections from one IP address.
 pub const UNAUTHENTICATED_PER_IP: usize = 16;
-/// The most authenticated inbound connections.
 pub const AUTHENTICATED_MAX: usize = 256;
 /// The most authenticated connections that claim the same cluster address.
 const AUTHENTICATED_PER_PEER: usize = 4;
@@ -52,7 +51,6 @@ struct Unauthenticated {
     task: AbortHandle,
 }
 
-/// Accepts connections forever.
 pub(crate) async fn accept_connections(sender: &Sender, listener: TcpListener) {
     let inbound = Arc::new(Inbound::default());
     let mut id = 0;

@@ -28,7 +28,6 @@ pub(crate) const PLAIN: u8 = 0;
 /// An invalid key file. The message never includes its content.
 #[derive(Debug, Error)]
 pub enum KeyringError {
-    /// The file cannot be read.
     #[error(transparent)]
     Unreadable(#[from] SecretError),
     /// A line is neither a key nor a comment.
@@ -40,14 +39,8 @@ pub enum KeyringError {
     /// A key is clearly not random.
     #[error("line {0}: all bytes of this key are the same; generate a key with `roundsman keygen`")]
     NotRandom(usize),
-    /// A key appears twice.
     #[error("line {line}: duplicate of the key on line {first}; remove one of them")]
-    Duplicate {
-        /// The line of the duplicate.
-        line: usize,
-        /// The line of the first occurrence.
-        first: usize,
-    },
+    Duplicate { line: usize, first: usize },
     /// More keys than `KEYS_MAX`.
     #[error("line {0}: more than 16 keys; remove the keys that are no longer in use")]
     TooMany(usize),

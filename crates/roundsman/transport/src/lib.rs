@@ -56,7 +56,6 @@ const RECEIVE_BUFFER: usize = 1 << 20;
 /// How many ephemeral ports to try when the configured port is 0.
 const PORTS_TRIED: usize = 16;
 
-/// The settings of a [`Transport`].
 #[derive(Debug)]
 pub struct Settings {
     /// The cluster address for both UDP and TCP. Port 0 selects a free port.
@@ -65,21 +64,18 @@ pub struct Settings {
     pub label: Box<str>,
     /// The cluster keys. Without a key, `listen` must be a loopback address.
     pub keyring: Keyring,
-    /// The counters to update.
     pub traffic: Arc<Traffic>,
     /// Whether to fall back to TCP and relays. Without it, the transport behaves like that of a
     /// release that has no router.
     pub has_router: bool,
 }
 
-/// A received message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival {
     /// The sender: a datagram's source, or the cluster address in a stream's hello.
     pub from: SocketAddr,
     /// Whether it arrived as a datagram or on a stream.
     pub way: Way,
-    /// The payload.
     pub bytes: Vec<u8>,
 }
 
@@ -92,12 +88,9 @@ pub enum OpenError {
              `roundsman keygen` and set cluster.key_file, or use a loopback address"
     )]
     KeyRequired(SocketAddr),
-    /// The address cannot be bound.
     #[error("cannot listen on cluster address {address}: {source}")]
     Bind {
-        /// The cluster address.
         address: SocketAddr,
-        /// The cause.
         source: io::Error,
     },
     /// The thread or its runtime cannot be created.
@@ -183,7 +176,6 @@ impl Transport {
         })
     }
 
-    /// The bound address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.sender.port.address

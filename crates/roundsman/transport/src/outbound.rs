@@ -210,7 +210,6 @@ async fn run_connection(
     }
 }
 
-/// Connects and authenticates.
 pub(crate) async fn handshake(
     port: &Port,
     to: SocketAddr,

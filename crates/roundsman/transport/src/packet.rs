@@ -38,10 +38,8 @@ pub struct Header {
     pub to: u64,
 }
 
-/// The payload of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Body<'a> {
-    /// A message for the node.
     Message(&'a [u8]),
     /// A request to resend the packet with this number, which named the wrong session.
     Resend(u64),
@@ -54,12 +52,10 @@ pub enum Body<'a> {
 pub struct Packet<'a> {
     /// The sender and receiver.
     pub header: Header,
-    /// The payload.
     pub body: Body<'a>,
 }
 
 impl<'a> Packet<'a> {
-    /// Appends the encoded packet to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let kind = match self.body {
             Body::Message(_) => MESSAGE,

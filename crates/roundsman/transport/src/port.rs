@@ -213,7 +213,6 @@ impl Port {
         false
     }
 
-    /// Converts `to` to the socket's address family.
     fn in_socket_family(&self, to: SocketAddr) -> SocketAddr {
         match to.ip() {
             IpAddr::V4(ip) if self.address.is_ipv6() => {

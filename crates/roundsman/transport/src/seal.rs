@@ -36,7 +36,6 @@ pub struct Seal {
 }
 
 impl Seal {
-    /// Creates the seal for the cluster `label` with the keys in `ring`.
     #[must_use]
     pub fn new(label: &str, ring: Keyring) -> Self {
         let hash = hash64(label.as_bytes()).to_be_bytes();

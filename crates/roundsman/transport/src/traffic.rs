@@ -13,22 +13,18 @@ use links::Link;
 use crate::routing::Routing;
 use reason::Reason;
 
-/// An atomic counter or gauge.
 #[derive(Debug, Default)]
 pub struct Meter(AtomicU64);
 
 impl Meter {
-    /// Adds `n`.
     pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Relaxed);
     }
 
-    /// Replaces the value.
     pub fn set(&self, n: u64) {
         self.0.store(n, Relaxed);
     }
 
-    /// The current value.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Relaxed)
@@ -48,11 +44,9 @@ pub struct Traffic {
 pub struct Lane {
     /// Bytes received, as on the wire.
     pub bytes_in: Meter,
-    /// Bytes sent.
     pub bytes_out: Meter,
     /// Messages delivered to the node.
     pub messages_in: Meter,
-    /// Messages sent.
     pub messages_out: Meter,
     /// Drops, in the order of [`Reason::ALL`].
     dropped: [Meter; Reason::ALL.len()],
@@ -65,7 +59,6 @@ impl Traffic {
         self.routing.get()?.link(peer)
     }
 
-    /// The counters for `way`.
     #[must_use]
     pub const fn of(&self, way: Way) -> &Lane {
         match way {
@@ -76,7 +69,6 @@ impl Traffic {
 }
 
 impl Lane {
-    /// The counter of drops for `reason`.
     #[must_use]
     pub fn dropped(&self, reason: Reason) -> &Meter {
         &self.dropped[reason.index()]

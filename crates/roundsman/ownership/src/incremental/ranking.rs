@@ -31,7 +31,6 @@ pub(super) struct Pass {
     newcomers: Vec<u16>,
     /// The members that have left or may have dropped in rank, sorted.
     demoted: Vec<u16>,
-    /// The slot that the pass visits next.
     next: usize,
     /// The number of slots when the members last changed. The pass skips slots added since then, because each
     /// target is ranked when it is added.
@@ -75,7 +74,6 @@ impl Pass {
         insert_sorted(&mut self.demoted, member_index);
     }
 
-    /// Records a member that has left.
     pub(super) fn add_departed(&mut self, member_index: u16) {
         self.newcomers.retain(|&newcomer| newcomer != member_index);
         self.add_demoted(member_index);
@@ -347,7 +345,6 @@ impl Ownership {
         })
     }
 
-    /// The zone of a member, unless it has left.
     fn zone_of_member(&self, member_index: u16) -> Option<&Arc<str>> {
         let state = self.present_member(member_index)?;
         Some(&state.member.zone)

@@ -49,7 +49,6 @@ pub(crate) enum Parts {
     Several,
 }
 
-/// The fields of a received [`Message::Part`].
 pub(super) struct Part {
     pub(super) exchange: u32,
     pub(super) number: u32,

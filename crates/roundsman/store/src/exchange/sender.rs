@@ -71,7 +71,6 @@ pub(super) struct Transfer {
 struct Scan {
     /// The dots that are queued or need not be sent.
     done: Seen,
-    /// The entry at which to resume.
     resume_at: Option<EntryId>,
 }
 
@@ -152,7 +151,6 @@ impl Transfer {
         now.since(self.last_response_at) >= EXPIRY
     }
 
-    /// The number of the next new part.
     fn next_number(&self) -> u32 {
         self.confirmed_count + u32::try_from(self.unconfirmed.len()).expect("at most a window")
     }
@@ -173,7 +171,6 @@ impl Transfer {
         !self.has_final_part && self.next_number() < self.confirmed_count + window
     }
 
-    /// Encodes a part of this exchange.
     fn encode_part(&self, number: u32, entries: Entries, marker: Option<Marker>) -> Vec<u8> {
         self.part(number, entries, marker).encode()
     }

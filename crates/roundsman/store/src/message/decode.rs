@@ -21,20 +21,15 @@ pub enum DecodeError {
         "wire version {0} is newer than the supported version {WIRE_VERSION}; upgrade this node"
     )]
     TooNew(u8),
-    /// The checksum does not match.
     #[error("checksum mismatch")]
     Checksum,
-    /// The content can't be read.
     #[error("{0}")]
     Content(#[from] WireError),
     /// A length, count or sequence number exceeds its limit.
     #[error("{what} is too large: {value} (limit: {most})")]
     TooLong {
-        /// The name of the field.
         what: &'static str,
-        /// The rejected value.
         value: u64,
-        /// The highest allowed value.
         most: u64,
     },
 }

@@ -34,7 +34,6 @@ impl Message {
         bytes
     }
 
-    /// The byte that identifies the kind of this message.
     fn kind(&self) -> u8 {
         match self {
             Self::Pull(_) => kind::PULL,

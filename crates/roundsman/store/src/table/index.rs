@@ -49,7 +49,6 @@ impl Table {
         }
     }
 
-    /// Whether the entry `id` has this key.
     fn has_key(&self, id: u32, key: &[u8]) -> bool {
         self.entry(id).key().is(key)
     }

@@ -21,7 +21,6 @@ pub enum Reason {
     Session,
     /// A duplicate, or too old to check for duplicates.
     Replay,
-    /// A queue was full.
     Queue,
     /// A connection limit was reached.
     Crowded,
@@ -32,7 +31,6 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// All reasons.
     pub const ALL: [Self; 13] = [
         Self::Truncated,
         Self::Oversized,
@@ -48,7 +46,6 @@ impl Reason {
         Self::Slow,
         Self::Unreachable,
     ];
-    /// The reasons that apply to datagrams.
     pub const OF_DATAGRAMS: [Self; 11] = Self::except(Self::Crowded, Self::Slow);
     /// The reasons that apply to streams and their messages.
     pub const OF_STREAMS: [Self; 11] = Self::except(Self::Session, Self::Replay);

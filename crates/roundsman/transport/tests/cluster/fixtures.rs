@@ -154,7 +154,6 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connects and reads the greeting.
     pub(crate) fn connect(to: SocketAddr) -> Self {
         let mut stream = TcpStream::connect(to).expect("it listens");
         let mut greeting = [0; 17];
