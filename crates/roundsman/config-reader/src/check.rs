@@ -28,7 +28,6 @@ pub enum Check {
 }
 
 impl Check {
-    /// Any text.
     pub const ANY: Self = Self::Text(|_| Ok(()));
     /// An `http://` or `https://` URL.
     pub const URL: Self = Self::Text(url);
@@ -38,11 +37,8 @@ impl Check {
     pub const HOST: Self = Self::Text(host);
     /// A host with an optional port.
     pub const ANY_PORT: Self = Self::Text(any_port);
-    /// The value of an HTTP header.
     pub const HEADER_VALUE: Self = Self::Text(header_value);
-    /// A regular expression.
     pub const PATTERN: Self = Self::Compiled("pattern", pattern);
-    /// A file that contains a token.
     pub const SECRET_FILE: Self = Self::File("secret", secret_file);
     /// A non-empty secret that fits in a header.
     pub const TOKEN: Self = Self::Text(token);

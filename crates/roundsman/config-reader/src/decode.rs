@@ -30,7 +30,6 @@ const CACHE_MAX: usize = 4_096;
 
 /// The state of one parse: its errors and caches.
 pub struct Decoder<'e> {
-    /// The errors so far.
     pub errors: Errors,
     /// The settings so far that have no effect.
     pub warnings: crate::Warnings,
@@ -47,7 +46,6 @@ pub struct Decoder<'e> {
 }
 
 impl<'e> Decoder<'e> {
-    /// A decoder that resolves variables through `env`.
     pub fn new(env: Env<'e>) -> Self {
         Self {
             errors: Errors::default(),
@@ -71,12 +69,10 @@ impl<'e> Decoder<'e> {
         }
     }
 
-    /// The source of variables.
     pub fn env(&self) -> Env<'e> {
         self.env
     }
 
-    /// Records an error.
     pub fn error(&mut self, at: Position, error: impl Into<Diagnostic>) {
         if self.stand_ins.is_some_and(|it| it.reject(at)) {
             self.errors.unreported += 1;
@@ -356,7 +352,6 @@ impl<'e> Decoder<'e> {
 /// A mapping with fixed keys.
 #[derive(Debug)]
 pub struct Fields<'a> {
-    /// The position of the mapping.
     pub at: Position,
     place: Message,
     pairs: Vec<(Key<'a>, Node<'a>)>,
@@ -364,7 +359,6 @@ pub struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// Removes and returns the value of `key`.
     pub fn take(&mut self, key: &'static str) -> Option<Node<'a>> {
         self.known.push(key);
         let place = self.pairs.iter().position(|(k, _)| k.text == key)?;
@@ -505,7 +499,6 @@ pub fn one_of(names: &[&str]) -> String {
     }
 }
 
-/// Whether an unquoted scalar is YAML's null.
 pub fn is_null(text: &str) -> bool {
     matches!(text, "" | "~" | "null" | "Null" | "NULL")
 }

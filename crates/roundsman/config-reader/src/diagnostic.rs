@@ -12,15 +12,12 @@ pub enum ErrorKind {
     /// Any other rule.
     #[default]
     Invalid,
-    /// A required key is absent.
     Missing,
     /// A key does not fit another one.
     Conflict,
     /// The parser does not know a key.
     UnknownKey,
-    /// A mapping has a key twice.
     DuplicateKey,
-    /// An environment variable is not set.
     UnsetVariable,
 }
 
@@ -56,7 +53,6 @@ impl Diagnostic {
         }
     }
 
-    /// The required `key` is absent.
     pub fn missing(key: &'static str, message: impl Into<Message>) -> Self {
         Self {
             key,

@@ -32,7 +32,6 @@ pub struct ConfigError {
 }
 
 impl ConfigError {
-    /// An error at a position in `file`.
     pub fn new(file: impl Into<Arc<str>>, at: Position, error: impl Into<Diagnostic>) -> Self {
         let error = error.into();
         Self {
@@ -70,7 +69,6 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// A position in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The line, starting at 1.
@@ -80,7 +78,6 @@ pub struct Position {
 }
 
 impl Position {
-    /// The start of a file.
     pub const START: Self = Self { line: 1, column: 1 };
 
     /// The position just after `valid`, a prefix of the file.
@@ -105,7 +102,6 @@ impl fmt::Display for Position {
     }
 }
 
-/// The errors found so far.
 #[derive(Debug, Default)]
 pub struct Errors {
     kept: Vec<(Position, Diagnostic)>,

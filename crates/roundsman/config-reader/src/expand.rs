@@ -39,11 +39,9 @@ impl From<ExpandError> for Diagnostic {
 /// A part of unexpanded text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Piece<'a> {
-    /// Literal text.
     Literal(&'a str),
     /// `${name}` or `${name:-default}`.
     Variable {
-        /// The variable's name.
         name: &'a str,
         /// The value to use if the variable is unset or empty.
         default: Option<&'a str>,
@@ -122,13 +120,11 @@ fn variable(inner: &str) -> Result<Piece<'_>, ExpandError> {
     }
 }
 
-/// A variable of this process.
 #[must_use]
 pub fn process_env(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
-/// Expands the variables of this process.
 pub fn expand_env(text: &str) -> Result<String, String> {
     expand(text, &process_env).map_err(|error| error.to_string())
 }

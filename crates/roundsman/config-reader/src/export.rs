@@ -6,7 +6,6 @@ use serde_json::{Map, Value};
 
 use crate::duration_text;
 
-/// A JSON object.
 pub type Object = Map<String, Value>;
 
 /// An entry of an [`Object`].
@@ -14,7 +13,6 @@ pub fn pair(key: &str, value: &str) -> (String, Value) {
     (key.to_owned(), value.into())
 }
 
-/// Sets `key`.
 pub fn put(out: &mut Object, key: &str, value: impl Into<Value>) {
     out.insert(key.to_owned(), value.into());
 }
@@ -26,19 +24,16 @@ pub fn put_if<T: Into<Value> + PartialEq>(out: &mut Object, key: &str, value: T,
     }
 }
 
-/// Sets `key` if there is a value.
 pub fn put_some(out: &mut Object, key: &str, value: Option<&str>) {
     if let Some(value) = value {
         put(out, key, value);
     }
 }
 
-/// Sets `key` if there is a duration.
 pub fn put_duration(out: &mut Object, key: &str, value: Option<Duration>) {
     put_some(out, key, value.map(duration_text).as_deref());
 }
 
-/// Sets `key` unless `object` is empty.
 pub fn put_object(out: &mut Object, key: &str, object: Object) {
     if !object.is_empty() {
         put(out, key, object);

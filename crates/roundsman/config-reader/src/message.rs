@@ -60,7 +60,6 @@ pub enum Term {
     AdviceSeparator,
 }
 
-/// A part of a [`Message`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Segment<'a> {
     /// The part as files, the API and the CLI show it.
@@ -70,7 +69,6 @@ pub struct Segment<'a> {
 }
 
 impl Message {
-    /// A message that consists of one term, which is written as `text`.
     pub(crate) fn of_term(text: String, term: Term) -> Self {
         Self {
             terms: vec![(0..text.len(), term)],
@@ -107,7 +105,6 @@ impl Message {
         }
     }
 
-    /// The text that [`Self::with_advice`] has appended.
     pub fn advice(&self) -> Option<&str> {
         let separator = self.advice_separator()?;
         Some(&self.text[separator.end..])
@@ -212,7 +209,6 @@ impl fmt::Display for Message {
 pub struct MessageWriter(RefCell<Message>);
 
 impl MessageWriter {
-    /// Appends formatted text.
     pub fn write(&self, text: fmt::Arguments<'_>) {
         let written = fmt::write(&mut &*self, text);
         written.expect("appending to a string succeeds");
@@ -227,7 +223,6 @@ impl MessageWriter {
         })
     }
 
-    /// The finished message.
     pub fn finish(self) -> Message {
         self.0.into_inner()
     }

@@ -3,7 +3,6 @@
 use base::Duration;
 use serde_json::Number;
 
-/// Parses a duration and returns it in milliseconds.
 pub fn millis(text: &str) -> Option<u64> {
     u64::try_from(duration(text).ok()?.as_millis()).ok()
 }

@@ -27,7 +27,6 @@ pub(crate) const SECRET_FILE_MAX: u64 = 64 << 10;
 pub struct Secret(Box<str>);
 
 impl Secret {
-    /// Wraps `text`.
     #[must_use]
     pub fn new(text: &str) -> Self {
         Self(text.into())
@@ -49,17 +48,10 @@ impl fmt::Debug for Secret {
 /// Why a secret is unavailable on this node.
 #[derive(Debug, Error)]
 pub enum SecretError {
-    /// Its text cannot be expanded.
     #[error(transparent)]
     Expand(#[from] ExpandError),
-    /// Its file cannot be read.
     #[error("cannot read file '{path}': {error}")]
-    Unreadable {
-        /// The path of the file.
-        path: String,
-        /// The operating system's error.
-        error: io::Error,
-    },
+    Unreadable { path: String, error: io::Error },
     /// Its file is a directory, a pipe or a device.
     #[error("'{0}' is not a regular file")]
     NotAFile(String),
@@ -69,7 +61,6 @@ pub enum SecretError {
     /// Its file is not UTF-8.
     #[error("file '{0}' is not UTF-8 text")]
     NotText(String),
-    /// Its file is empty.
     #[error("file '{0}' is empty")]
     Empty(String),
 }

@@ -47,9 +47,7 @@ impl fmt::Display for Input {
 /// An input that was not read, and its first use.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Unchecked {
-    /// The config file.
     pub file: Arc<str>,
-    /// The position in that file.
     pub at: Position,
     /// The variable or file.
     pub input: Input,
@@ -73,7 +71,6 @@ struct Choice {
     is_exhausted: bool,
 }
 
-/// The stand-ins of one search.
 #[derive(Debug, Default)]
 pub struct StandIns(RefCell<State>);
 

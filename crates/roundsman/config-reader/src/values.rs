@@ -81,7 +81,6 @@ pub fn sent_text(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Optio
     Some(text)
 }
 
-/// An IANA time zone.
 pub fn zone(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<TimeZone> {
     let text = decoder.expanded(key, node)?;
     let message = |_| {

@@ -20,7 +20,6 @@ pub struct Warning {
     pub message: Message,
     /// The first [`LISTED_MAX`] names.
     names: Vec<String>,
-    /// The number of all names.
     count: usize,
 }
 

@@ -85,7 +85,6 @@ impl Inputs {
     }
 }
 
-/// Reports that `path` is about to be opened.
 pub(crate) fn opening(path: &Path) {
     RECORDING.with_borrow_mut(|inputs| {
         if let Some(inputs) = inputs {

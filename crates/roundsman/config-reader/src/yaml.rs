@@ -44,14 +44,11 @@ pub fn binary(text: &str) -> Option<Result<Vec<u8>, String>> {
 /// An error that ends parsing.
 #[derive(Debug)]
 pub struct SyntaxError {
-    /// The position of the error.
     pub at: Position,
-    /// The description of the error.
     pub message: String,
 }
 
 impl SyntaxError {
-    /// An error at `at`.
     pub fn new(at: Position, message: impl Into<String>) -> Self {
         let message = message.into();
         Self { at, message }
@@ -323,7 +320,6 @@ impl<'a> Reader<'a> {
         reject_anchor_or_tag(anchor, tag && !self.ignores_tags, at, errors)
     }
 
-    /// Expands an alias.
     fn alias(
         &mut self,
         anchor: usize,

@@ -12,16 +12,11 @@ use crate::replicated::SharedSections;
 use crate::sections::host_name;
 use crate::{Api, Cluster, Metrics, Node, Outline, status_page};
 
-/// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The `node` section.
     pub node: Node,
-    /// The `api` section.
     pub api: Api,
-    /// The `cluster` section.
     pub cluster: Cluster,
-    /// The `metrics` section.
     pub metrics: Metrics,
     /// The modules of `/probe`, which is disabled without them.
     pub probe_modules: Option<Arc<Modules>>,
@@ -31,7 +26,6 @@ pub struct Config {
     pub discover: Option<Arc<[Discovery]>>,
     /// The `status_page` section, if the file has one.
     pub status_page: Option<Arc<status_page::StatusPage>>,
-    /// The `status_pages` section.
     pub status_pages: Vec<Arc<status_page::StatusPage>>,
     /// `alerts`, `maintenance`, `discover` and the status pages in the form that is replicated.
     pub shared: SharedSections,

@@ -34,7 +34,6 @@ impl Config {
     }
 }
 
-/// Warnings about likely errors.
 fn warnings(config: &Config, now: base::Wall) -> Vec<String> {
     let mut warnings = cycles(&config.targets);
     warnings.extend(config.without_effect.lines());
@@ -294,7 +293,6 @@ fn standalone(config: &Config, warn: &mut dyn FnMut(String)) {
     );
 }
 
-/// Warnings about cycles in `depends_on`.
 fn cycles(targets: &[Arc<Definition>]) -> Vec<String> {
     let dependents = targets
         .iter()

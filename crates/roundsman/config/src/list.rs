@@ -38,7 +38,6 @@ pub struct Target {
     pub warnings: Vec<Warning>,
     /// Whether the row has a value that may be a part of its check in a dropped column, which [`List::notes`] names.
     pub has_dropped_cell: bool,
-    /// The group, if the row has one.
     pub group: Option<String>,
     /// The labels in the order of the columns.
     pub labels: Vec<(String, String)>,
@@ -53,7 +52,6 @@ pub struct Warning {
     pub effect: Effect,
 }
 
-/// The consequence of a [`Warning`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Recipients that the list names are not notified.
@@ -80,7 +78,6 @@ impl Warning {
 /// Follows the name of each of [`List::heartbeats`].
 pub const HEARTBEAT_NOTE: &str = "is skipped because it is a heartbeat; add a 'push' target with a token, and give its URL to the job";
 
-/// The result of [`read`].
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct List {
     /// The new targets, in the order of their rows.

@@ -25,7 +25,6 @@ pub fn load(path: &Path) -> Result<Config, Vec<ConfigError>> {
     parse_files(path, &read(path)?)
 }
 
-/// Parses the files that were read from `path`.
 fn parse_files(path: &Path, files: &[(String, String)]) -> Result<Config, Vec<ConfigError>> {
     let mut config = parse_all(&borrowed(files), &process_env, &|| {})?;
     directory::report_skipped(path, files, &mut config.without_effect);

@@ -51,9 +51,7 @@ impl fmt::Debug for SharedSections {
 pub enum Resolved {
     /// An item of `alerts`.
     Sink(Box<SinkConfig>),
-    /// An item of `maintenance`.
     Window(Box<MaintenanceWindow>),
-    /// An item of `discover`.
     List(Box<Discovery>),
     /// The item of `status_page`, or one of `status_pages`.
     Page(Arc<StatusPage>),
@@ -193,7 +191,6 @@ impl SharedSections {
         self.sections.contains_key(section)
     }
 
-    /// This file's items of a section.
     pub fn items(&self, section: &str) -> &[Item] {
         self.sections.get(section).map_or(&[], Vec::as_slice)
     }

@@ -96,7 +96,6 @@ pub(crate) enum Mark {
 }
 
 impl Mark {
-    /// The mark that a schema calls `name`.
     fn named(name: &str) -> Option<Self> {
         Some(match name {
             "public" => Self::Public,

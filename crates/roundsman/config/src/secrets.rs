@@ -33,7 +33,6 @@ pub(crate) struct Place<'k> {
 }
 
 impl Place<'_> {
-    /// The place of a whole file.
     pub(crate) const FILE: Self = Self {
         key: "",
         mark: Mark::Secret,
@@ -50,7 +49,6 @@ impl Place<'_> {
         place
     }
 
-    /// The place of `key` in the mapping at this place.
     pub(crate) fn child(self, key: &str) -> Place<'_> {
         let (kind, own) = schema::child(self.kind, key).unwrap_or(("", Some(Mark::Secret)));
         let mark = match own {
@@ -90,7 +88,6 @@ pub(crate) trait Nested: Sized {
     fn content(&mut self) -> Content<'_, Self>;
 }
 
-/// The result of [`Nested::content`].
 pub(crate) enum Content<'a, T> {
     Scalar,
     List(&'a mut [T]),

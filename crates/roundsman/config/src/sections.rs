@@ -22,7 +22,6 @@ use public_paths::without_login;
 
 /// Keys of `cluster` that are reserved for future versions.
 const LATER_CLUSTER: [&str; 1] = ["drain_timeout"];
-/// The maximum number of addresses in `join`.
 const JOIN_MAX: usize = 256;
 /// The maximum length of the cluster label in characters.
 const LABEL_MAX: usize = 200;

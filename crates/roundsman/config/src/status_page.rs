@@ -37,10 +37,8 @@ const TARGETS_MAX: usize = 1_000;
 const ORIGINS_MAX: usize = 20;
 const DAYS: [(&str, u16); 2] = [("30", 30), ("90", 90)];
 
-/// Who may see a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Everyone.
     Open,
     /// Those who know this password.
     Password(Secret),
@@ -57,7 +55,6 @@ pub struct StatusPage {
     pub path: Arc<str>,
     /// A host name, in lower case, at which only this page is served.
     pub host: Option<Arc<str>>,
-    /// Who may see the page.
     pub access: Access,
     /// The labels that publish further targets under their own names.
     pub selection: Option<Selection>,
@@ -69,7 +66,6 @@ pub struct StatusPage {
     pub url_with_login: Option<Secret>,
     /// The targets that are public without a label, each with its public name if that differs.
     pub targets: BTreeMap<Arc<str>, Option<Arc<str>>>,
-    /// The image beside the title.
     pub logo: Option<Logo>,
     /// The groups in display order, each with the public names of the services that it lists.
     /// The entry with an empty name orders the services that have no group.
@@ -98,7 +94,6 @@ pub struct StatusPage {
     pub language: Arc<str>,
     /// The time zone of the days, and of dates without JavaScript. Default UTC.
     pub timezone: TimeZone,
-    /// The page's fixed texts.
     pub strings: strings::Strings,
     /// The names of the sinks that receive the page's notices and announced maintenance.
     pub notify: Vec<Arc<str>>,

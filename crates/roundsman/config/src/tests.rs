@@ -24,7 +24,6 @@ use model::Definition;
 
 use crate::*;
 
-/// The environment of every test here.
 fn env(name: &str) -> Option<String> {
     let value = match name {
         "HOST" => "shop.example",
@@ -42,12 +41,10 @@ fn read(text: &str) -> Result<Config, Vec<ConfigError>> {
     parse("c.yaml", text, &env)
 }
 
-/// Loads a file with this content.
 fn load_bytes(content: impl AsRef<[u8]>) -> Result<Config, Vec<ConfigError>> {
     load(testkit::fixtures::TempFile::new(content).path().as_ref())
 }
 
-/// Parses a valid config.
 fn valid(text: &str) -> Config {
     read(text).unwrap_or_else(|errors| panic!("{text}\n{errors:#?}"))
 }

@@ -22,7 +22,6 @@ type Settings = Vec<(Key<'static>, Node<'static>)>;
 pub(crate) struct Place {
     /// `annotation` or `label`.
     pub(crate) noun: &'static str,
-    /// The name of the annotation or label.
     pub(crate) name: &'static str,
     /// What it is attached to.
     pub(crate) owner: &'static str,
@@ -63,7 +62,6 @@ fn check_value(node: &Node<'_>) -> Result<(), String> {
     }
 }
 
-/// A parsed annotation.
 #[derive(Default)]
 pub(crate) struct Annotation {
     /// The kind of probe, or `None` to derive it from the port.
@@ -191,7 +189,6 @@ impl Annotation {
         })
     }
 
-    /// Whether the probe needs a UDP port.
     pub(crate) fn uses_udp(&self) -> bool {
         let kind = self.kind.as_deref().unwrap_or_default();
         kind == "udp" || kind == "dns" && self.setting("transport").is_none()

@@ -29,7 +29,6 @@ use relabeling::{Relabeling, SCHEDULE};
 /// The targets of a list.
 #[derive(Debug, Default)]
 pub struct Defined {
-    /// The valid targets by name.
     pub targets: BTreeMap<Arc<str>, Definition>,
     /// An error for each invalid target or annotation.
     pub errors: Vec<String>,
@@ -50,7 +49,6 @@ impl Defined {
 }
 
 impl Discovery {
-    /// Converts every entry of a list.
     pub fn define_all(&self, listing: &Listing, env: Env<'_>) -> Defined {
         let (targets, errors) = self.define(&listing.found, env);
         let mut defined = Defined {

@@ -43,7 +43,6 @@ pub fn in_file(path: &Path) -> Result<BTreeSet<ListedTarget>, String> {
     in_yaml(&text)
 }
 
-/// The targets of a YAML text.
 pub fn in_yaml(text: &str) -> Result<BTreeSet<ListedTarget>, String> {
     let mut decoder = Decoder::new(&|_| None);
     let found = read_yaml(text, &mut decoder);
@@ -58,7 +57,6 @@ pub fn in_yaml(text: &str) -> Result<BTreeSet<ListedTarget>, String> {
     }
 }
 
-/// The targets of a JSON text.
 pub fn in_json(text: &str) -> Result<BTreeSet<ListedTarget>, String> {
     if text.trim().is_empty() {
         return Err(BLANK.to_owned());

@@ -18,7 +18,6 @@ pub struct Discovery {
     /// The unique name, which is the prefix of its targets' names.
     pub name: Arc<str>,
     pub(crate) source: Source,
-    /// How often the list is fetched.
     pub refresh: Duration,
     /// `allow_targets`, in the form of [`model::Definition::networks`].
     pub networks: Option<Arc<str>>,
@@ -107,7 +106,6 @@ impl Discovery {
         })
     }
 
-    /// Returns a new fetcher for the list.
     pub fn fetcher(&self) -> Fetcher {
         Fetcher::new(&self.source, self.refresh)
     }

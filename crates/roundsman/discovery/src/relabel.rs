@@ -11,7 +11,6 @@ use serde_json::Value;
 /// Label values by name. As in Prometheus, an empty label is the same as a missing one.
 pub type Labels = BTreeMap<String, String>;
 
-/// The keys of a rule.
 pub const KEYS: [&str; 7] = [
     "source_labels",
     "separator",
@@ -49,7 +48,6 @@ enum Action {
 }
 
 impl Rule {
-    /// Validates and compiles a rule.
     pub fn parse(rule: &Value) -> Result<Self, String> {
         let keys = rule.as_object().ok_or(
             "a relabeling rule must be a mapping, such as { source_labels: [a], target_label: b }",
@@ -85,7 +83,6 @@ impl Rule {
         )
     }
 
-    /// Whether `label` is among the rule's inputs.
     pub fn reads(&self, label: &str) -> bool {
         match self.action {
             Action::LabelMap => self.regex.is_match(label),
@@ -106,7 +103,6 @@ impl Rule {
             && references.any(|(name, _)| is_missing(name))
     }
 
-    /// Whether the rule removes `label` from every target.
     pub(crate) fn removes(&self, label: &str) -> bool {
         match self.action {
             Action::LabelDrop => self.regex.is_match(label),

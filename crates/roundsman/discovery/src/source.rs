@@ -40,7 +40,6 @@ pub(crate) trait SourceKind: Sized {
         true
     }
 
-    /// Fetches the list.
     async fn fetch(&self, state: &mut Self::State, poll: Poll) -> Update;
 }
 
@@ -183,7 +182,6 @@ impl Fetcher {
     }
 }
 
-/// The arguments of [`SourceKind::fetch`].
 #[derive(Clone, Copy)]
 pub(crate) struct Poll {
     refresh: Duration,
@@ -191,7 +189,6 @@ pub(crate) struct Poll {
     is_forced: bool,
 }
 
-/// The result of a poll.
 #[derive(Debug)]
 pub struct Update {
     /// The new list, or `None` if the previous one still applies.
@@ -218,7 +215,6 @@ pub struct Listing {
     pub is_partial: bool,
     /// Kubernetes objects whose annotations specify their targets.
     pub(crate) annotated: Vec<Arc<kubernetes::Object>>,
-    /// The containers of a Docker daemon.
     pub(crate) containers: Vec<docker::Container>,
 }
 

@@ -267,7 +267,6 @@ impl Builder {
     }
 }
 
-/// Makes the names unique.
 fn name_entries(entries: &mut [Entry]) {
     let mut names = Taken::default();
     for entry in entries {

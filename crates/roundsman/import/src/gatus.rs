@@ -96,7 +96,6 @@ pub(crate) fn import(config: Loaded) -> Result<Builder, Vec<ConfigError>> {
 /// The keys of a maintenance window, and the variable that switches it on.
 type Window = (Keys, Option<String>);
 
-/// The state of a conversion.
 struct Importer<'a> {
     builder: Builder,
     providers: Providers<'a>,

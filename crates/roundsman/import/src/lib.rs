@@ -40,10 +40,8 @@ pub use upload::Upload;
 
 const PING_NOTE: &str = "a ping tries further addresses of a name if the first one does not reply";
 
-/// The format to import.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// A Gatus config.
     Gatus,
     /// An Uptime Kuma database, data directory or backup, or its `monitor` table as JSON.
     Kuma,
@@ -55,7 +53,6 @@ pub enum Source {
     List,
 }
 
-/// The user's choices for an import.
 #[derive(Clone, Copy)]
 pub struct Options<'a> {
     /// The values of variables, for a running node. A config file keeps its variables.
@@ -73,10 +70,8 @@ impl Default for Options<'_> {
     }
 }
 
-/// The result of an import.
 #[derive(Debug)]
 pub struct Imported {
-    /// The generated YAML.
     pub config: String,
     /// How much of the input it has, as in "46 of 50 monitors, 3 of 4 notifications".
     pub headline: String,
@@ -97,9 +92,7 @@ pub struct Imported {
 /// The numbers of targets and discovery sources, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Converted without a warning.
     pub exact: usize,
-    /// Converted with a warning.
     pub with_warnings: usize,
     /// Those with a warning that can pass where the original fails.
     pub weaker: usize,
@@ -157,7 +150,6 @@ fn build(
     }
 }
 
-/// Parses each file.
 fn documents(files: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigError>> {
     let read = |path: &PathBuf| Ok(Document::new(path, tree(path)?));
     files.iter().map(read).collect()

@@ -57,7 +57,6 @@ const HTTP_NOTE: &str = "unlike blackbox_exporter, an http probe has its own Use
 const DIALOGUE_NOTE: &str = "in a tcp dialogue, 'expect' also matches an unfinished line or \
     several lines, whereas blackbox_exporter matches one complete line";
 
-/// The state of one import.
 struct Importer<'a> {
     builder: Builder,
     modules: Modules<'a>,

@@ -12,7 +12,6 @@ pub(crate) fn comment(out: &mut String, indent: usize, line: &str) {
     out.push_str(&format!("{:indent$}# {}\n", "", line.trim_end()));
 }
 
-/// Writes `key: value`.
 pub(crate) fn pair(out: &mut String, indent: usize, key: &str, value: &Node) {
     Style::Compact.pair(out, indent, key, &tree(value));
 }

@@ -25,7 +25,6 @@ pub(crate) fn import_valid(source: Source, paths: &[PathBuf]) -> Imported {
     found
 }
 
-/// Imports one file with `text`.
 pub(crate) fn import_text(source: Source, text: &str) -> Result<Imported, Vec<ConfigError>> {
     import(source, &[TempFile::new(text).path().into()])
 }
@@ -58,7 +57,6 @@ fn imported(source: Source, files: &[(&str, &str)]) -> Imported {
     imported
 }
 
-/// The warnings that contain `part`.
 fn warnings(source: Source, text: &str, part: &str) -> Vec<String> {
     let mut all = imported(source, &[("input.yml", text)]).left_out;
     all.retain(|it| it.contains(part));

@@ -76,7 +76,6 @@ impl Upload {
         Ok(Self(bytes))
     }
 
-    /// Converts the file.
     pub fn items(&self, options: Options<'_>) -> Result<Items, Refusal> {
         let (&kind, content) = self.0.split_first().ok_or_else(|| error(UNKNOWN))?;
         if kind == TEXT {

@@ -12,7 +12,6 @@ pub struct Clock {
     start: Duration,
 }
 
-/// The time since boot, including suspension.
 #[cfg(target_os = "linux")]
 fn since_boot() -> Duration {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);

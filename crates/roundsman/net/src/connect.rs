@@ -37,11 +37,9 @@ const SCRATCH: usize = 32 << 10;
 
 /// Where a target is and how connections to it are made.
 pub struct ConnectOptions {
-    /// The target's host and port.
     pub endpoint: Endpoint,
     /// Which addresses of a name are used.
     pub family: Family,
-    /// How connections are closed.
     pub close: Close,
     /// Whether the first connection uses TLS. A redirect may need `secure` even if it does not.
     pub starts_secure: bool,
@@ -59,7 +57,6 @@ pub struct ConnectOptions {
 
 /// A setting for this machine's end of a connection.
 pub enum Local {
-    /// The source address.
     Source(IpAddr),
     /// The path of a Unix socket that replaces the endpoint. A leading `@` selects the abstract
     /// namespace. The guard does not apply.
@@ -83,7 +80,6 @@ impl ConnectOptions {
         }
     }
 
-    /// The configured source address.
     #[must_use]
     pub fn source(&self) -> Option<IpAddr> {
         match self.local.as_deref()? {
@@ -95,9 +91,7 @@ impl ConnectOptions {
 
 /// Opens the connections of one check and records their progress.
 pub struct Connector<'a> {
-    /// The target's options.
     pub options: &'a ConnectOptions,
-    /// The system's resolver.
     pub system_names: &'a Resolver,
     /// Records phases and addresses, so that a timeout can name its phase.
     pub trace: &'a Trace,
@@ -106,13 +100,11 @@ pub struct Connector<'a> {
 }
 
 impl Connector<'_> {
-    /// The resolver for this target.
     #[must_use]
     pub fn names(&self) -> &Resolver {
         self.options.names.as_deref().unwrap_or(self.system_names)
     }
 
-    /// Records the start of a phase.
     pub fn enter(&self, phase: Phase) {
         self.trace.enter(phase);
     }
@@ -133,7 +125,6 @@ thread_local! {
 pub enum Socket {
     /// Without TLS. The flag is set if the socket can be [reused](crate::recycle).
     Plain(TcpStream, bool),
-    /// With TLS.
     Tls(Box<TlsStream>),
 }
 
@@ -208,7 +199,6 @@ pub async fn upgrade(
     tls::connect(connector, secure, plain(socket), reopen).await
 }
 
-/// Connects to `endpoint` without a proxy.
 pub(crate) async fn connect_directly(
     connector: &Connector<'_>,
     endpoint: &Endpoint,
@@ -436,12 +426,10 @@ impl Socket {
         }
     }
 
-    /// The local address.
     pub fn local(&self) -> Option<IpAddr> {
         self.tcp().local_addr().ok().map(|local| local.ip())
     }
 
-    /// The peer's address.
     pub fn peer(&self) -> Option<IpAddr> {
         self.tcp().peer_addr().ok().map(|peer| peer.ip())
     }

@@ -19,7 +19,6 @@ pub struct Draining<S> {
 }
 
 impl<S> Draining<S> {
-    /// Wraps `stream`.
     pub const fn new(stream: S) -> Self {
         Self { stream, lost: None }
     }

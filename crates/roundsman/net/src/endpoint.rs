@@ -6,10 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use rustls::pki_types::ServerName;
 use url::Url;
 
-/// The destination of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// The address or name.
     pub host: Host,
     /// The port, which is never 0.
     pub port: u16,
@@ -28,7 +26,6 @@ impl fmt::Display for Endpoint {
 /// A host as written: an address, or a name to resolve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Host {
-    /// An IP address.
     Ip(IpAddr),
     /// A name, or a link-local address with its zone.
     Name(Box<str>),

@@ -50,15 +50,12 @@ const BODY_WAIT: Duration = Duration::from_secs(3);
 /// A request. It has no `Debug`, because every part can hold a secret.
 #[derive(Clone)]
 pub struct HttpRequest {
-    /// The HTTP method.
     pub method: Method,
     /// Credentials in the URL are sent with basic authentication.
     pub url: Url,
-    /// Additional headers.
     pub headers: Vec<(String, String)>,
     /// The content type of the body; empty if there is none.
     pub kind: &'static str,
-    /// The request body.
     pub body: Vec<u8>,
     /// The proxy and TLS settings.
     pub route: Route,
@@ -110,7 +107,6 @@ impl HttpClient {
         Self { guard, ..self }
     }
 
-    /// Whether [`Self::restricted`] applies.
     pub const fn is_restricted(&self) -> bool {
         self.guard.is_some()
     }

@@ -14,7 +14,6 @@ pub const FAMILIES: [(&str, Family); 5] = [
     ("ipv6", Family::OnlyV6),
 ];
 
-/// The values of `close`.
 pub(crate) const CLOSES: [(&str, Close); 2] = [("reset", Close::Reset), ("fin", Close::Fin)];
 
 /// The value of `ip`.
@@ -24,7 +23,6 @@ pub fn family(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Family {
         .unwrap_or_default()
 }
 
-/// The value of `close`.
 pub fn close(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Close {
     fields
         .read(decoder, "close", |r, k, n| r.choice(k, n, &CLOSES))
@@ -73,13 +71,9 @@ pub enum Family {
     /// Both families, IPv4 first.
     #[default]
     Any,
-    /// IPv4 first.
     PreferV4,
-    /// IPv6 first.
     PreferV6,
-    /// IPv4 only.
     OnlyV4,
-    /// IPv6 only.
     OnlyV6,
 }
 
@@ -100,7 +94,6 @@ pub fn get_choice<T: Copy>(
     Ok(known.ok_or(DecodeError::Unknown { what, value })?.1)
 }
 
-/// Reads a stored address family.
 pub fn get_family(mut r: Reader<'_>) -> Result<Family, DecodeError> {
     get_choice(&mut r, "address family", &FAMILIES)
 }

@@ -16,7 +16,6 @@ use crate::{
     socks, to_base64,
 };
 
-/// The header value for basic authentication.
 pub fn basic(user: &str, password: &str) -> String {
     let login = format!("{user}:{password}");
     format!("Basic {}", to_base64(login.as_bytes()))
@@ -34,7 +33,6 @@ pub fn credentials(url: &Url) -> Option<(String, String)> {
 /// The maximum size of the proxy's response head.
 const HEAD_MAX: usize = 64 << 10;
 
-/// A proxy's address and credentials.
 pub struct Proxy {
     endpoint: Endpoint,
     protocol: Protocol,

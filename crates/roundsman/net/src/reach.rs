@@ -236,7 +236,6 @@ impl<'a> Tried<'a> {
         Ok(())
     }
 
-    /// The error that is most informative about the target.
     fn most_informative(&mut self) -> ProbeError {
         let is_informative = |(_, failure): &(SocketAddr, ProbeError)| {
             failure.reason().is_some_and(|reason| !reason.is_silent())

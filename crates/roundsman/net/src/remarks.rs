@@ -13,7 +13,6 @@ const ERROR_MAX: usize = 640;
 /// Additions to the detail of an outcome, and values to remove from it.
 #[derive(Default)]
 pub struct Remarks {
-    /// The name of the current step.
     pub step: Option<Arc<str>>,
     /// The auxiliary request in progress, whose errors are not the target's own.
     pub activity: Option<&'static str>,

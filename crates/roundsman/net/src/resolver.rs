@@ -38,7 +38,6 @@ pub(super) use system::Files;
 /// How often the files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A caching resolver.
 #[derive(Default)]
 pub struct Resolver {
     files: Files,
@@ -76,7 +75,6 @@ impl Resolvers {
     }
 }
 
-/// The result of a lookup.
 #[derive(Clone, Debug, Default)]
 pub struct Addresses {
     /// The addresses with port 0, in order of preference.
@@ -190,7 +188,6 @@ impl Resolver {
         Some(matches!(found.ok()?, Cached::NoName))
     }
 
-    /// Whether the hosts file maps `name` to `ip`.
     pub fn is_in_hosts_file(&self, name: &str, ip: IpAddr) -> bool {
         let system = self.system();
         let written = system.host(name);

@@ -35,7 +35,6 @@ pub fn parse_rfc3339(text: &str) -> Option<Wall> {
     (local >= EPOCH).then_some(Wall(millis))
 }
 
-/// Percent-encodes `name` as one path segment.
 pub fn encode_segment(name: &str) -> String {
     utf8_percent_encode(name, RESERVED).to_string()
 }

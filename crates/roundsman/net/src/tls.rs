@@ -46,7 +46,6 @@ pub use stream::TlsStream;
 /// duration.
 const REJECTION_WAIT: Duration = Duration::from_millis(500);
 
-/// The TLS settings of one target.
 #[derive(Clone)]
 pub struct TlsTarget {
     /// The configuration shared with other targets.

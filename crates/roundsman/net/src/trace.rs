@@ -33,7 +33,6 @@ pub struct ProbeError {
 }
 
 impl ProbeError {
-    /// A failure of the target.
     pub fn new(reason: Reason, detail: impl Into<Arc<str>>) -> Self {
         Self {
             result: CheckResult::Failed(reason),
@@ -201,7 +200,6 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// Starts timing a check.
     pub fn start() -> Self {
         Self {
             phase: Cell::new(None),
@@ -258,7 +256,6 @@ impl Trace {
         result
     }
 
-    /// The total time spent in [`Self::untimed`].
     pub fn untimed_total(&self) -> Duration {
         self.untimed.get()
     }
@@ -324,7 +321,6 @@ impl Trace {
         self.since.set(Instant::now());
     }
 
-    /// The peer's address.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.address.get()
     }
@@ -336,7 +332,6 @@ impl Trace {
         self.phases.set(phases);
     }
 
-    /// The current phase.
     pub fn phase(&self) -> Option<Phase> {
         self.phase.get()
     }
@@ -369,7 +364,6 @@ impl Trace {
         self.transit.borrow_mut().is_forwarded = true;
     }
 
-    /// How the target was reached.
     pub fn transit(&self) -> Transit {
         self.transit.borrow().clone()
     }
@@ -416,7 +410,6 @@ impl Trace {
         self.rejected.take().map(Socket::Tls)
     }
 
-    /// Records the HTTP status.
     pub fn record_status(&self, status: u16) {
         self.status.set(Some(status));
     }
@@ -444,7 +437,6 @@ impl Trace {
         !period.is_zero() && validity.left() < period.saturating_add(NAMING_MARGIN)
     }
 
-    /// Whether any server presented a certificate.
     pub fn is_certified(&self) -> bool {
         self.validity.get().is_some()
     }
@@ -455,7 +447,6 @@ impl Trace {
         self.own.get() || address.is_some_and(|ip| ip.is_loopback())
     }
 
-    /// The error for a check that timed out.
     pub fn timed_out(&self, timeout: Duration) -> ProbeError {
         let phase = self.phase.get().unwrap_or(Phase::Resolve);
         let detail = match (phase, self.address.get()) {

@@ -57,7 +57,6 @@ pub fn sinks(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<SinkConfig> {
     sinks
 }
 
-/// Reads one entry of `alerts`.
 pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option<SinkConfig> {
     let at = node.at;
     let before = decoder.errors.count();
@@ -311,7 +310,6 @@ fn unchecked(
     decoder.value(node.at, checked)
 }
 
-/// The values that a matcher lists.
 pub fn listed_values(matcher: &Matcher) -> Vec<String> {
     if !matcher.is_regex {
         return vec![matcher.value.clone().into()];
@@ -330,7 +328,6 @@ pub fn listed_values(matcher: &Matcher) -> Vec<String> {
     values
 }
 
-/// The matcher that lists these values of a label.
 pub fn any_of(label: &str, values: &[impl AsRef<str>]) -> Matcher {
     if let [only] = values {
         return Matcher::equal(label, only.as_ref());

@@ -37,7 +37,6 @@ pub(crate) enum Template {
     Tree(Value),
     /// JSON text with expressions outside quotes.
     Json(String),
-    /// Plain text.
     Text(String),
     /// Text in the syntax of its content type.
     Escaped(String, Escape),
@@ -199,7 +198,6 @@ impl Template {
     }
 }
 
-/// A part of a rendered template.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Piece {
     /// The template's own text.
@@ -346,7 +344,6 @@ fn looks_like_json(text: &str) -> bool {
     is_object || text.starts_with('[') && text.ends_with(']')
 }
 
-/// Whether `text` is exactly one expression.
 fn is_expression(text: &str) -> bool {
     let text = text.trim();
     let inner = text

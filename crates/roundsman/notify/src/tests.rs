@@ -74,7 +74,6 @@ pub(crate) fn send(keys: &str) -> Answer {
     deliver(keys, &test_message("s", Wall(60_000)))
 }
 
-/// A message about one outage.
 fn outage() -> Message {
     let mut subject = Subject::example("web", State::Down, "refused");
     subject.typed_reason = AlertReason::Status(Reason::Refused);

@@ -45,14 +45,11 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The most probes that can wait to be started.
 const QUEUE_MAX: usize = 4_096;
 
-/// The parameters of one `/probe` request.
 pub struct ProbeRequest {
-    /// The module that defines the probe.
     pub module: Arc<Module>,
     pub(crate) target: String,
     /// Overrides the `Host` header and the TLS server name, unless it is empty.
     pub hostname: String,
-    /// The time limit of the whole probe.
     pub timeout: Duration,
     pub(crate) guard: Arc<Guard>,
 }
@@ -87,7 +84,6 @@ fn decode_again(target: &str) -> String {
     percent_decode_str(target).decode_utf8_lossy().into_owned()
 }
 
-/// The result of a probe.
 #[derive(Debug, Default)]
 pub struct Found {
     /// The metrics in the Prometheus text format.
@@ -171,7 +167,6 @@ impl From<&str> for Failure {
     }
 }
 
-/// One probe in progress.
 struct Probing<'a> {
     request: &'a ProbeRequest,
     shared: &'a Shared,
@@ -292,7 +287,6 @@ impl Probing<'_> {
         ip.ok_or_else(|| format!("{name} has no address").into())
     }
 
-    /// The engine's options for connections to `endpoint`.
     fn options(&self, endpoint: Endpoint, secure: Option<TlsTarget>) -> ConnectOptions {
         ConnectOptions {
             close: Close::Fin,

@@ -11,17 +11,14 @@ use serde_json::{Value, json};
 
 use crate::{Pattern, Preparer};
 
-/// The maximum number of steps in a dialogue.
 const STEPS_MAX: usize = 100;
 /// Keeps the regex of `expect_hex` within the limit for patterns.
 const EXPECTED_BYTES_MAX: usize = 1_024;
 
-/// One step of a dialogue.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Step {
     /// Sends text, with `${…}` expanded and no line break appended.
     Send(Box<str>),
-    /// Sends bytes.
     Bytes(Box<[u8]>),
     /// Reads until the data received since the previous step matches the regex.
     Expect(Box<str>),
@@ -33,7 +30,6 @@ pub(crate) enum PreparedStep<P = Pattern> {
     Expect(P),
 }
 
-/// Reads the value of `dialogue`.
 pub(crate) fn dialogue(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[Step]>> {
     let at = node.at;
     let items = decoder.list("dialogue", node)?;

@@ -14,7 +14,6 @@ pub struct Discovered<'a> {
     pub userinfo: String,
     /// The host; an IPv6 address is in brackets.
     pub host: String,
-    /// The port in the address.
     pub port: Option<String>,
     /// The path in the address, or empty.
     pub path: String,

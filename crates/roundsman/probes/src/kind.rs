@@ -24,7 +24,6 @@ pub(crate) trait ProbeKind: Sized {
     const LABEL: Option<&'static str>;
     /// Its position in the form's list of kinds. Kinds of equal rank keep their registered order.
     const RANK: u8 = u8::MAX;
-    /// The form of its address, if it has one.
     const ADDRESS: Option<Address>;
     /// The URL schemes that select it in forms, lists and the CLI.
     const SCHEMES: &'static [Scheme] = &[];
@@ -75,7 +74,6 @@ pub(crate) trait ProbeKind: Sized {
         Self::TAGS[0]
     }
 
-    /// Writes the stored form.
     fn encode(&self, w: &mut Writer);
 
     /// Reads the stored form. Unknown fields are skipped; unknown values are errors.

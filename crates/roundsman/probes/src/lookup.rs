@@ -46,7 +46,6 @@ pub fn safe_address(spec: &ProbeSpec) -> String {
 }
 
 impl Probe {
-    /// Reads the stored form.
     pub fn decode(spec: &ProbeSpec) -> Result<Self, DecodeError> {
         let what = "probe";
         let value = spec.tag();
@@ -63,7 +62,6 @@ impl Probe {
         Self::decode(&definition.probe).expect("the probe was validated")
     }
 
-    /// The probe for `roundsman check URL`.
     pub fn from_url(url: &str) -> Result<Self, String> {
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
         let Some((_, kind)) = url_schemes().find(|(name, _)| *name == scheme) else {
@@ -72,7 +70,6 @@ impl Probe {
         (kind.from_url)(scheme, rest).map_err(|form| format!("expected {scheme}://{form}"))
     }
 
-    /// The names of all kinds.
     pub fn kinds() -> impl Iterator<Item = &'static str> {
         KINDS.iter().map(|kind| kind.name)
     }

@@ -142,7 +142,6 @@ pub(crate) struct Preparer<'a> {
     /// The address rules of every connection that the probe opens.
     guard: Option<Arc<Guard>>,
     pub(crate) shared: &'a Shared,
-    /// The secrets to redact from outcomes.
     pub(crate) secrets: Redactor,
     /// Whether the host of any connection comes from a variable.
     has_variable_host: bool,

@@ -9,7 +9,6 @@ pub struct Profile {
     pub name: &'static str,
     /// Its text in the target form; `None` if only a config file may use the kind.
     pub label: Option<&'static str>,
-    /// The form of its address, if it has one.
     pub address: Option<Address>,
     /// The URL schemes that select it.
     pub schemes: &'static [Scheme],
@@ -25,7 +24,6 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// The profile of the kind with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         KINDS
@@ -102,7 +100,6 @@ pub enum Transport {
     Tcp,
     /// TLS from the first byte.
     Tls,
-    /// UDP datagrams.
     Udp,
 }
 

@@ -125,7 +125,6 @@ impl<'a> Run<'a> {
         error.reason() == Some(self.down_with)
     }
 
-    /// The same check with other connection options.
     pub(crate) const fn with_options(&self, options: &'a ConnectOptions) -> Self {
         let connector = Connector {
             options,

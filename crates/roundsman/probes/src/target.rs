@@ -195,7 +195,6 @@ fn item_of(
     )
 }
 
-/// A name with its position.
 type Located = (Arc<str>, Position);
 
 /// The permanent name with its position, and the title. `previous_name` makes `name` the title.
@@ -415,7 +414,6 @@ fn kinds() -> String {
     one_of(&quoted.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
-/// The one probe of a target.
 fn probe(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Probe> {
     let given = KINDS
         .iter()

@@ -41,7 +41,6 @@ const GROUP: usize = 64;
 /// The same if any is likely to use TLS. Handshakes that wait for each other inflate the measured latencies.
 const TLS_GROUP: usize = 16;
 
-/// A probe to run now.
 #[derive(Clone, Debug)]
 pub struct Job {
     /// Returned with the outcome.
@@ -57,24 +56,17 @@ pub struct Job {
     pub watch: Option<Box<Watch>>,
 }
 
-/// A probe that was run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finished {
-    /// The job's check.
     pub check: Check,
-    /// The start time.
     pub started: Time,
-    /// The time at which the outcome was known.
     pub finished: Time,
-    /// The result.
     pub outcome: Outcome,
     /// How long the worker was stalled during the check.
     pub late: Duration,
-    /// The job's timeout.
     pub timeout: Duration,
     /// Whether the probed address belongs to this machine.
     pub local: bool,
-    /// How the target was reached.
     pub transit: model::Transit,
     /// What the check of a container has learned, if the job had a `watch`.
     pub container: Option<Box<Report>>,

@@ -23,12 +23,10 @@ impl SecretFiles {
         result
     }
 
-    /// Adds the files of `other`.
     pub fn add(&mut self, other: &Self) {
         self.0.extend(other.0.iter().cloned());
     }
 
-    /// Whether there are no files.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

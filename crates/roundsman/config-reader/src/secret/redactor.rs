@@ -41,7 +41,6 @@ pub static ENVIRONMENT: LazyLock<Redactor> = LazyLock::new(|| {
 pub struct Redactor(Vec<Box<[u8]>>);
 
 impl Redactor {
-    /// Whether the set has no secrets.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

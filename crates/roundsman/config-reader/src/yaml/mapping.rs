@@ -48,7 +48,6 @@ pub(super) fn remove_duplicates(pairs: &mut Vec<(Key<'_>, Node<'_>)>, errors: &m
     });
 }
 
-/// The error for a duplicate key.
 pub fn duplicate_key(key: &str, first: Position) -> Diagnostic {
     let remedy = match key {
         "<<" => "list both in one, as in <<: [*a, *b]",

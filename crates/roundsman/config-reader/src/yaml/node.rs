@@ -7,12 +7,9 @@ use serde_json::Value;
 
 use crate::Position;
 
-/// A value and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node<'a> {
-    /// The start of the value.
     pub at: Position,
-    /// The value.
     pub kind: Kind<'a>,
 }
 
@@ -56,7 +53,6 @@ impl Node<'_> {
         }
     }
 
-    /// Copies the borrowed text.
     pub fn into_owned(self) -> Node<'static> {
         let kind = match self.kind {
             Kind::Scalar { text, plain } => Kind::Scalar {
@@ -76,7 +72,6 @@ impl Node<'_> {
 }
 
 impl Key<'_> {
-    /// Copies the borrowed text.
     pub fn into_owned(self) -> Key<'static> {
         let text = Cow::Owned(self.text.into_owned());
         Key { at: self.at, text }
@@ -115,7 +110,6 @@ fn pair(a: u64, b: u64) -> u64 {
     hash64(&bytes)
 }
 
-/// The content of a [`Node`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind<'a> {
     /// A string, number, boolean or null.
@@ -125,7 +119,6 @@ pub enum Kind<'a> {
         /// Whether the text is unquoted. Only unquoted text can be a number, boolean or null.
         plain: bool,
     },
-    /// A sequence.
     List(Vec<Node<'a>>),
     /// A mapping, with duplicate keys removed.
     Map(Vec<(Key<'a>, Node<'a>)>),
@@ -133,11 +126,8 @@ pub enum Kind<'a> {
     Refused,
 }
 
-/// A key of a mapping.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key<'a> {
-    /// The start of the key.
     pub at: Position,
-    /// The key's text.
     pub text: Cow<'a, str>,
 }

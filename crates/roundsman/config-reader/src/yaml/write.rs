@@ -9,9 +9,7 @@ pub enum Tree {
     Text(String),
     /// A number, a duration, a boolean or null.
     Plain(String),
-    /// A sequence.
     List(Vec<Self>),
-    /// A mapping.
     Map(Vec<(String, Self)>),
 }
 

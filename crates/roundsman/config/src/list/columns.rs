@@ -117,7 +117,6 @@ impl Column {
         Self { title, role, unit }
     }
 
-    /// The header as the name of a label.
     pub(super) fn label(&self) -> String {
         let name = bare(&self.title).to_lowercase();
         name.trim_start_matches("label:").trim().replace(' ', "_")
@@ -142,7 +141,6 @@ impl Column {
         REMARKS.split(' ').any(|header| header == folded)
     }
 
-    /// The warning about a dropped column.
     pub(super) fn warning(&self) -> Warning {
         let folded = fold(&self.title);
         let has = |words: &str| words.split(' ').any(|it| folded.contains(it));

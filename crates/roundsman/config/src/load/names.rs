@@ -9,7 +9,6 @@ use notify::config::{any_of, listed_values};
 
 use crate::Config;
 
-/// Where a target is defined.
 #[derive(Clone, Copy)]
 struct Place {
     file: u16,

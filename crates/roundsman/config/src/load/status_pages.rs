@@ -9,7 +9,6 @@ use crate::replicated::pages;
 use crate::section_names::{STATUS_PAGE, STATUS_PAGES};
 use crate::status_page::{self, PAGES_MAX, replication};
 
-/// Adds the `status_page` of a file to `config`.
 pub(super) fn read_default(decoder: &mut Decoder<'_>, node: Node<'_>, config: &mut Config) {
     let at = node.at;
     let written = replication::written(&node);
@@ -19,7 +18,6 @@ pub(super) fn read_default(decoder: &mut Decoder<'_>, node: Node<'_>, config: &m
     }
 }
 
-/// Adds the `status_pages` of one file to `config`.
 pub(super) fn read_named(decoder: &mut Decoder<'_>, node: Node<'_>, config: &mut Config) {
     let at = node.at;
     let mut items = Vec::new();

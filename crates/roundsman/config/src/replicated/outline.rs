@@ -60,7 +60,6 @@ impl Outline {
         self.variables.iter().any(|(_, name)| name == variable)
     }
 
-    /// The public variables of `sections`.
     pub fn variables<'a>(&'a self, sections: &'a [&str]) -> impl Iterator<Item = &'a str> {
         let found = self.variables.iter().filter(|it| sections.contains(&it.0));
         found.map(|(_, name)| &**name)

@@ -13,7 +13,6 @@ pub(crate) const CLOSE_READS: &str = "remove 'api.read: open'";
 /// The credentials for reading the API, besides the API tokens. Any one is sufficient.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadCredentials {
-    /// A bearer token.
     pub token: Option<Secret>,
     /// A user name and password for basic authentication.
     pub basic: Option<(String, Secret)>,

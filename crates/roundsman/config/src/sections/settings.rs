@@ -11,7 +11,6 @@ use transport::{Address, Keyring};
 use crate::sections::tls::ServerTls;
 use crate::{Oidc, ReadCredentials, Token};
 
-/// The identity and capabilities of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     /// Unique in the cluster; see [`check_node_name`](crate::check_node_name). Default: the
@@ -63,7 +62,6 @@ pub struct Api {
     pub allow_targets: Vec<IpNet>,
 }
 
-/// The settings of `/metrics`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Metrics {
     /// Whether to export series for each target. Default true.
@@ -81,7 +79,6 @@ impl Default for Metrics {
     }
 }
 
-/// The settings of cluster membership and transport.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
     /// The address of the cluster port, or `None` for a standalone node.
@@ -117,7 +114,6 @@ impl Cluster {
 }
 
 impl Api {
-    /// The default listen address.
     pub const LISTEN: SocketAddr =
         SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 7717);
 }

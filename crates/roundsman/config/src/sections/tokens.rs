@@ -27,13 +27,11 @@ impl Role {
         ("admin", Self::Admin),
     ];
 
-    /// The role's name in the config.
     #[must_use]
     pub fn name(self) -> &'static str {
         choice_name(&Self::NAMES, self)
     }
 
-    /// The role with this name.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::NAMES.iter().find(|it| it.0 == name).map(|it| it.1)
@@ -45,7 +43,6 @@ impl Role {
 pub struct Token {
     /// Shown as the author of writes. It contains no whitespace.
     pub name: Arc<str>,
-    /// The token's permissions.
     pub role: Role,
     /// The value that clients send.
     pub secret: Secret,

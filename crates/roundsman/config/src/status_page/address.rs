@@ -22,7 +22,6 @@ pub(super) fn default_path(name: &str) -> Arc<str> {
     format!("/status/{name}").into()
 }
 
-/// Validates the name of a page.
 pub fn check_name(text: &str) -> Result<Arc<str>, Message> {
     let name = quote(text);
     if !is_segment(text) {

@@ -16,9 +16,7 @@ const FORMATS: &str = "a PNG, JPEG, GIF or WebP image, or SVG with 'xmlns'";
 pub struct Logo {
     /// The media type, which is detected from the content.
     pub media_type: &'static str,
-    /// The content of the file.
     pub bytes: Arc<[u8]>,
-    /// The hash of the content.
     pub hash: u64,
 }
 

@@ -66,7 +66,6 @@ impl Selection {
         &self.matchers
     }
 
-    /// Whether the target is selected.
     #[must_use]
     pub fn selects(&self, target: &Definition) -> bool {
         let patterns = Patterns(notify::pattern_matches);

@@ -39,11 +39,8 @@ impl Departures {
 /// A stored target of the source on this node.
 #[derive(Clone, Debug)]
 pub struct StoredTarget {
-    /// Its definition.
     pub definition: Arc<Definition>,
-    /// The result of its last check.
     pub last_result: Option<CheckResult>,
-    /// Whether it has a warning.
     pub has_warning: bool,
 }
 
@@ -75,7 +72,6 @@ struct Stored<'a> {
     checks: Vec<&'a Definition>,
 }
 
-/// Builds the definitions of one list.
 struct Builder<'a> {
     discovery: &'a Discovery,
     source: &'a DockerSd,

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use config_reader::quote;
 use model::{Definition, encode_definition};
 
-/// The targets of a list by name.
 #[derive(Default)]
 pub(super) struct Named {
     pub(super) targets: BTreeMap<Arc<str>, Definition>,

@@ -44,7 +44,6 @@ const ORCHESTRATED: [&str; 4] = [
 /// What a source needs to know about the node that reads it.
 #[derive(Clone, Debug)]
 pub struct Machine {
-    /// The node's name.
     pub node: Arc<str>,
     /// Whether the node has a cluster port, so that other nodes may have containers with equal names.
     pub is_member: bool,
@@ -52,7 +51,6 @@ pub struct Machine {
     pub daemons: Daemons,
 }
 
-/// The settings of `docker_sd`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DockerSd {
     pub(crate) daemon: Box<str>,
@@ -71,7 +69,6 @@ pub(crate) struct Reader {
     address: DaemonAddress,
 }
 
-/// A listed container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Container {
     pub(crate) name: String,

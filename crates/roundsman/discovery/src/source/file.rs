@@ -19,7 +19,6 @@ use super::{Listing, Poll, SourceKind, Update};
 use crate::groups;
 use crate::parts::ListedTarget;
 
-/// The settings of `file_sd`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FileSd {
     patterns: Vec<Box<str>>,
@@ -194,7 +193,6 @@ impl FileState {
     }
 }
 
-/// The files that match a pattern.
 pub fn matching(pattern: &str) -> io::Result<Vec<PathBuf>> {
     let path = Path::new(pattern);
     let like = path.file_name().unwrap_or_default().to_string_lossy();

@@ -39,7 +39,6 @@ const UNSUPPORTED: [&str; 9] = [
     "proxy_connect_header",
 ];
 
-/// The settings of `kubernetes_sd`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KubernetesSd {
     role: Role,
@@ -51,7 +50,6 @@ pub(crate) struct KubernetesSd {
     pub(crate) uses_annotations: bool,
 }
 
-/// A kind of Kubernetes object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Role {
     Service,

@@ -19,18 +19,15 @@ const PAGE_BYTES_MAX: usize = 56 << 10;
 pub struct Items {
     /// The valid targets, sinks, maintenance windows and status pages.
     pub items: Vec<ImportItem>,
-    /// What the conversion has found.
     pub report: Report,
 }
 
 /// A value that the input refers to but does not contain.
 #[derive(Clone, Debug)]
 pub struct Variable {
-    /// Its name in the environment.
     pub name: String,
     /// Whether the input can be imported without it.
     pub has_default: bool,
-    /// Whether the user has supplied it.
     pub is_given: bool,
 }
 

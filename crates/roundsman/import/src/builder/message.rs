@@ -51,17 +51,14 @@ impl Message {
         }
     }
 
-    /// A value that is written as it is.
     pub(crate) fn value(value: impl Display) -> Self {
         Value::Bare(value.to_string()).into()
     }
 
-    /// A value in single quotes.
     pub(crate) fn quoted(value: impl Display) -> Self {
         Value::Quoted(value.to_string()).into()
     }
 
-    /// A value in parentheses.
     pub(crate) fn parenthesized(value: impl Display) -> Self {
         Value::Parenthesized(value.to_string()).into()
     }

@@ -1,6 +1,5 @@
 //! The values of a generated config.
 
-/// A YAML value.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Node {
     /// A string, quoted if necessary.
@@ -32,7 +31,6 @@ impl Node {
         Self::Map(vec![(key.to_owned(), value)])
     }
 
-    /// One step of a `dialogue`.
     pub(crate) fn step(key: &str, text: impl Into<String>) -> Self {
         Self::single(key, Self::text(text))
     }
@@ -42,7 +40,6 @@ impl Node {
         Self::Map(pairs.map(|(k, v)| (k, Self::Text(v))).collect())
     }
 
-    /// Applies `convert` to each string.
     pub(super) fn map_text(&self, convert: &dyn Fn(&str) -> String) -> Self {
         let entry = |(key, value): &(String, Self)| (key.clone(), value.map_text(convert));
         match self {

@@ -173,7 +173,6 @@ impl Builder {
         text
     }
 
-    /// The YAML of an entry.
     pub(super) fn item(&self, entry: &Entry) -> String {
         let mut item = String::new();
         pair(

@@ -8,7 +8,6 @@ use model::Definition;
 use super::{Builder, Keys, Message, Node, validate};
 use crate::render::pair;
 
-/// A status page.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Page {
     /// The keys other than `targets` and `groups`.

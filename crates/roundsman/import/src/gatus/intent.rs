@@ -41,7 +41,6 @@ enum Values {
         least: i64,
         most: i64,
     },
-    /// One of these words.
     Words(&'static str),
     Text,
 }

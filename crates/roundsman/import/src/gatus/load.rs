@@ -34,7 +34,6 @@ const SECTIONS: [&str; 13] = [
     "ui",
 ];
 
-/// A config that has been read.
 pub(crate) struct Loaded {
     pub(super) file: PathBuf,
     pub(crate) sections: Map<String, Value>,
@@ -42,7 +41,6 @@ pub(crate) struct Loaded {
     pub(super) warnings: Vec<Warning>,
 }
 
-/// Reads `text`, which errors refer to as `file`.
 pub(crate) fn load_text(file: &str, text: &str) -> Result<Loaded, Vec<ConfigError>> {
     let mut warnings = Vec::new();
     let sections = parse(file, text, &mut warnings)?;

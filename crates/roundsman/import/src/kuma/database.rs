@@ -9,7 +9,6 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags};
 use serde_json::{Map, Value};
 
-/// The tables that are loaded.
 const LOADED: &str = "monitor notification monitor_notification tag monitor_tag proxy maintenance \
     monitor_maintenance status_page status_page_cname group monitor_group incident setting \
     docker_host";
@@ -29,7 +28,6 @@ const UPLOAD_MEMORY: usize = 256 << 20;
 /// The memory of a value apart from its text and the name of its column.
 const CELL_BYTES: usize = 96;
 
-/// The start of every SQLite database.
 pub(crate) const MAGIC: &[u8] = b"SQLite format 3\0";
 /// The header up to its two format versions, which are 2 with a write-ahead log and otherwise 1.
 const HEADER: usize = 20;

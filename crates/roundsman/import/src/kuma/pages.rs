@@ -32,7 +32,6 @@ struct Row {
     monitor: usize,
     /// The public name. The target's name can contain that of a group which the page does not show.
     name: String,
-    /// The name of its group on the page.
     group: Option<String>,
 }
 

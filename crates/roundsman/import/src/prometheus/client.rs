@@ -7,7 +7,6 @@ use probes::http::config::is_reserved_header;
 use crate::builder::{Entry, Keys, Message, Node};
 use crate::input::Input;
 
-/// The settings of an HTTP client.
 #[derive(Clone)]
 pub(super) struct Client {
     headers: Vec<(String, Node)>,
@@ -162,7 +161,6 @@ impl Client {
     }
 }
 
-/// Converts a `tls_config`.
 pub(super) fn tls(input: Input<'_>, folder: &Path) -> Keys {
     let mut keys = Keys::default();
     if input.get("insecure_skip_verify").is_true() {

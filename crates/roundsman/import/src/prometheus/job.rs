@@ -28,7 +28,6 @@ const OTHER_EXPORTERS: [(&str, &str); 9] = [
     ("snmp", "9116"),
 ];
 
-/// A scrape job.
 pub(super) struct Job<'a> {
     pub(super) input: Input<'a>,
     pub(super) name: String,
@@ -46,7 +45,6 @@ pub(super) struct Job<'a> {
 /// The program that Prometheus scrapes for a target.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Scraped {
-    /// The target itself.
     Target,
     Blackbox,
     /// Another exporter, which is given the target as a parameter.
@@ -204,7 +202,6 @@ impl<'a> Job<'a> {
 }
 
 impl Importer<'_> {
-    /// Converts the job's `static_configs`.
     pub(super) fn static_targets(&mut self, job: &Job<'_>) -> Vec<Entry> {
         let mut targets = Vec::new();
         let mut seen = BTreeSet::new();

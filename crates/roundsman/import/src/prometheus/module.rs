@@ -115,7 +115,6 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    /// The probe of a discovery source.
     pub(super) fn without_address(&self) -> Node {
         if self.keys.is_empty() {
             Node::text(self.kind)

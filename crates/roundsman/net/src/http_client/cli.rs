@@ -42,13 +42,11 @@ pub enum Error {
     Unreachable(String),
     /// The server's certificate was rejected. The text includes the remedy.
     Certificate(String),
-    /// The server does not speak HTTP.
     NotHttp(String),
 }
 
 /// A response, whose body is read as it arrives.
 pub struct Response {
-    /// The status code.
     pub status: StatusCode,
     body: StreamedBody,
     unread: Bytes,
@@ -69,14 +67,12 @@ impl Request {
         }
     }
 
-    /// Adds a header.
     #[must_use]
     pub fn header(mut self, name: &str, value: &str) -> Self {
         self.headers.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Sets the body.
     #[must_use]
     pub fn json(mut self, json: Vec<u8>) -> Self {
         self.json = Some(json);

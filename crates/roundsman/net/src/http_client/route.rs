@@ -56,19 +56,15 @@ pub fn proxy_of(text: &str) -> Result<Proxy, String> {
         .ok_or_else(|| message.to_owned())
 }
 
-/// How a server is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
-    /// The proxy to use.
     pub proxy: Proxy,
     /// The default is to trust the system's roots.
     pub tls: Option<Tls>,
 }
 
-/// The proxy to use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Proxy {
-    /// The proxy from the environment, if any.
     #[default]
     FromEnvironment,
     /// No proxy.
@@ -130,7 +126,6 @@ impl Route {
         Some(Secret::new(&String::from_utf8_lossy(&login)))
     }
 
-    /// The proxy for `url`, if any.
     pub(crate) fn proxy_for(&self, url: &Url) -> Option<Intercept> {
         let matcher = match &self.proxy {
             Proxy::None => return None,

@@ -22,7 +22,6 @@ const LAST_KNOWN: Duration = Duration::from_mins(10);
 /// The delay before failing servers are queried again.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// The cached result for a name.
 #[derive(Clone, Debug)]
 pub(crate) enum Cached {
     /// The addresses, and why they may be outdated.
@@ -154,7 +153,6 @@ impl Cache {
         }
     }
 
-    /// Expires all entries.
     pub(crate) fn expire(&self) {
         for entry in lock(&self.names).values_mut() {
             entry.until = None;

@@ -67,7 +67,6 @@ impl FakeDns {
         net
     }
 
-    /// One server with these records.
     pub fn with_records(names: &[(&'static str, &[&str])]) -> Self {
         let net = Self::new(1);
         for (name, ips) in names {
@@ -83,7 +82,6 @@ impl FakeDns {
         std::fs::rename(aside, self.files.path().join(name)).unwrap();
     }
 
-    /// The address of the first server.
     pub fn server(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
@@ -92,7 +90,6 @@ impl FakeDns {
         self.zones[server].lock().unwrap().insert(name, act);
     }
 
-    /// A resolver that uses these servers.
     pub fn names(&self) -> Resolver {
         Resolver::of(Files {
             folder: self.files.path().into(),

@@ -29,7 +29,6 @@ const GETENT_TIMEOUT: Duration = Duration::from_secs(6);
 /// Shared, so that all lookups know which name servers are dead.
 static RESOLVER: LazyLock<Resolver> = LazyLock::new(Resolver::default);
 
-/// The system's name servers.
 pub(crate) fn name_servers() -> Vec<SocketAddr> {
     RESOLVER.servers()
 }

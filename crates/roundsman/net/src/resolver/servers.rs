@@ -27,7 +27,6 @@ pub(crate) enum Answer {
     Addresses(Box<[SocketAddr]>),
     /// The name exists but has no address of this family.
     NoAddress,
-    /// The name does not exist.
     NoName,
 }
 
@@ -178,7 +177,6 @@ fn server_timeout(
 enum ServerFailure {
     /// The server did not respond.
     Nothing(String),
-    /// The server responded with an error.
     Error(String),
 }
 
@@ -190,7 +188,6 @@ fn describe_io_error(error: &io::Error) -> ServerFailure {
     })
 }
 
-/// Interprets a response.
 fn read(message: Message) -> Result<Found, ServerFailure> {
     let code = message.metadata.response_code;
     if !matches!(code, ResponseCode::NoError | ResponseCode::NXDomain) {

@@ -62,7 +62,6 @@ impl Files {
     }
 }
 
-/// The parsed configuration.
 #[derive(Debug)]
 pub(crate) struct SystemConfig {
     hosts: HashMap<Box<str>, Vec<SocketAddr>>,
@@ -72,14 +71,11 @@ pub(crate) struct SystemConfig {
     pub(crate) names_servers: bool,
     search: Vec<String>,
     dots: usize,
-    /// The longest wait for one server.
     pub(crate) timeout: Duration,
     /// How often the list of servers is tried.
     pub(crate) attempts: usize,
     pub(crate) rotate: bool,
-    /// Whether only TCP is used.
     pub(crate) by_tcp: bool,
-    /// Whether name servers are used.
     pub(crate) uses_dns: bool,
     /// Whether name servers take precedence over the hosts file.
     pub(crate) is_dns_first: bool,
@@ -193,7 +189,6 @@ impl SystemConfig {
         !name.contains('.') || domains.any(|it| name.ends_with(&format!(".{it}")))
     }
 
-    /// The addresses of `name` in the hosts file.
     pub(crate) fn host(&self, name: &str) -> Option<&[SocketAddr]> {
         let name = name.strip_suffix('.').unwrap_or(name);
         if let Some(found) = self.hosts.get(name) {

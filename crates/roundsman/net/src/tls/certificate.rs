@@ -36,7 +36,6 @@ impl fmt::Display for CertificateProblem {
 
 impl Error for CertificateProblem {}
 
-/// What is wrong with a certificate.
 #[derive(Clone, Debug)]
 pub(crate) struct Cause {
     pub(crate) reason: Reason,
@@ -61,7 +60,6 @@ impl Cause {
         }
     }
 
-    /// The detail of the failed check.
     pub(crate) fn detail(&self) -> String {
         match &self.advice {
             Some(advice) => Detail::join_advice(&self.finding, advice),

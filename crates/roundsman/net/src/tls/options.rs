@@ -20,7 +20,6 @@ pub(crate) const VERSIONS: [(&str, TlsVersion); 4] = [
     ("1.1", TlsVersion::V1_1),
 ];
 
-/// Parses a `tls` mapping.
 pub fn parse_tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
     let mut fields = decoder.fields(term::key("tls"), node)?;
     let tls = tls_fields(decoder, &mut fields);
@@ -37,7 +36,6 @@ pub fn tls_or_not(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
     parse_tls(decoder, node)
 }
 
-/// Reads the TLS keys of a mapping.
 pub fn tls_fields(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Tls {
     let ca_file = fields.read_at(decoder, "ca_file", |r, k, n| {
         r.text(k, n, Check::File("ca", check_ca_file))
@@ -83,7 +81,6 @@ fn client(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Box<(Box
     Some(Box::new((cert?, key?)))
 }
 
-/// The inverse of [`parse_tls`].
 pub fn tls_json(tls: &Tls) -> Object {
     let mut out = Object::new();
     put_some(&mut out, "ca_file", tls.ca_file.as_deref());
@@ -138,7 +135,6 @@ pub(crate) fn check_key_file(path: &str) -> Result<(), Message> {
     }
 }
 
-/// How a TLS peer is verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
     /// A PEM file with certificates to trust instead of the system's.
@@ -184,16 +180,11 @@ impl Tls {
     }
 }
 
-/// A TLS protocol version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TlsVersion {
-    /// TLS 1.0.
     V1_0,
-    /// TLS 1.1.
     V1_1,
-    /// TLS 1.2.
     V1_2,
-    /// TLS 1.3.
     V1_3,
 }
 
@@ -209,7 +200,6 @@ impl std::fmt::Display for TlsVersion {
     }
 }
 
-/// Writes the stored form.
 pub fn put_tls(w: &mut Writer, tls: &Tls) {
     if let Some(file) = &tls.ca_file {
         w.field_bytes(1, file.as_bytes());
@@ -226,7 +216,6 @@ pub fn put_tls(w: &mut Writer, tls: &Tls) {
     }
 }
 
-/// Reads the stored form.
 pub fn get_tls(mut r: Reader<'_>) -> Result<Tls, DecodeError> {
     let mut tls = Tls::default();
     while let Some((tag, mut field)) = r.field()? {

@@ -54,24 +54,18 @@ pub enum Alpn {
     Http1And2,
     /// HTTP/2.
     Grpc,
-    /// None.
     None,
 }
 
-/// The options that identify a [`TlsConfig`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TlsOptions {
     /// PEM certificates to trust instead of the system's.
     pub ca: Option<Vec<u8>>,
     /// The client certificate and its key, in PEM.
     pub client: Option<(Vec<u8>, Vec<u8>)>,
-    /// Whether the server's certificate is verified.
     pub verify: bool,
-    /// How its name is verified.
     pub names: NameRule,
-    /// The protocols to offer.
     pub alpn: Alpn,
-    /// The newest version to offer.
     pub max_version: Option<TlsVersion>,
     /// Whether the handshake is completed even if the certificate is rejected, for servers that
     /// penalize aborted handshakes. Connecting still fails, and leaves the connection in

@@ -13,7 +13,6 @@ use super::error::{RENEGOTIATION, tls_error};
 use super::fallback::{peer_chain, protocol};
 use super::options::{TlsVersion, VERSIONS};
 
-/// An established TLS connection.
 #[expect(clippy::large_enum_variant, reason = "the stream is always boxed")]
 pub enum TlsStream {
     /// The usual case.
@@ -23,7 +22,6 @@ pub enum TlsStream {
 }
 
 impl TlsStream {
-    /// The negotiated protocol version.
     pub fn version(&self) -> TlsVersion {
         match self {
             Self::Rustls(stream) => match stream.get_ref().1.protocol_version() {

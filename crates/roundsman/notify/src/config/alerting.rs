@@ -17,9 +17,7 @@ use crate::sinks::{Channel, carries_bulletins};
 /// The `alerts` and `maintenance` sections of the config.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Alerting {
-    /// The sinks.
     pub sinks: Vec<SinkConfig>,
-    /// The maintenance windows.
     pub windows: Vec<MaintenanceWindow>,
 }
 

@@ -15,22 +15,18 @@ use model::alerting::{Matcher, Quieting, Silence};
 
 use crate::config::{matchers, name};
 
-/// A maintenance window.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MaintenanceWindow {
     /// The name, which is also the ID of its silences.
     pub name: Arc<str>,
     starts: Starts,
-    /// How long each occurrence lasts.
     pub duration: Duration,
     zone: TimeZone,
     /// Selects the targets that it covers.
     pub of: Box<[Matcher]>,
     /// The announcement on the public status page.
     pub text: Option<Arc<str>>,
-    /// Whether status pages announce the window.
     pub is_announced: bool,
-    /// Who defined the window.
     pub by: Arc<str>,
 }
 
@@ -236,7 +232,6 @@ impl MaintenanceWindow {
         })
     }
 
-    /// The name of the window's time zone.
     pub fn zone(&self) -> &str {
         zone_name(&self.zone)
     }
@@ -275,7 +270,6 @@ impl MaintenanceWindow {
         spans.map(silence).collect()
     }
 
-    /// Formats a time in the window's time zone.
     pub fn format_time(&self, at: Timestamp) -> String {
         let local = at.to_zoned_datetime(self.zone.clone());
         format!("{} {}", local.strftime("%a %Y-%m-%d %H:%M"), self.zone())

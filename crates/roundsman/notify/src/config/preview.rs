@@ -17,13 +17,11 @@ use crate::sinks::parser::Source;
 pub struct Preview {
     /// The title, or the subject of a mail.
     pub title: String,
-    /// The text below the title.
     pub body: String,
     /// Why this is the default message although the sink has a template.
     pub fallback: Option<String>,
 }
 
-/// Whether sinks of this kind accept `message`.
 pub fn has_message(kind: &str) -> bool {
     let mut kinds = KINDS.iter();
     kinds.any(|it| it.name == kind && it.format.is_some())

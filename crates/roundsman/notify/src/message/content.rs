@@ -49,7 +49,6 @@ impl Format {
     };
 }
 
-/// What the default body contains.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Layout {
     /// The whole text. The link has a field of its own.

@@ -15,7 +15,6 @@ use crate::message::wording::{distinct, names, title};
 /// The bytes that a title or a note spends on the names of further targets.
 const NAMES: usize = 100;
 
-/// What a message is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
     /// The alerts that have changed, with a summary of the others.

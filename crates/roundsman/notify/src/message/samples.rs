@@ -11,7 +11,6 @@ use crate::Origin;
 /// No check fails for this reason, so it identifies a test.
 const TEST_REASON: &str = "this is only a test";
 
-/// Whether the item belongs to a test notification.
 pub fn is_test(item: &Item) -> bool {
     *item.subject.reason == *TEST_REASON
 }
@@ -118,7 +117,6 @@ pub(crate) fn overall(state: State, detail: &str) -> Subject {
     subject
 }
 
-/// An unreachable zone.
 pub(crate) fn zone(name: &str) -> Subject {
     let mut subject = Subject::example(name, State::Down, "no node of the zone responds (n1)");
     (subject.is_node, subject.is_zone) = (true, true);

@@ -161,7 +161,6 @@ impl Endpoint {
         Some((endpoint, rest))
     }
 
-    /// The server that receives the requests.
     pub(crate) fn server(&self) -> Option<model::Server> {
         self.route.destination(&self.url)
     }

@@ -36,7 +36,6 @@ pub(crate) trait SinkKind: Sized {
     async fn send(&self, delivery: Delivery<'_>) -> Answer;
 }
 
-/// The arguments of [`Channel::deliver`].
 #[derive(Clone, Copy)]
 pub(crate) struct Delivery<'a> {
     pub(crate) message: &'a Message,

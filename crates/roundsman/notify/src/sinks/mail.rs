@@ -444,7 +444,6 @@ impl Mail {
         secrets.excerpt(&error_chain(error))
     }
 
-    /// The name for EHLO on this connection.
     fn client_name(&self, stream: &TcpStream) -> ClientId {
         let system = rustix::system::uname();
         let host_name = system.nodename().to_string_lossy();
@@ -487,7 +486,6 @@ fn refused(why: impl std::fmt::Display) -> Answer {
     Answer::Refused(why.to_string().into())
 }
 
-/// Formats an error with its causes.
 fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

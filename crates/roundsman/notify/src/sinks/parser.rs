@@ -30,9 +30,7 @@ pub(crate) const NO_STATES: Subscriptions = Subscriptions {
 /// Where the settings of a sink come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// A config file.
     File,
-    /// A request to the API.
     Request,
     /// An earlier request, which was validated then. Templates are not rendered again, because that is slow.
     Store,

@@ -26,7 +26,6 @@ fn any_text(rng: &mut Rng, limit: usize) -> String {
     shortened(&text, limit)
 }
 
-/// Any valid name of a target.
 fn any_name(rng: &mut Rng) -> Arc<str> {
     let text = any_text(rng, 800).replace(char::is_control, " ");
     String::from_iter(text.chars().take(model::Definition::NAME_MAX)).into()

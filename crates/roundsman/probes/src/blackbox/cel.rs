@@ -49,7 +49,6 @@ pub(crate) enum CompileError {
     Unsupported(String),
 }
 
-/// A compiled expression.
 pub(crate) struct Condition {
     text: String,
     expression: IdedExpr,

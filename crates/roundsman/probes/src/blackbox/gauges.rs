@@ -81,7 +81,6 @@ impl Gauges {
             .retain(|(name, _), _| !is_tls(name));
     }
 
-    /// Adds `time` to the total of `phase`.
     pub(crate) fn add_phase(&self, name: &'static str, phase: &str, time: Duration) {
         let key = (name, format_labels(&[("phase", phase)]));
         *self.values.borrow_mut().entry(key).or_default() += time.as_secs_f64();

@@ -27,10 +27,8 @@ use super::cel::Condition;
 pub(crate) use proxy::ProxyModule;
 use section::Parser;
 
-/// The names of the probers.
 pub const PROBERS: [&str; 7] = ["http", "tcp", "dns", "icmp", "grpc", "unix", "websocket"];
 
-/// All modules of a file.
 #[derive(Default)]
 pub struct Modules {
     /// The path as written in the config.
@@ -66,7 +64,6 @@ pub struct Module {
     pub prober: String,
     /// `None` means the scrape timeout.
     pub timeout: Option<Duration>,
-    /// The `http` section.
     pub http: HttpModule,
     pub(crate) tcp: TcpModule,
     pub(crate) dns: DnsModule,
@@ -90,14 +87,12 @@ impl Default for IpProtocol {
     }
 }
 
-/// The `http` section of a module.
 #[derive(Default)]
 pub struct HttpModule {
     pub(crate) ip: IpProtocol,
     pub(crate) statuses: Vec<i64>,
     pub(crate) versions: Vec<String>,
     pub(crate) method: String,
-    /// The request headers.
     pub headers: Vec<(String, String)>,
     /// `http_headers`, which are sent in addition to `headers`.
     pub(crate) more_headers: Vec<(String, SecretText)>,
@@ -221,7 +216,6 @@ pub(crate) struct DnsModule {
     pub(crate) additional: RecordRules,
 }
 
-/// The rules for the records of one section.
 #[derive(Debug, Default)]
 pub(crate) struct RecordRules {
     pub(crate) matches: Vec<Regex>,
@@ -251,7 +245,6 @@ pub(crate) struct GrpcModule {
     pub(crate) tls: TlsModule,
 }
 
-/// One entry of `query_response`.
 pub(crate) struct QueryResponse {
     pub(crate) expect: Option<Regex>,
     /// Empty if it is not set.
@@ -268,7 +261,6 @@ pub fn read(path: &str) -> Result<Modules, Vec<ConfigError>> {
     parse(path, text)
 }
 
-/// Parses `text`, which was read from `file`.
 pub fn parse(file: &str, text: String) -> Result<Modules, Vec<ConfigError>> {
     let mut parser = Parser {
         decoder: Decoder::new(&|_| None),

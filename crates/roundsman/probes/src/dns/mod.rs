@@ -52,7 +52,6 @@ pub struct Dns {
     pub kind: Box<str>,
     /// `host` or `host:port`. Default: the system's name servers, in order.
     pub server: Option<Box<str>>,
-    /// The transport protocol.
     pub transport: Transport,
     /// The options for [`Transport::Tls`].
     pub tls: Tls,
@@ -70,20 +69,17 @@ pub struct Dns {
     pub family: Family,
 }
 
-/// The transport protocol of a DNS query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Transport {
     /// UDP, with a retry over TCP if the response is truncated.
     #[default]
     Udp,
-    /// TCP.
     Tcp,
     /// DNS over TLS (RFC 7858).
     Tls,
 }
 
 impl Dns {
-    /// An `A` query for `name` with default settings.
     #[must_use]
     pub fn query(name: &str) -> Self {
         Self {
@@ -325,7 +321,6 @@ fn expect(decoder: &mut Decoder<'_>, node: Node<'_>, dns: &mut Dns) -> Option<()
     Some(())
 }
 
-/// Validates a domain name.
 pub fn dns_name(text: &str) -> Result<(), Message> {
     let example = "use a fully qualified name, such as shop.example";
     if text.contains(['/', ':']) {

@@ -76,7 +76,6 @@ pub(crate) fn zone_line(record: &Record) -> String {
     format!("{owner}\t{}\t{class}\t{kind}\t{data}", record.ttl)
 }
 
-/// The data of a record.
 pub(crate) fn present(data: &RData, style: Style) -> String {
     let mut bytes = Vec::new();
     let mut encoder = BinEncoder::new(&mut bytes);

@@ -30,13 +30,11 @@ pub struct Summary {
     /// The published ports while it runs, and with Docker also the exposed ones.
     #[serde(default, deserialize_with = "or_default")]
     pub ports: Vec<Port>,
-    /// Its addresses.
     #[serde(default, deserialize_with = "or_default")]
     pub network_settings: NetworkSettings,
 }
 
 impl Summary {
-    /// The container's own name.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         let mut names = self.names.iter().map(|it| it.trim_start_matches('/'));
@@ -51,7 +49,6 @@ pub enum Status {
     /// It has not run yet.
     #[serde(alias = "configured", alias = "initialized")]
     Created,
-    /// Its process runs.
     Running,
     /// Its processes are frozen.
     Paused,
@@ -63,7 +60,6 @@ pub enum Status {
     Exited,
 }
 
-/// A port of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Port {
@@ -93,7 +89,6 @@ struct RestartPolicy {
     name: String,
 }
 
-/// The networks of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkSettings {
@@ -106,10 +101,8 @@ pub struct NetworkSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Network {
-    /// The IPv4 address.
     #[serde(rename = "IPAddress")]
     pub address: String,
-    /// The IPv6 address.
     #[serde(rename = "GlobalIPv6Address")]
     pub address_v6: String,
     /// The IPv4 gateway, which is the host in a bridge network.
@@ -219,13 +212,11 @@ impl Container {
         self.state.status == Status::Exited && may_be_done
     }
 
-    /// Whether it has any restart policy.
     #[must_use]
     pub fn has_restart_policy(&self) -> bool {
         !matches!(&*self.host_config.restart_policy.name, "" | "no")
     }
 
-    /// Whether it publishes a port on the host.
     #[must_use]
     pub fn publishes_port(&self) -> bool {
         let mut bindings = self.host_config.port_bindings.values().flatten();
@@ -261,7 +252,6 @@ impl Container {
         self.config.tty && is_attached && !self.has_restart_policy()
     }
 
-    /// How its last run ended.
     pub(super) const fn exit(&self) -> Exit {
         Exit {
             status: self.state.exit_code,

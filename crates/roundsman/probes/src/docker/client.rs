@@ -32,7 +32,6 @@ const FALLBACK_VERSION: &str = "1.44";
 /// The length of an ID as `docker ps` shows it. Shorter text is only a name.
 const SHORT_ID_LENGTH: usize = 12;
 
-/// A client of one daemon.
 #[derive(Debug)]
 pub struct Client {
     address: DaemonAddress,

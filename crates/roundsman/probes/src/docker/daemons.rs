@@ -19,7 +19,6 @@ const DAEMONS_MAX: usize = 100;
 /// Where a daemon, or a proxy of its socket, listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DaemonAddress {
-    /// A Unix socket.
     Socket(PathBuf),
     /// Plain HTTP over TCP.
     Tcp(Endpoint),
@@ -90,7 +89,6 @@ impl Daemons {
         self.0.iter()
     }
 
-    /// Whether no daemon is named.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -129,7 +127,6 @@ impl FromStr for Daemons {
     }
 }
 
-/// The inverse of [`Daemons::from_str`].
 impl fmt::Display for Daemons {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let entry = |(name, address): (&Arc<str>, &DaemonAddress)| match address {

@@ -48,15 +48,12 @@ struct Event {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Action {
-    /// A run has begun.
     Start,
-    /// The container's process has ended.
     Die,
     /// The kernel has killed one of its processes for lack of memory.
     Oom,
     /// Somebody has sent it a signal.
     Kill,
-    /// Somebody has stopped it.
     Stop,
     #[default]
     #[serde(other)]

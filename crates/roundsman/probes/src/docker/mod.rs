@@ -34,10 +34,8 @@ use crate::{Preparer, ProbeKind, Run};
 
 /// The default of `grace`.
 pub const GRACE: Duration = Duration::from_mins(2);
-/// The longest `grace`.
 const GRACE_MAX: Duration = Duration::from_hours(24);
 
-/// The settings of a `docker` probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Docker {
     /// The container's name or ID, which may contain `${…}`.

@@ -59,7 +59,6 @@ pub(super) fn preferred_url<'a>(urls: impl Iterator<Item = &'a str>) -> Option<U
     urls.min_by_key(|url| url.scheme() != "https")
 }
 
-/// The strings in a JSON array.
 pub(super) fn strings(array: &Value) -> impl Iterator<Item = &str> {
     let items = array.as_array().into_iter().flatten();
     items.filter_map(Value::as_str)

@@ -32,7 +32,6 @@ const NAME: Check = Check::Text(|text| Ok(name::Name::parse(text).map(drop)?));
 const DATE: Check = Check::Text(|text| Ok(manual::parse_date(text).map(drop)?));
 const URL: Check = Check::Text(check_url);
 
-/// The registration of a domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Domain {
     /// The domain, or a host name in it. May contain `${…}`.

@@ -55,7 +55,6 @@ pub(super) struct Record {
     pub(super) suspended: Option<&'static str>,
     /// The registry has extended an expired registration, which the registrar may still undo.
     pub(super) is_provisional: bool,
-    /// The URL of the registrar's record.
     pub(super) registrar: Option<Box<Url>>,
 }
 
@@ -87,7 +86,6 @@ impl Registration {
         }
     }
 
-    /// Reads the response to a query for `domain`.
     pub(super) fn parse(domain: &str, response: &Response, body: &[u8]) -> Result<Self, String> {
         let object: Value = serde_json::from_slice(body).unwrap_or_default();
         match response.status() {

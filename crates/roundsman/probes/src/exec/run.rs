@@ -68,7 +68,6 @@ impl Programs {
     }
 }
 
-/// A program with its arguments.
 pub(crate) struct PreparedExec {
     pub(crate) target: Box<str>,
     pub(crate) command: Box<[String]>,

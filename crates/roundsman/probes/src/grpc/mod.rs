@@ -26,9 +26,7 @@ pub struct Grpc {
     pub service: Box<str>,
     /// The TLS options, or `None` for plaintext.
     pub tls: Option<Tls>,
-    /// The minimum remaining validity of the certificate.
     pub cert_valid_for: Option<Duration>,
-    /// The address family.
     pub family: Family,
 }
 

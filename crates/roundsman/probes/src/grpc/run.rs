@@ -20,7 +20,6 @@ const UNIMPLEMENTED: u32 = 12;
 pub(crate) const SERVING_STATUSES: [&str; 4] =
     ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
 
-/// A health check request.
 pub(crate) struct PreparedGrpc {
     /// The service name; empty for the whole server.
     pub(crate) service: Box<str>,
@@ -50,7 +49,6 @@ pub(crate) fn host_authority(host: &str) -> Box<str> {
     }
 }
 
-/// The result of a call.
 pub(crate) struct HealthResponse {
     /// The `grpc-status` header; 0 is OK.
     pub(crate) code: u32,

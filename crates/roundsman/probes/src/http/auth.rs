@@ -9,16 +9,13 @@ use serde_json::{Value, json};
 
 use super::oauth2::OAuth2;
 
-/// HTTP credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Auth {
     /// A user name and password for basic authentication.
     Basic(Box<str>, SecretSource),
-    /// A bearer token.
     Bearer(SecretSource),
 }
 
-/// Reads the value of `auth`.
 pub fn auth(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
     let mut fields = decoder.fields(term::key("auth"), node)?;
     let basic_node = fields.take("basic");

@@ -22,7 +22,6 @@ const BODY_MAX: u64 = 1 << 30;
 /// The maximum number of request headers. Servers commonly reject more.
 const HEADERS_MAX: usize = 100;
 
-/// Header names and values.
 pub type Pairs = Box<[(Box<str>, Box<str>)]>;
 
 /// A URL, or a mapping.
@@ -245,7 +244,6 @@ fn not_framing(decoder: &mut Decoder<'_>, name: &str, at: Position) {
     }
 }
 
-/// Validates a header name.
 pub(crate) fn header_name(decoder: &mut Decoder<'_>, name: &str, at: Position) {
     if !is_token(name) {
         let name = quote_key(name);

@@ -161,7 +161,6 @@ fn as_http_1<B>(reply: &hyper::Response<B>) -> Vec<u8> {
     head
 }
 
-/// Classifies an HTTP/2 error.
 pub(crate) fn h2_error(error: h2::Error) -> ProbeError {
     match error.get_io() {
         Some(error) => io_error(error, Phase::Processing),

@@ -58,7 +58,6 @@ impl Idle {
         self.connections.borrow_mut().remove(&slot);
     }
 
-    /// Makes all connections older by `span`.
     #[cfg(test)]
     pub(crate) fn age_by(&self, span: Duration) {
         for (_, connection) in self.connections.borrow_mut().values_mut() {

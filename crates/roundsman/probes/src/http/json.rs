@@ -22,7 +22,6 @@ use crate::pattern::{Expand, Patterns};
 pub(super) use document::Document;
 pub(crate) use path::Path;
 
-/// One rule, compiled.
 pub(crate) struct JsonCheck {
     path: Path,
     condition: Condition,
@@ -170,7 +169,6 @@ impl JsonCheck {
         }
     }
 
-    /// Evaluates the rule on `body`.
     pub(crate) fn evaluate(&self, body: &Document, deadline: Instant) -> Result<(), ProbeError> {
         let nodes = self.path.select(body, deadline)?;
         let wrong = match &self.condition {

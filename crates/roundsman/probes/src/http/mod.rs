@@ -52,12 +52,10 @@ pub struct Http {
     pub method: Box<str>,
     /// Additional request headers, which override the default ones.
     pub headers: Box<[(Box<str>, Box<str>)]>,
-    /// The request body.
     pub body: Option<Box<str>>,
     /// The maximum number of redirects to follow. With 0, a redirect is the final response.
     /// Default: 10.
     pub redirects: u8,
-    /// The conditions on the response.
     pub expect: Expect,
     /// The maximum size of the response body in bytes. Default: 10 MiB.
     pub max_body: u32,
@@ -67,15 +65,12 @@ pub struct Http {
     pub auth: Option<Auth>,
     /// Whether to reuse the connection. Default: false, so that every check tests connecting.
     pub keep_alive: bool,
-    /// The address family.
     pub family: Family,
-    /// How to close the connection.
     pub close: Close,
     /// Headers whose values are read from files on the probing node.
     pub header_files: Box<[(Box<str>, Box<str>)]>,
     /// The URL of an HTTP or SOCKS proxy. May contain `${…}`.
     pub proxy: Option<Box<str>>,
-    /// Whether to offer HTTP/2 over TLS.
     pub http2: bool,
     /// The name server to use instead of the system's. May contain `${…}`.
     pub resolver: Option<Box<str>>,
@@ -90,7 +85,6 @@ pub struct Http {
 impl Http {
     /// The default of [`Http::max_body`]: 10 MiB.
     pub(crate) const MAX_BODY: u32 = 10 << 20;
-    /// The default of [`Http::redirects`].
     pub(crate) const REDIRECTS: u8 = 10;
 
     /// Whether the probe has settings that its first tag lacks.
@@ -149,22 +143,16 @@ impl Http {
 pub struct Expect {
     /// Inclusive ranges of status codes. Empty means 200–299.
     pub status: Box<[(u16, u16)]>,
-    /// Conditions on the body.
     pub body: Box<[BodyRule]>,
-    /// Conditions on headers.
     pub headers: Box<[HeaderRule]>,
-    /// The minimum remaining validity of the certificate.
     pub cert_valid_for: Option<Duration>,
     /// The maximum time until the response is complete.
     pub latency: Option<Duration>,
 }
 
-/// One condition on a body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BodyRule {
-    /// The regex is found.
     Matches(Box<str>),
-    /// The regex is not found.
     NotMatches(Box<str>),
     /// A JSONPath (RFC 9535) compared with a value.
     Json(JsonRule),
@@ -183,44 +171,31 @@ pub struct JsonRule {
     pub any: bool,
 }
 
-/// How a selected JSON node is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compare {
-    /// At least one node is selected.
     Exists,
     /// No node is selected.
     Absent,
-    /// Equal.
     Equals,
-    /// Not equal.
     NotEquals,
     /// A smaller number, or text that sorts before.
     Less,
-    /// Less or equal.
     AtMost,
-    /// Greater.
     Greater,
-    /// Greater or equal.
     AtLeast,
-    /// A string that matches the regex.
     Matches,
 }
 
-/// One condition on a header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeaderRule {
     /// The header's name; case does not matter.
     pub name: Box<str>,
-    /// The condition on the header.
     pub condition: HeaderCondition,
 }
 
-/// A condition on a response header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HeaderCondition {
-    /// The header is present.
     Present,
-    /// The header is absent.
     Absent,
     /// Some value matches the regex.
     Matches(Box<str>),

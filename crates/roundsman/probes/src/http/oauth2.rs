@@ -25,13 +25,10 @@ const ITEMS_MAX: usize = 100;
 /// The settings of the OAuth 2.0 client credentials grant (RFC 6749, section 4.4).
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct OAuth2 {
-    /// The URL of the token endpoint.
     pub token_url: Box<str>,
-    /// The client identifier.
     pub client_id: Box<str>,
     /// The client secret. A client with a TLS certificate may have none.
     pub client_secret: Option<SecretSource>,
-    /// The scopes to request.
     pub scopes: Box<[Box<str>]>,
     /// Further form parameters of the token request, sorted by name.
     pub endpoint_params: Pairs,

@@ -16,7 +16,6 @@ use super::request::Request;
 use super::{BodyRule, HeaderCondition, Http};
 use crate::Preparer;
 
-/// The prepared form of an `http` probe.
 pub(crate) enum HttpCheck {
     Fixed(PreparedHttp),
     Dynamic(Box<Dynamic>),

@@ -142,7 +142,6 @@ pub(crate) fn location(response: &Response) -> Option<String> {
     Some(escaped.collect()).filter(|escaped: &String| !escaped.is_empty())
 }
 
-/// The URL to which `response` redirects.
 fn target(from: &Url, response: &Response) -> Result<Url, ProbeError> {
     let bad = |detail: &str| ProbeError::new(Reason::BadRedirect, detail);
     let location = location(response).ok_or_else(|| bad("redirect has no Location header"))?;

@@ -3,7 +3,6 @@
 
 use url::{Position, Url};
 
-/// A parsed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) method: String,
@@ -14,7 +13,6 @@ pub(crate) struct Request {
     pub(crate) body: Vec<u8>,
 }
 
-/// The default `User-Agent`.
 const USER_AGENT: &str = concat!("roundsman/", env!("CARGO_PKG_VERSION"));
 
 impl Request {
@@ -63,7 +61,6 @@ impl Request {
         request
     }
 
-    /// The inverse of [`Request::bytes`].
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let mut slots = vec![httparse::EMPTY_HEADER; 256];
         let mut parsed = httparse::Request::new(&mut slots);
@@ -95,7 +92,6 @@ impl Request {
         out.into()
     }
 
-    /// Replaces every header of this name.
     pub(crate) fn set(&mut self, name: &str, value: impl Into<Vec<u8>>) {
         self.remove(name);
         self.headers.insert(0, (name.to_owned(), value.into()));

@@ -43,7 +43,6 @@ pub(crate) struct ReadOptions {
     pub(crate) max_body: u32,
 }
 
-/// How a body is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Body {
     /// Discard it, as `discard.rs` describes. The field is the highest status that passes.
@@ -228,7 +227,6 @@ impl Response {
                 .min(self.max_body() as usize)
     }
 
-    /// The number of body bytes received.
     pub(crate) const fn body_bytes(&self) -> u64 {
         self.body_bytes
     }

@@ -32,7 +32,6 @@ struct State {
 }
 
 impl Preparer<'_> {
-    /// Reads the file at the unexpanded `path`.
     pub(crate) fn secret_file(&mut self, path: &str) -> Option<Arc<SecretFile>> {
         let state = State {
             value: self.secret(&SecretSource::File(path.into()))?.into(),

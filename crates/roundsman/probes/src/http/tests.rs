@@ -367,7 +367,6 @@ fn a_failed_header_rule_names_the_header() {
     }
 }
 
-/// The request that a definition sends.
 fn sent_request(keys: &str) -> String {
     let server = Server::accepting();
     assert_passed(&check(server.address, keys));

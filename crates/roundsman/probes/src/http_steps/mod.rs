@@ -19,10 +19,8 @@ use crate::prepare::NO_CONNECTION;
 use crate::profile::Address;
 use crate::{Preparer, ProbeKind, Run};
 
-/// A sequence of HTTP requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpSteps {
-    /// The requests, in order.
     pub steps: Box<[Step]>,
     /// Whether every request carries a W3C `traceparent` header.
     pub traceparent: bool,

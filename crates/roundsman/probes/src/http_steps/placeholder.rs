@@ -27,7 +27,6 @@ static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\(\((!?) *([A-Za-z][A-Za-z0-9_.-]*) *\)\)").expect("the regex is valid")
 });
 
-/// The captured values by name.
 pub(super) type Values = BTreeMap<Box<str>, Arc<str>>;
 
 pub(super) fn is_name(text: &str) -> bool {
@@ -133,7 +132,6 @@ fn rewritten(http: &Http, replace: impl Fn(&Captures<'_>) -> String) -> Http {
     http
 }
 
-/// How a value is encoded.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Encoding {
     Percent,

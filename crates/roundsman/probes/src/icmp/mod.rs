@@ -27,7 +27,6 @@ pub struct Icmp {
     pub packets: u8,
     /// The maximum packet loss in percent. Default: 0.
     pub max_loss: u8,
-    /// The address family.
     pub family: Family,
     /// The source address, which also determines the address family. May contain `${…}`.
     pub source: Option<Box<str>>,

@@ -161,7 +161,6 @@ impl Pinger {
         })
     }
 
-    /// Sends the next request.
     pub(crate) async fn send(&mut self) -> Result<(), ProbeError> {
         self.packet[7] = u8::try_from(self.echoes.len()).unwrap_or(u8::MAX);
         self.packet[2..4].fill(0);

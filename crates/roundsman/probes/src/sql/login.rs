@@ -34,7 +34,6 @@ pub(super) struct Login<D: Dialect> {
     pub(super) endpoint: Endpoint,
     pub(super) sslmode: SslMode,
     pub(super) tls: Option<Tls>,
-    /// The password in the URL.
     pub(super) password: Option<String>,
     pub(super) session: D::Session,
 }

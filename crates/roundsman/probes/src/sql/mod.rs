@@ -41,7 +41,6 @@ pub(crate) trait Dialect: Sized {
     /// See [`crate::ProbeKind::SCHEMES`].
     const SCHEMES: &'static [Scheme];
 
-    /// The default port.
     const PORT: u16;
     /// The parameters of a URL. They include `user`, `password`, `dbname` and `sslmode`.
     const PARAMETERS: &'static [&'static str];
@@ -55,10 +54,8 @@ pub(crate) trait Dialect: Sized {
     /// What a login needs, apart from the password.
     type Session;
 
-    /// The probe with these settings.
     fn new(settings: Settings) -> Self;
 
-    /// The settings of this probe.
     fn settings(&self) -> &Settings;
 
     /// Errors must not quote a value, because a misplaced password may be part of it.

@@ -119,7 +119,6 @@ impl Defaults {
         &self.notify
     }
 
-    /// The zones that `from` names.
     pub fn zones(&self) -> Option<&Zones> {
         self.from.as_ref()?.named()
     }
@@ -130,7 +129,6 @@ pub(super) const fn has_retries(rule: Rule) -> bool {
     rule.fall > 1 || rule.rise > 1
 }
 
-/// Reads the `defaults` section.
 pub fn defaults(decoder: &mut Decoder<'_>, node: Node<'_>) -> Defaults {
     let mut defaults = Defaults::built_in();
     let before = decoder.errors.count();

@@ -37,15 +37,12 @@ pub struct Tcp {
     pub address: Box<str>,
     /// The TLS options, or `None` for plaintext.
     pub tls: Option<Tls>,
-    /// The minimum remaining validity of the certificate.
     pub cert_valid_for: Option<Duration>,
     /// The protocol that negotiates the upgrade to TLS, or `None` to start with TLS.
     pub starttls: Option<StartTls>,
     /// The steps to perform. If empty, a successful connection passes the check.
     pub dialogue: Box<[Step]>,
-    /// The address family.
     pub family: Family,
-    /// How the connection is closed.
     pub close: Close,
 }
 
@@ -76,15 +73,10 @@ impl Tcp {
 /// A protocol that can upgrade a connection to TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartTls {
-    /// SMTP.
     Smtp,
-    /// IMAP.
     Imap,
-    /// POP3.
     Pop3,
-    /// FTP.
     Ftp,
-    /// PostgreSQL.
     Postgres,
 }
 

@@ -55,7 +55,6 @@ pub(crate) trait Matcher {
     fn outgoing<'b>(&mut self, step: &'b [u8]) -> Cow<'b, [u8]>;
 }
 
-/// Runs `steps` in order.
 pub(crate) async fn run_dialogue<M: Matcher>(
     run: &Run<'_>,
     socket: &mut Socket,

@@ -65,7 +65,6 @@ pub(crate) fn gzip(bytes: impl AsRef<[u8]>) -> Vec<u8> {
     packer.finish().unwrap()
 }
 
-/// TLS options that trust only `authority`.
 pub(crate) fn trusting(authority: &Authority) -> Tls {
     Tls {
         ca_file: Some(authority.file.path().into()),

@@ -20,7 +20,6 @@ pub struct Udp {
     pub address: Box<str>,
     /// The steps to perform. Each step is one datagram.
     pub dialogue: Box<[Step]>,
-    /// The address family.
     pub family: Family,
 }
 

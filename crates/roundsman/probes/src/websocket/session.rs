@@ -24,11 +24,9 @@ use crate::http::response::HEAD_MAX;
 const MESSAGE_MAX: usize = 1 << 20;
 const HEADERS_MAX: usize = 256;
 
-/// An open WebSocket.
 pub(crate) struct Session {
     socket: Socket,
     frames: WebSocket<Pipe>,
-    /// The subprotocol that the server selected.
     pub(crate) protocol: Option<String>,
 }
 
@@ -90,7 +88,6 @@ impl Session {
         })
     }
 
-    /// Sends a text message.
     pub(crate) async fn send(&mut self, text: &[u8]) -> Result<(), ProbeError> {
         let message = Message::text(String::from_utf8_lossy(text).into_owned());
         self.frames.send(message).map_err(failure)?;

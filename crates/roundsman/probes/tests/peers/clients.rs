@@ -19,7 +19,6 @@ use crate::fixture::Fixture;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The results of one client for one server.
 pub(crate) struct Results {
     /// The result of checking only the status.
     pub(crate) status: Verdict,

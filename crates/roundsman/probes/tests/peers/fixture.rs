@@ -14,7 +14,6 @@ use testkit::fixtures::{
 /// Maps a request head to a response.
 pub(crate) type Handler = Box<dyn Fn(&str) -> Vec<u8> + Send + Sync>;
 
-/// How a server ends a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Close,
@@ -24,7 +23,6 @@ pub(crate) enum End {
     Hold,
 }
 
-/// The certificate that a server presents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Certificate {
     /// None: plain HTTP.
@@ -37,10 +35,8 @@ pub(crate) enum Certificate {
     Untrusted,
 }
 
-/// One server.
 pub(crate) struct Server {
     pub(crate) name: String,
-    /// The host in the URL.
     pub(crate) host: &'static str,
     pub(crate) certificate: Certificate,
     pub(crate) response: Handler,
@@ -51,7 +47,6 @@ pub(crate) struct Server {
 pub(crate) struct Fixture {
     pub(crate) names: Vec<String>,
     pub(crate) urls: Vec<String>,
-    /// The trusted CA certificate.
     pub(crate) ca: TempFile,
 }
 

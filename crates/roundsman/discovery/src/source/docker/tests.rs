@@ -50,7 +50,6 @@ struct Host {
     targets: BTreeMap<Arc<str>, Definition>,
     /// The last results that are not passes.
     results: BTreeMap<&'static str, CheckResult>,
-    /// The targets that have a warning.
     warned: Vec<&'static str>,
     errors: Vec<String>,
 }

@@ -96,7 +96,6 @@ fn tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
     Some(tls)
 }
 
-/// The namespace of this process's pod.
 pub(super) fn own_namespace() -> Result<String, String> {
     let name = secret::read_file(&format!("{ACCOUNT}/namespace"));
     super::checked_namespace(name.map_err(|error| error.to_string())?.expose())
@@ -110,7 +109,6 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    /// Converts a Kubernetes `Status` object.
     pub(super) fn of_status(code: u64, status: &serde_json::Value) -> Self {
         let mut text = format!("unexpected HTTP status {code}");
         if code == 410 {

@@ -112,7 +112,6 @@ fn statuses(settings: Input<'_>, client: &Client, report: &mut Entry) -> Node {
     Node::List(codes.iter().map(Node::plain).collect())
 }
 
-/// The rules for one response header.
 #[derive(Default)]
 struct HeaderRules {
     is_required: bool,

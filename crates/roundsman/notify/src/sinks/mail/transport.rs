@@ -16,7 +16,6 @@ pub(super) struct Transport {
 }
 
 impl Transport {
-    /// A new connection.
     pub(super) fn new(stream: Box<dyn Stream>) -> Self {
         Self {
             prefix: b"",

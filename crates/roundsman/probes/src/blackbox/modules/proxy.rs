@@ -14,7 +14,6 @@ pub(crate) struct ProxyModule {
     pub(crate) urls: [String; 2],
     /// The hosts that are reached directly. With `None`, even loopback uses the proxy.
     exceptions: Option<String>,
-    /// Headers of the CONNECT request.
     pub(crate) connect_headers: Vec<(String, String)>,
     /// Whether this node skips its own lookup of the target's name.
     pub(crate) resolves: bool,
@@ -29,7 +28,6 @@ impl ProxyModule {
         }
     }
 
-    /// The URL of the proxy for a connection to `endpoint`.
     pub(crate) fn url_for(&self, is_tls: bool, endpoint: &Endpoint) -> Option<&str> {
         let is_direct = self.exceptions.as_deref().is_some_and(|list| {
             is_loopback(&endpoint.host) || list.split(',').any(|it| covers(it.trim(), endpoint))

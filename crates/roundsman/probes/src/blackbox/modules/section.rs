@@ -4,7 +4,6 @@ use config_reader::{Decoder, Diagnostic, Fields, Message, Node, Position};
 
 use super::is_bare;
 
-/// The state of one file.
 pub(super) struct Parser {
     pub(super) decoder: Decoder<'static>,
     pub(super) warnings: Vec<(Position, String)>,

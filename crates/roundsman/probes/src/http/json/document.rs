@@ -16,7 +16,6 @@ const ARRAY_SIZE: usize = 64;
 /// The first B-tree node of an object.
 const OBJECT_SIZE: usize = 512;
 
-/// A parsed body.
 #[derive(Debug)]
 pub(crate) struct Document {
     pub(crate) root: Value,

@@ -44,7 +44,6 @@ pub(crate) enum Style {
     Body,
 }
 
-/// A successful token response.
 pub(crate) struct Issued {
     /// The authorization scheme, such as `Bearer`.
     pub(crate) scheme: String,
@@ -57,7 +56,6 @@ pub(crate) struct Issued {
 /// A failed token request.
 pub(crate) struct Denied {
     pub(crate) error: ProbeError,
-    /// The delay that the endpoint has requested.
     pub(crate) retry_after: Option<Duration>,
 }
 

@@ -41,7 +41,6 @@ impl Response {
         Ok(&bytes[1..])
     }
 
-    /// Parses one byte of chunk framing.
     fn step_chunk(&mut self, chunk: Chunk, byte: u8) -> Result<Stage, ProbeError> {
         let next = match (chunk, byte) {
             (Chunk::Size { value, has_digits }, b'0'..=b'9' | b'a'..=b'f' | b'A'..=b'F') => {

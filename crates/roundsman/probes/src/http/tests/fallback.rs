@@ -55,7 +55,6 @@ fn accept(context: &SslContext, stream: TcpStream) -> Option<SslStream<TcpStream
     Ssl::new(context).unwrap().accept(stream).ok()
 }
 
-/// Responds to every request.
 fn respond(context: &SslContext, stream: TcpStream) {
     let Some(mut stream) = accept(context, stream) else {
         return;
@@ -292,7 +291,6 @@ fn proxies_and_reused_connections_work() {
     }
 }
 
-/// A POP3 server that supports STLS.
 fn pop3(server: SslContextBuilder) -> SocketAddr {
     let context = server.build();
     serve(move |mut stream| {

@@ -177,7 +177,6 @@ impl Server {
         Wait::secs(60).until(query, holds, || format!("{:?}\n{}", check(), self.log()));
     }
 
-    /// Waits until a status variable has this value.
     pub(super) fn wait_for_status(&self, name: &str, value: usize) {
         let schema = match self.product {
             Product::MariaDb => "information_schema",

@@ -25,7 +25,6 @@ const ACCEPTED: Reason = Reason::LoginFailed;
 struct Identity {
     certificate: X509,
     key: PKey<Private>,
-    /// The certificate and the key.
     file: TempFile,
 }
 

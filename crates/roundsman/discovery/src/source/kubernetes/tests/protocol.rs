@@ -58,7 +58,6 @@ impl Server {
         self.request(expected).await.respond(status, body).await;
     }
 
-    /// Accepts the next request as a watch.
     async fn watch(&self, expected: &str) -> Request {
         let mut request = self.request(expected).await;
         let head = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
