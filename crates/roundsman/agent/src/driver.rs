@@ -86,7 +86,6 @@ pub struct Driver {
     handle: Arc<NodeHandle>,
     queue: SyncSender<Message>,
     workers: Workers,
-    /// The state that all probes share.
     probe_state: Arc<Shared>,
     /// Restricts the addresses of targets created through the API.
     target_guard: Arc<Guard>,
@@ -132,7 +131,6 @@ pub struct Driver {
     /// The clients of each load that the node has not reported yet.
     pending_loads: VecDeque<PendingLoad>,
     is_reading_file: bool,
-    /// The latest reload was rejected.
     has_reload_failed: bool,
     /// Why the file is being read.
     reload_cause: Option<Cause>,
@@ -160,25 +158,21 @@ pub struct Driver {
     faults: Faults,
     closed_reads: ClosedReads,
     job_tokens: JobTokens,
-    /// When the machine's subnets are read next.
     next_subnets_at: Time,
 }
 
 /// Why the driver exited without [`Message::Stop`].
 #[derive(Debug)]
 pub enum ExitReason {
-    /// It left the cluster.
     Left,
     /// Another live node has its name.
     Refused {
-        /// The name.
         name: Arc<str>,
         /// The other node's address.
         at: SocketAddr,
     },
     /// The peer at this address knows another running node with its cluster address.
     AddressTaken {
-        /// The peer's address.
         by: SocketAddr,
     },
 }

@@ -150,7 +150,6 @@ impl NodeContext for NodeHandle {
 }
 
 impl NodeHandle {
-    /// Creates the handle of an empty node.
     pub fn new(
         clock: Clock,
         identity: Identity,
@@ -211,7 +210,6 @@ impl NodeHandle {
         self.clock
     }
 
-    /// Returns this node's name, zone and address.
     pub const fn identity(&self) -> &Identity {
         &self.identity
     }
@@ -226,7 +224,6 @@ impl NodeHandle {
         self.log.as_ref()
     }
 
-    /// Returns the connection to the service manager.
     pub const fn supervisor(&self) -> &Supervisor {
         &self.supervisor
     }
@@ -241,12 +238,10 @@ impl NodeHandle {
         &self.applied
     }
 
-    /// Returns the recent state changes.
     pub const fn events(&self) -> &Events {
         &self.events
     }
 
-    /// Returns the uptime history.
     pub const fn history(&self) -> &HistoryHandle {
         &self.history
     }
@@ -256,7 +251,6 @@ impl NodeHandle {
         &self.statistics
     }
 
-    /// Returns the node's own metrics.
     pub const fn meters(&self) -> &Meters {
         &self.meters
     }
@@ -364,7 +358,6 @@ impl NodeHandle {
         self.applied.publish_config_warnings(Arc::new(warnings));
     }
 
-    /// The warnings about the config.
     pub fn config_warnings(&self) -> Vec<Private> {
         let all = self.applied.config_warnings();
         let missing_secrets = self.applied.missing_secrets();

@@ -54,7 +54,6 @@ pub(crate) enum RequestError {
     /// The connection failed or timed out.
     #[error("cannot reach {bases}: {why}")]
     Unreachable { bases: String, why: String },
-    /// The node returned an error.
     #[error("{detail}{}", listed(.errors))]
     Problem {
         status: u16,
@@ -62,7 +61,6 @@ pub(crate) enum RequestError {
         /// One line per validation error.
         errors: Vec<String>,
     },
-    /// The server is not a roundsman node.
     #[error(
         "unexpected response from {base}: {what}; check that this is the address of a \
          roundsman node"
@@ -122,7 +120,6 @@ impl Client {
         }
     }
 
-    /// The base URL of the selected node.
     pub(crate) fn base(&self) -> &str {
         &self.base
     }
@@ -137,7 +134,6 @@ impl Client {
         self.body(self.accepted(result)?)
     }
 
-    /// Decodes the result of [`Self::get_text`].
     pub(crate) fn parse<T: DeserializeOwned>(&self, text: &str) -> Result<T, RequestError> {
         serde_json::from_str(text).map_err(|error| self.not_a_node(error))
     }
@@ -328,7 +324,6 @@ fn json(body: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(body).expect("all keys of a request are strings")
 }
 
-/// Percent-encodes `name` as one path segment.
 pub(crate) fn segment(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }

@@ -37,7 +37,6 @@ pub(crate) fn schema() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints a new random key.
 pub(crate) fn keygen() -> Result<(), Failure> {
     out::print_line(transport::fresh_key().expose());
     Ok(())

@@ -64,15 +64,11 @@ pub(crate) struct RunOptions {
     pub(crate) auto_reload: bool,
     /// The data directory. Defaults to [`DATA_DIR`].
     pub(crate) data_dir: Option<PathBuf>,
-    /// The API's listen address.
     pub(crate) listen: Option<SocketAddr>,
-    /// The cluster port's listen address.
     pub(crate) cluster_listen: Option<Address>,
     /// The address at which other nodes reach this node.
     pub(crate) cluster_advertise: Option<Address>,
-    /// Addresses of other nodes.
     pub(crate) join: Vec<Address>,
-    /// The node's name.
     pub(crate) node: Option<String>,
     /// Whether reads are open if neither the file nor the Access page decides.
     pub(crate) opens_reads_by_default: bool,
@@ -178,7 +174,6 @@ pub(crate) enum RunError {
     /// This node's own host name has no usable address.
     #[error("cannot resolve {key} '{name}': {error}")]
     Unresolved {
-        /// The config key.
         key: &'static str,
         /// Its value.
         name: Address,
@@ -188,18 +183,14 @@ pub(crate) enum RunError {
     /// The store and `cluster.label` belong to different resets of the origins (exit status 2).
     #[error(transparent)]
     Reset(#[from] agent::storage::disk::AdmissionError),
-    /// The cluster port cannot be opened.
     #[error(transparent)]
     Cluster(#[from] transport::OpenError),
-    /// Another live node has this node's name.
     #[error(
         "the name '{name}' is taken by a live node at {at} (this node is at {mine}); \
              rename one of them with --node"
     )]
     NameTaken {
-        /// The name.
         name: Arc<str>,
-        /// This node's address.
         mine: SocketAddr,
         /// The other node's address.
         at: SocketAddr,
@@ -211,7 +202,6 @@ pub(crate) enum RunError {
              have to be reachable)"
     )]
     AddressTaken {
-        /// This node's address.
         mine: SocketAddr,
         /// The node that has connections from both.
         by: SocketAddr,
@@ -372,7 +362,6 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     ended.unwrap_or(Ok(()))
 }
 
-/// The files that the config was read from.
 struct ConfigFiles {
     /// All of them, if they are to be watched.
     watched: Option<Inputs>,

@@ -82,7 +82,6 @@ pub(crate) fn ago(at: &str) -> Option<Duration> {
     Some(Duration::from_millis(millis.try_into().unwrap_or(0)))
 }
 
-/// The time by the local clock.
 pub(crate) fn now() -> Wall {
     Wall(jiff::Timestamp::now().as_millisecond())
 }

@@ -46,7 +46,6 @@ impl Principal {
         }
     }
 
-    /// Whether the principal has at least this role.
     pub fn may(&self, role: Role) -> bool {
         match &self.token {
             Some(token) => token.role >= role,

@@ -16,15 +16,11 @@ use serde_json::{Value, json};
 use crate::items::{SETTINGS, submission};
 use crate::published::{Place, is_on, places};
 
-/// The section of the entries about targets.
 pub const TARGETS: &str = "targets";
-/// The section of the entries about tokens.
 pub const TOKENS: &str = "tokens";
-/// The section of the entries about notices.
 pub const NOTICES: &str = "notices";
 /// The section of the entries about outages that do not count.
 pub const EXCLUSIONS: &str = "exclusions";
-/// The section of the entries about pauses.
 pub const PAUSES: &str = "pauses";
 /// The key in the version of a deleted status page with the IDs of the notices that it showed.
 pub(crate) const SHOWN_NOTICES: &str = "shown_notices";

@@ -36,7 +36,6 @@ use tokio::sync::OwnedMutexGuard;
 use crate::state::Service;
 pub use items::SavedItem;
 
-/// Who makes a change.
 #[derive(Clone, Debug, Default)]
 pub struct Author {
     /// The name that is stored and logged with the change.
@@ -75,13 +74,11 @@ impl Editor {
         }
     }
 
-    /// The node that is being edited.
     #[must_use]
     pub fn handle(&self) -> &NodeHandle {
         &self.handle
     }
 
-    /// The author's name.
     #[must_use]
     pub fn by(&self) -> &str {
         &self.author.name

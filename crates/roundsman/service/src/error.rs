@@ -10,7 +10,6 @@ use health::Detail;
 /// What a client can do about an [`Error`]. Clients decide by this, and never by the wording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
-    /// The request cannot be understood.
     Malformed,
     /// The request is understood, but a value breaks a rule.
     Invalid,
@@ -77,7 +76,6 @@ impl Error {
         Self::new(ErrorKind::NotFound, detail)
     }
 
-    /// An error of the kind [`ErrorKind::Conflict`].
     pub fn conflict(detail: impl Into<Message>) -> Self {
         Self::new(ErrorKind::Conflict, detail)
     }
@@ -94,12 +92,10 @@ impl Error {
         self
     }
 
-    /// An error of the kind [`ErrorKind::Unavailable`].
     pub fn unavailable(detail: impl Into<Message>) -> Self {
         Self::new(ErrorKind::Unavailable, detail)
     }
 
-    /// No target has this name.
     #[must_use]
     pub fn no_target(name: &str) -> Self {
         Self {
@@ -120,7 +116,6 @@ impl Error {
         Self::invalid(errors.iter().map(part))
     }
 
-    /// The errors in a config file.
     #[must_use]
     pub fn invalid_config(errors: &[ConfigError]) -> Self {
         let part = |error: &ConfigError| InvalidPart {
@@ -171,13 +166,11 @@ impl Error {
         self.remedy
     }
 
-    /// The class of the failure.
     #[must_use]
     pub const fn kind(&self) -> ErrorKind {
         self.kind
     }
 
-    /// The message for the user.
     #[must_use]
     pub fn detail(&self) -> &str {
         &self.detail

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use base::Wall;
 use net::text::rfc3339;
 
-/// A time in RFC 3339.
 pub fn time(at: Wall) -> api::Time {
     rfc3339(at).into()
 }
@@ -26,7 +25,6 @@ pub(crate) fn some_names(names: &[String]) -> String {
     }
 }
 
-/// Labels as a mapping.
 pub fn labels(pairs: &[(Arc<str>, Arc<str>)]) -> api::Labels {
     let pairs = pairs.iter();
     pairs

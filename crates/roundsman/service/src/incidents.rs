@@ -25,21 +25,16 @@ use crate::state::overview::Freshness;
 use crate::targets;
 use crate::targets::failure::{failure, shown_detail};
 
-/// The most incidents on one page.
 pub const LIMIT_MAX: usize = 1_000;
 
-/// Reads the parameter `kind`.
 pub fn parse_kind(query: &Parameters) -> Result<Option<IncidentKind>, Error> {
     let expected = "'outage', 'gap', 'node', 'zone' or 'uplink'";
     query.parse("kind", expected, IncidentKind::from_name)
 }
 
-/// The incidents to find, by whether they have ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// Both ongoing and past incidents.
     All,
-    /// The incidents that have not ended.
     Ongoing,
     /// The incidents that have ended.
     Past,

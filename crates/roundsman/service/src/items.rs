@@ -28,7 +28,6 @@ pub const SINKS: Section = Section {
     limit: 100,
     kind: ItemKind::Sink,
 };
-/// The maintenance windows.
 pub const WINDOWS: Section = Section {
     key: MAINTENANCE,
     noun: "maintenance window",
@@ -81,7 +80,6 @@ pub(crate) enum ItemKind {
 }
 
 impl Section {
-    /// The section with this key.
     pub fn named(key: &str) -> Option<Self> {
         [SINKS, WINDOWS, PAGES, NAMED_PAGES, SETTINGS]
             .into_iter()
@@ -201,7 +199,6 @@ impl Section {
         found.into_iter().next().ok_or_else(|| self.not_found(name))
     }
 
-    /// The error for an item that does not exist.
     pub(crate) fn not_found(self, name: &str) -> Error {
         Error::not_found(format!("there is no {} '{name}'", self.noun))
     }

@@ -59,7 +59,6 @@ impl Parameters {
         Self(kept.cloned().collect(), self.1)
     }
 
-    /// The names of the parameters, in their order.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|(key, _)| key.as_str())
     }

@@ -13,7 +13,6 @@ pub fn random<const N: usize>() -> [u8; N] {
     bytes
 }
 
-/// A new value for a token.
 pub(crate) fn fresh_secret() -> Secret {
     Secret::new(&URL_SAFE_NO_PAD.encode(random::<32>()))
 }

@@ -13,7 +13,6 @@ use overview::Freshness;
 /// The node, and the locks and caches that its operations share.
 #[derive(Debug)]
 pub struct Service {
-    /// The running node.
     pub handle: Arc<NodeHandle>,
     /// The lock that an `Editor` holds.
     pub(crate) editing: Arc<tokio::sync::Mutex<()>>,

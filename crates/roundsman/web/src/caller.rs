@@ -29,7 +29,6 @@ pub(crate) struct Caller {
     principal: Principal,
     /// Set if the token was identified by a cookie.
     pub(crate) session: Option<Session>,
-    /// The `Host` header.
     host: Option<String>,
 }
 
@@ -116,7 +115,6 @@ pub(crate) fn is_cross_site(url: Option<&str>, headers: &HeaderMap) -> bool {
     !is_host && external.is_none_or(|url| url.origin().ascii_serialization() != origin)
 }
 
-/// The token in the header, if there is one.
 pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     credentials(headers, "bearer")
 }

@@ -34,7 +34,6 @@ pub(crate) fn forbid(response: &mut Response) {
     response.extensions_mut().remove::<Allowed>();
 }
 
-/// The middleware.
 pub(crate) async fn apply(request: Request, next: Next) -> Response {
     let site = request.headers().get("sec-fetch-site");
     let is_own = site.is_none_or(|site| site == "same-origin" || site == "none");

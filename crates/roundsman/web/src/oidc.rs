@@ -24,7 +24,6 @@ pub(crate) fn redirect_uri(handle: &NodeHandle) -> String {
     format!("{}{CALLBACK}", handle.page())
 }
 
-/// Why a sign-in has failed.
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
     pub(crate) status: StatusCode,

@@ -45,7 +45,6 @@ const TOO_MANY: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
     {\"type\":\"about:blank\",\"title\":\"Service Unavailable\",\"status\":503,\
     \"detail\":\"too many connections are open; close some or try again\"}";
 
-/// Who a listener is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Audience {
     Operators,

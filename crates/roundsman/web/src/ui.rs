@@ -153,7 +153,6 @@ pub(super) fn routes() -> Vec<Route> {
     }
 }
 
-/// The 404 page.
 pub(crate) fn not_found(viewer: &Viewer, why: &str) -> Response {
     viewer.message(StatusCode::NOT_FOUND, "Not found", why)
 }

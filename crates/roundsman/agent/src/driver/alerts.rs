@@ -16,7 +16,6 @@ use crate::handle::applied::Availability;
 /// How often upcoming maintenance windows are computed. Each plan reaches much further ahead.
 const PLAN_REFRESH_INTERVAL: Duration = Duration::from_mins(10);
 
-/// Why the alerting plan is computed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PlanCause {
     /// The config has changed. That may have repaired a failing sink, so the node retries at once.

@@ -25,11 +25,8 @@ pub(super) type SectionsByName = BTreeMap<Arc<str>, Arc<Section>>;
 /// A load that has begun.
 #[derive(Debug)]
 pub(super) enum Load {
-    /// The node has started.
     Start,
-    /// The file was reloaded.
     Reload {
-        /// The author.
         by: String,
         /// The config before the load.
         before: Arc<Running>,

@@ -13,7 +13,6 @@ impl Driver {
         }
     }
 
-    /// Passes the results of checks to the node.
     pub(super) fn handle_results(&mut self, batch: Vec<Finished>) {
         for mut finished in batch {
             let start_delay = finished.started.since(finished.check.due);

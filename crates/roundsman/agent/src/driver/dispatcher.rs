@@ -58,7 +58,6 @@ fn refine_lost(answer: Answer, client: &HttpClient, may_be_partial: bool) -> Ans
     }
 }
 
-/// Returns the sink with this name.
 pub(super) fn find_sink<'a>(alerting: &'a Alerting, name: &str) -> Option<&'a SinkConfig> {
     alerting
         .sinks
@@ -168,7 +167,6 @@ impl Dispatcher {
     }
 }
 
-/// The state of the dispatcher's thread.
 struct Worker {
     is_stopping: watch::Sender<bool>,
     handle: Arc<NodeHandle>,
@@ -199,7 +197,6 @@ fn dispatch(
 enum Purpose {
     /// An alert, or a call to a dead man's switch. It is retried after a failure.
     Regular,
-    /// A test that a user has requested.
     Test,
 }
 

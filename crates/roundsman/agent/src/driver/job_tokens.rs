@@ -24,7 +24,6 @@ pub(super) struct JobTokens {
     /// A scan runs on a thread, so that it delays no check.
     scan: Option<JoinHandle<Option<String>>>,
     next_scan_at: Time,
-    /// Whether a scan has finished.
     pub(super) is_known: bool,
     /// The result of the latest scan.
     pub(super) warning: Option<String>,

@@ -16,11 +16,8 @@ use crate::handle::NodeRequest;
 /// An input of the event loop.
 #[derive(Debug)]
 pub enum Message {
-    /// Probes have finished.
     Finished(Vec<Finished>),
-    /// The result of a notification.
     Alerted(u64, health::alerting::Answer),
-    /// The result of a connection test.
     Connected(
         Box<health::Dial>,
         (Option<std::net::IpAddr>, health::Connection),
@@ -29,7 +26,6 @@ pub enum Message {
     Persisted(Batch),
     /// A request from the API, the UI or discovery.
     Request(NodeRequest),
-    /// A packet from another node.
     Arrived(Arrival),
     /// A packet waits in [`Urgent`](super::Urgent).
     Urgent,
@@ -44,13 +40,9 @@ pub enum Message {
     Moved(SocketAddr),
     /// The first SIGTERM of a cluster member: hand over all targets, then exit.
     Leave,
-    /// SIGHUP.
     Reload,
-    /// A file of the config has changed.
     FilesChanged,
-    /// The config file was read again.
     ConfigFileRead(ReadOutcome<ReadResult>, SecretFiles),
-    /// The files of a target were read.
     TargetFilesRead(Slot, Encoded, Compiled, SecretFiles),
     /// Exit without handing over the targets.
     Stop,

@@ -14,7 +14,6 @@ use crate::handle::{latency, links};
 use crate::telemetry::node_log;
 
 impl Driver {
-    /// Executes all outputs that the node has queued.
     pub(super) fn execute_outputs(&mut self) {
         // While a new node receives the cluster's data, readers must know that it is incomplete.
         // The flag is therefore set before the outputs are published, and cleared only afterwards.

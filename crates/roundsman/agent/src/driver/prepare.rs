@@ -35,7 +35,6 @@ pub(super) struct Defined {
     source: Source,
     /// `None` until its files are read.
     compiled: Option<Compiled>,
-    /// Its files are being read.
     is_reading_files: bool,
     /// Whether each check must look up if the target is down. This is set by a failure with an HTTP
     /// response, and cleared once the target is found in another state.

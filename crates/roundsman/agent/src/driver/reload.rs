@@ -33,7 +33,6 @@ const REPORT_INLINE_MAX: usize = 10_000;
 /// How a read of the config file has ended.
 #[derive(Debug)]
 pub enum ReadOutcome<T> {
-    /// The file was read, with this result.
     Finished(T),
     /// The file was still being written. An automatic reload reads the file again later.
     Postponed,
@@ -546,7 +545,6 @@ fn warn_about_unchecked_targets(view: &View, zone: &Arc<str>) {
 
 const READER_PANICKED: &str = "internal error while reading the config; please report this";
 
-/// An error that concerns the whole file.
 fn file_error(path: &Path, message: &str) -> ConfigError {
     ConfigError::new(path.display().to_string(), Position::START, message)
 }

@@ -79,12 +79,10 @@ impl LocalFile {
         }
     }
 
-    /// Whether this file has exactly this version of an item.
     fn has(&self, item: &Item) -> bool {
         self.resolved.contains_key(&item.id())
     }
 
-    /// This file's version of the item with this name.
     fn item(&self, section: &str, name: &str) -> Option<&Resolved> {
         let item = self
             .file
@@ -108,7 +106,6 @@ pub(super) struct Sections {
     /// that a fault. A file that this node has never read is not listed.
     foreign_files: Files,
     resolver: Option<JoinHandle<(Results, Files)>>,
-    /// When the foreign items are resolved next.
     next_resolve_at: Time,
     /// The discovery lists that this node has failed to read, with the errors.
     unreadable_lists: BTreeMap<Arc<str>, String>,

@@ -9,7 +9,6 @@ const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The file descriptor limit and the number of concurrent checks that it allows.
 #[derive(Clone, Copy, Debug)]
 pub struct Capacity {
-    /// The limit on open files.
     pub descriptors: usize,
     /// The most checks that may run at once.
     pub in_flight: u32,

@@ -28,7 +28,6 @@ use crate::handle::NodeHandle;
 use crate::handle::running::RestartSettings;
 use crate::storage::disk::Disk;
 
-/// What a [`Driver`] is built from.
 pub struct Parts {
     /// The pure core.
     pub node: Node,
@@ -36,31 +35,24 @@ pub struct Parts {
     pub handle: Arc<NodeHandle>,
     /// The sending end of the driver's own queue.
     pub queue: SyncSender<Message>,
-    /// The probe threads.
     pub workers: Workers,
-    /// The state that all probes share.
     pub shared: Arc<Shared>,
-    /// The store's file.
     pub disk: Disk,
     /// The cluster port. A standalone node has none.
     pub cluster: Option<Transport>,
     /// The packets that bypass the queue.
     pub urgent: Arc<Urgent>,
-    /// Sends notifications.
     pub dispatcher: Dispatcher,
     /// The sections of this node's config file.
     pub local: LocalFile,
     /// The files that the config's secrets were read from.
     pub secret_files: SecretFiles,
-    /// The config file, if there is one.
     pub config_path: Option<PathBuf>,
     /// Reads the config file for a reload.
     pub loader: Loader,
     /// Watches the config's files, with `--auto-reload`.
     pub auto_reload: Option<AutoReload>,
-    /// The settings that the node started with.
     pub fixed: RestartSettings,
-    /// The limits on concurrent checks.
     pub capacity: Capacity,
 }
 

@@ -63,7 +63,6 @@ impl Urgent {
         std::mem::take(&mut self.lock())
     }
 
-    /// Notes that the driver waits for messages.
     pub(super) fn mark_driver_idle(&self) {
         self.busy_since.store(IDLE, Relaxed);
     }

@@ -15,7 +15,6 @@ const DISK_TIMEOUT_PER_WRITE: Duration = Duration::from_micros(50);
 /// A batch that was passed to the disk, and that the node does not know to be on disk.
 pub(super) struct UnconfirmedBatch {
     pub(super) batch: Batch,
-    /// The number of writes in the batch.
     pub(super) writes: usize,
 }
 

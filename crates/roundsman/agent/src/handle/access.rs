@@ -11,9 +11,7 @@ use super::items::ApiItems;
 use super::{NodeHandle, Settings};
 use crate::telemetry::liveness::Liveness;
 
-/// The section of the replicated item.
 pub const SECTION: &str = "settings";
-/// The name of the replicated item.
 pub const NAME: &str = "access";
 /// The key of that item that says who may read.
 pub const READ: &str = "read";

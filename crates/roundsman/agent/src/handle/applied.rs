@@ -44,7 +44,6 @@ pub struct Availability {
     pub(crate) is_for_other_nodes: bool,
 }
 
-/// The discovery sources in effect.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lists {
     /// Those that this node has the secrets for.
@@ -67,12 +66,10 @@ impl Applied {
         self.items.load()
     }
 
-    /// Replaces the availability of all items.
     pub(crate) fn publish_items(&self, items: Arc<BTreeMap<ItemKey, Availability>>) {
         self.items.store(items);
     }
 
-    /// Returns the discovery sources in effect.
     pub(crate) fn lists(&self) -> Loaded<Lists> {
         self.lists.load()
     }
@@ -82,12 +79,10 @@ impl Applied {
         self.lists.load_full()
     }
 
-    /// Replaces the discovery sources.
     pub(crate) fn publish_lists(&self, lists: Arc<Lists>) {
         self.lists.store(lists);
     }
 
-    /// Returns the maintenance windows in effect.
     pub fn windows(&self) -> Loaded<Vec<MaintenanceWindow>> {
         self.windows.load()
     }
@@ -97,7 +92,6 @@ impl Applied {
         self.windows.load_full()
     }
 
-    /// Replaces the maintenance windows.
     pub(crate) fn publish_windows(&self, windows: Arc<Vec<MaintenanceWindow>>) {
         self.windows.store(windows);
     }
@@ -112,7 +106,6 @@ impl Applied {
         self.sinks.load_full()
     }
 
-    /// Replaces the usable sinks.
     pub(crate) fn publish_sinks(&self, sinks: Arc<Vec<SinkConfig>>) {
         self.sinks.store(sinks);
     }
@@ -127,7 +120,6 @@ impl Applied {
         self.running.load_full()
     }
 
-    /// Replaces the running config.
     pub(crate) fn publish_running(&self, running: Arc<Running>) {
         self.running.store(running);
     }
@@ -137,7 +129,6 @@ impl Applied {
         self.config_warnings.load()
     }
 
-    /// Replaces the warnings about the config file.
     pub(super) fn publish_config_warnings(&self, config_warnings: Arc<Vec<Private>>) {
         self.config_warnings.store(config_warnings);
     }
@@ -158,7 +149,6 @@ impl Applied {
         self.subscriptions.load_full()
     }
 
-    /// Replaces the subscriptions.
     pub(super) fn publish_subscriptions(&self, subscriptions: Arc<Subscriptions>) {
         self.subscriptions.store(Some(subscriptions));
     }

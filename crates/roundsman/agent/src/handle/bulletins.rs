@@ -16,7 +16,6 @@ use tokio::sync::{oneshot, watch};
 
 use super::{NodeHandle, NodeRequest};
 
-/// The section of the records.
 pub const SECTION: &str = "bulletins";
 
 /// A page and a sink that it notifies.
@@ -24,7 +23,6 @@ pub const SECTION: &str = "bulletins";
 pub struct Subscriber {
     /// The page's ID, which has no slash.
     pub page: Arc<str>,
-    /// The sink's name.
     pub sink: Arc<str>,
 }
 
@@ -41,7 +39,6 @@ impl Subscriber {
         Some(Self { page, sink })
     }
 
-    /// The name of its record.
     #[must_use]
     pub fn item(&self) -> String {
         format!("{}/{}", self.page, self.sink)
@@ -87,14 +84,12 @@ impl NodeHandle {
         self.applied.publish_subscriptions(Arc::new(all));
     }
 
-    /// The stored record of a subscriber.
     pub fn bulletin_record(&self, subscriber: &Subscriber) -> Option<Record> {
         let items = self.items();
         let text = items.get(SECTION, &subscriber.item())?.settings.as_str()?;
         Record::decode(&STANDARD.decode(text).ok()?).ok()
     }
 
-    /// The records of the pages that notify a sink.
     pub fn bulletin_records(&self, sink: &str) -> Vec<Record> {
         let all = self.applied.subscriptions().unwrap_or_default();
         let own = all.keys().filter(|it| *it.sink == *sink);

@@ -129,13 +129,11 @@ impl ApiItems {
         found
     }
 
-    /// The entry with this ID.
     #[must_use]
     pub fn change(&self, id: &str) -> Option<Entry<'_>> {
         self.shard(Subject::of(id)?).find(|it| **it.id == *id)
     }
 
-    /// The newest entry of a subject.
     #[must_use]
     pub fn latest_change(&self, subject: Subject) -> Option<Entry<'_>> {
         let mut entries = self.shard(subject);

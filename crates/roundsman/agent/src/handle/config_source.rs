@@ -6,10 +6,8 @@ use config_reader::{Remedy, expand_env};
 
 use super::NodeHandle;
 
-/// How the node was started.
 #[derive(Clone, Debug)]
 pub enum ConfigSource {
-    /// With this file or directory.
     File(PathBuf),
     /// Without a file. A restart must repeat these flags, which are quoted for a shell.
     Flags(String),

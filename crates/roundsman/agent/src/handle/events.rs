@@ -13,7 +13,6 @@ use tokio::sync::watch;
 /// How many changes are kept.
 pub const CAPACITY: usize = 8_192;
 
-/// The log.
 #[derive(Debug, Default)]
 pub struct Events {
     log: Mutex<Log>,

@@ -15,9 +15,7 @@ use serde_json::Value;
 pub struct StoredItem {
     /// The item's settings without its name, including its secrets.
     pub settings: Value,
-    /// Who wrote the item.
     pub by: Arc<str>,
-    /// When the item was written.
     pub at: Wall,
     /// The parsed item, or why this release cannot use it. `None` unless config files have the section too.
     pub resolved: Option<Result<Resolved, String>>,
@@ -43,13 +41,11 @@ impl ApiItems {
         all
     }
 
-    /// The item with this name in `section`.
     #[must_use]
     pub fn get(&self, section: &str, name: &str) -> Option<&Arc<StoredItem>> {
         self.0.get(section)?.get(name)
     }
 
-    /// The items of one section, by name.
     pub fn section(
         &self,
         section: &str,

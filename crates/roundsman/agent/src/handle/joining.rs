@@ -21,7 +21,6 @@ pub struct JoinFailure {
     pub entry: Address,
     /// `None` if the entry does not resolve.
     pub resolved: Option<SocketAddr>,
-    /// Why joining fails.
     pub cause: JoinCause,
 }
 

@@ -31,7 +31,6 @@ const MAX_AGE: Duration = Duration::from_secs(12);
 /// How one member reaches another.
 #[derive(Clone, Debug)]
 pub struct MemberLink {
-    /// The kind of link.
     pub transport: &'static str,
     /// The name of the relay, or its address if no live member has that address.
     pub via: Option<String>,
@@ -78,7 +77,6 @@ fn is_live(member_view: &MemberView) -> bool {
 /// What one node reports about another.
 #[derive(Clone, Debug)]
 pub enum Reach {
-    /// Over this link.
     Link(MemberLink),
     /// The node considers the other one dead.
     Unreachable,

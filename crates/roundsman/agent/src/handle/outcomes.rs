@@ -11,7 +11,6 @@ use health::Answer;
 pub enum PutOutcome {
     /// The target is new.
     Created(Version),
-    /// The target existed, and was replaced.
     Replaced(Version),
     /// The config file defines the target, so nothing was changed.
     FromFile,

@@ -33,7 +33,6 @@ impl NodeHandle {
         self.status_pages.default.load_full()
     }
 
-    /// Replaces the default page.
     pub fn publish_status_page(&self, default: Arc<StatusPage>) {
         self.status_pages.default.store(default);
     }
@@ -43,7 +42,6 @@ impl NodeHandle {
         self.status_pages.named.load()
     }
 
-    /// Replaces the named pages.
     pub fn publish_named_pages(&self, named: Arc<Vec<Arc<StatusPage>>>) {
         self.status_pages.named.store(named);
     }

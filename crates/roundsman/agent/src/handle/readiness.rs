@@ -123,7 +123,6 @@ impl NodeHandle {
         *self.readiness.settled() = Some(settled);
     }
 
-    /// Whether the shutdown has begun.
     pub fn is_stopping(&self) -> bool {
         *self.readiness.stopping.borrow()
     }

@@ -4,14 +4,11 @@ use health::{CheckRecord, CheckResult};
 
 use crate::telemetry::statistics::RECENT;
 
-/// One result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
     /// There was no check, or its result is unknown here.
     Missing,
-    /// The check passed.
     Passed,
-    /// The check failed.
     Failed,
     /// The check was inconclusive, or the zones disagree.
     Doubtful,

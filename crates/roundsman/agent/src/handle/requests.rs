@@ -12,10 +12,8 @@ use tokio::sync::oneshot;
 use super::{DeleteOutcome, Inbox, PutOutcome};
 use crate::storage::disk::Snapshot;
 
-/// A request to the driver.
 #[derive(Debug)]
 pub enum NodeRequest {
-    /// Define a target through the API.
     Put(Arc<Definition>, oneshot::Sender<PutOutcome>),
     /// Delete a target that was created through the API.
     Delete(Arc<str>, oneshot::Sender<DeleteOutcome>),
@@ -25,7 +23,6 @@ pub enum NodeRequest {
         Option<Arc<health::ApiItem>>,
         oneshot::Sender<Answer>,
     ),
-    /// Pause the selected targets on all nodes.
     Pause(
         Vec<health::Selector>,
         Box<health::Pause>,
@@ -76,9 +73,7 @@ pub trait RequestQueue: Send + Sync + std::fmt::Debug {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", self.message())]
 pub enum RequestError {
-    /// The queue is full.
     Busy,
-    /// The node is stopping.
     Stopping,
     /// The store file is not writable.
     Disk,
@@ -87,7 +82,6 @@ pub enum RequestError {
 }
 
 impl RequestError {
-    /// The text for the user.
     #[must_use]
     pub fn message(self) -> Message {
         match self {

@@ -45,7 +45,6 @@ impl NodeHandle {
         Recency::new(&self.view(), self, Time::ZERO).is_checked_here(row)
     }
 
-    /// Whether an active maintenance window covers `row`.
     #[must_use]
     pub fn is_maintained(&self, row: &Row, now: Wall) -> bool {
         let alert_status = self.alert_status();

@@ -16,9 +16,7 @@ use super::items::ApiItems;
 /// This node's config file as it was last loaded, and the cluster's sections.
 #[derive(Clone, Debug, Default)]
 pub struct Running {
-    /// The file's contents.
     pub file: Arc<LoadedFile>,
-    /// Whether the node was started with a file.
     pub has_file: bool,
     /// The settings that the node started with.
     pub fixed: RestartSettings,
@@ -47,9 +45,7 @@ impl Running {
 /// The parts of a [`Config`] that are kept for comparison.
 #[derive(Debug, Default)]
 pub struct LoadedFile {
-    /// The outline of the file.
     pub outline: Outline,
-    /// The sections that a cluster shares.
     pub shared: SharedSections,
     /// The hash of the text of the file's targets.
     pub targets_written: Option<u64>,

@@ -21,7 +21,6 @@ pub struct Identity {
     pub zone: Arc<str>,
     /// The node's relative share of the targets.
     pub weight: u32,
-    /// The API's listen address.
     pub address: SocketAddr,
     /// Milliseconds since the epoch at boot.
     pub incarnation: i64,
@@ -32,21 +31,16 @@ pub struct Identity {
 pub struct Settings {
     /// The unnamed admin token.
     pub token: Option<Secret>,
-    /// The named tokens.
     pub tokens: Vec<Token>,
     /// The file's credentials for reads. See [`NodeHandle::reads`](super::NodeHandle::reads) for whether reads need any.
     pub readers: Option<ReadCredentials>,
-    /// Whether the file has `api.read: open`.
     pub is_read_open: bool,
     /// Whether `ROUNDSMAN_READ` is `open`.
     pub opens_reads_by_default: bool,
-    /// The provider for single sign-on.
     pub oidc: Option<Arc<Oidc>>,
-    /// The TLS settings of the API port.
     pub secured: Option<ServerTls>,
     /// Ranges that are denied by default but allowed for targets created through the API.
     pub allow_targets: Vec<IpNet>,
-    /// Whether `api.public_listen` is set.
     pub has_public_listener: bool,
     /// The `defaults` section, which prefills the form for new targets.
     pub defaults: Option<probes::target::defaults::Defaults>,
@@ -58,7 +52,6 @@ pub struct Settings {
     pub url: Option<Arc<str>>,
     /// That URL as the file has it, if it has a login. Only an export with secrets uses it.
     pub url_with_login: Option<Secret>,
-    /// Whether programs are run for `exec` targets.
     pub runs_programs: bool,
     /// The Docker daemons that this node may query.
     pub daemons: Daemons,
@@ -83,7 +76,6 @@ impl Settings {
         config::allows_generated_token(self.token.as_ref(), &self.tokens)
     }
 
-    /// Takes the settings from `config`.
     pub fn of(config: &Config) -> Self {
         let api = &config.api;
         Self {

@@ -60,7 +60,6 @@ impl NodeHandle {
         self.snapshots.view.load_full()
     }
 
-    /// Replaces the view.
     pub fn publish_view(&self, view: Arc<View>) {
         self.snapshots.view.store(view);
     }
@@ -75,7 +74,6 @@ impl NodeHandle {
         self.snapshots.settings.load_full()
     }
 
-    /// Replaces the settings after a reload.
     pub fn publish_settings(&self, settings: Arc<Settings>) {
         self.snapshots.settings.store(settings);
     }
@@ -115,17 +113,14 @@ impl NodeHandle {
         self.snapshots.paths.load()
     }
 
-    /// Replaces the list of network paths.
     pub(crate) fn publish_paths(&self, paths: Arc<Paths>) {
         self.snapshots.paths.store(paths);
     }
 
-    /// Returns the progress of joining the cluster.
     pub fn joining(&self) -> Arc<Joining> {
         self.snapshots.joining.load_full()
     }
 
-    /// Replaces the progress of joining.
     pub fn publish_joining(&self, joining: Arc<Joining>) {
         self.snapshots.joining.store(joining);
     }

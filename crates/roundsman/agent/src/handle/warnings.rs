@@ -24,7 +24,6 @@ impl TargetWarnings {
 }
 
 impl NodeHandle {
-    /// Replaces a target's warnings.
     pub fn set_warnings(&self, target: Arc<str>, warnings: Arc<[Warning]>) {
         let mut by_target = self.warnings.write();
         if warnings.is_empty() {
@@ -34,13 +33,11 @@ impl NodeHandle {
         }
     }
 
-    /// Returns a target's active warnings.
     pub fn warnings(&self, target: &str) -> Arc<[Warning]> {
         let by_target = self.warnings.read();
         by_target.get(target).cloned().unwrap_or_default()
     }
 
-    /// Returns the names of the targets that have an active warning.
     pub fn warned_targets(&self) -> Vec<Arc<str>> {
         self.warnings.read().keys().cloned().collect()
     }

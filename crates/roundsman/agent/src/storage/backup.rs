@@ -18,7 +18,6 @@ const END: u32 = u32::MAX;
 /// A longer key indicates corruption.
 const KEY_MAX: u32 = 1 << 20;
 
-/// A key with its value.
 pub type Pair = (Vec<u8>, Vec<u8>);
 
 /// A piece of the history file with its offset.
@@ -41,7 +40,6 @@ pub(crate) fn history_offset(key: &[u8]) -> Option<u64> {
     ))
 }
 
-/// Why a backup cannot be used.
 #[derive(Debug, Error)]
 pub enum InvalidBackup {
     /// The header is missing.
@@ -59,7 +57,6 @@ pub enum InvalidBackup {
              another copy or another backup"
     )]
     Damaged(u64),
-    /// The backup cannot be read.
     #[error(transparent)]
     Unreadable(#[from] io::Error),
 }
@@ -140,7 +137,6 @@ fn read_header(from: &mut impl Read) -> Result<(), InvalidBackup> {
     }
 }
 
-/// The next record, if there is one.
 fn next(from: &mut impl Read) -> io::Result<Option<Pair>> {
     let length = number(from)?;
     if length == END {

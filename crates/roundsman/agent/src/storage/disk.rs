@@ -74,12 +74,10 @@ struct Waiting {
     is_closed: bool,
 }
 
-/// The writer thread's status.
 #[derive(Debug, Default)]
 pub struct DiskState {
     /// The last commit failed, and none has succeeded since.
     pub is_failing: AtomicBool,
-    /// How many records the file holds.
     pub records: transport::traffic::Meter,
     /// Why the last failed commit failed.
     cause: ArcSwapOption<String>,
@@ -163,7 +161,6 @@ impl Disk {
         self.inbox.arrived.notify_one();
     }
 
-    /// Returns the writer thread's status.
     #[must_use]
     pub fn state(&self) -> &DiskState {
         &self.state

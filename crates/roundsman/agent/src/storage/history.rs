@@ -41,9 +41,7 @@ const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The history thread's access to its node.
 pub trait NodeContext: Send + Sync {
-    /// The current view.
     fn view(&self) -> Arc<View>;
-    /// The node's name.
     fn name(&self) -> &Arc<str>;
     /// Whether the node has loaded its targets and checks them.
     fn is_checking(&self) -> bool;
@@ -56,7 +54,6 @@ pub trait NodeContext: Send + Sync {
 /// Sends a history message to the peer with this name.
 pub type Post = Box<dyn Fn(Arc<str>, Vec<u8>) + Send>;
 
-/// The handle of the history thread.
 #[derive(Debug, Default)]
 pub struct HistoryHandle {
     inbox: OnceLock<Arc<Inbox>>,
@@ -79,7 +76,6 @@ struct Progress {
     is_leaving: bool,
 }
 
-/// The result of a read.
 #[derive(Clone, Debug, Default)]
 pub struct HistoryResponse {
     /// By target, in the order of the request.

@@ -44,34 +44,28 @@ const FORMAT: u32 = STEPS[STEPS.len() - 1].0;
 /// Why a data directory cannot be used. Nothing in it is lost.
 #[derive(Debug, Error)]
 pub enum MigrationError {
-    /// A newer version has used the directory.
     #[error(
         "{directory} has format {found}, but this version reads up to format {FORMAT}; the directory is \
          unchanged. Upgrade roundsman, or restore the backup from before the upgrade into an empty directory"
     )]
     Newer {
-        /// The data directory.
         directory: PathBuf,
         /// Its format.
         found: u32,
     },
-    /// The file with the format is unreadable.
     #[error(
         "cannot read the format of the data directory from {0}: {1}; repair the file, or delete it if \
          no newer version has used the directory"
     )]
     Unreadable(PathBuf, String),
-    /// A step has failed.
     #[error(
         "cannot convert {directory} to format {format}: {source}; nothing was lost. Free up space or \
          repair the disk, and start the node again"
     )]
     Failed {
-        /// The data directory.
         directory: PathBuf,
         /// The step's format.
         format: u32,
-        /// The cause.
         source: io::Error,
     },
 }
@@ -79,17 +73,13 @@ pub enum MigrationError {
 /// A data directory whose store is open, which keeps other processes out.
 #[derive(Debug)]
 pub struct Directory<'a> {
-    /// Its path.
     pub path: &'a Path,
-    /// Its store.
     pub store: &'a Store,
     /// The store's records, which the steps keep up to date.
     pub records: &'a mut Vec<Record>,
-    /// The name of the node.
     pub node: &'a Arc<str>,
     /// A new origin, for writes to the replicated store.
     pub origin: Origin,
-    /// The present time.
     pub now: Wall,
 }
 

@@ -24,12 +24,10 @@ pub struct LivenessMonitor {
     deadline: Meter,
 }
 
-/// The state of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
     /// The node is starting: the number of targets loaded, and the total if known.
     Loading(u64, Option<u64>),
-    /// The event loop is running.
     Running,
     /// The event loop has been stalled for this long, so no checks are running.
     Stalled(Duration),
@@ -48,7 +46,6 @@ impl LivenessMonitor {
         }
     }
 
-    /// Records a turn of the event loop.
     pub fn turn(&self, now: Time) {
         self.turned.set(now.0);
         self.deadline.set((now + STALL_TIMEOUT).0);
@@ -62,7 +59,6 @@ impl LivenessMonitor {
             .set((now + STALL_TIMEOUT + PER_TARGET * targets).0);
     }
 
-    /// Returns the current state.
     #[must_use]
     pub fn read(&self, now: Time) -> Liveness {
         if !self.is_running.load(Relaxed) {

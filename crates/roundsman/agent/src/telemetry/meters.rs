@@ -22,14 +22,10 @@ pub const IGNORED: [&str; 9] = [
     "origins",
 ];
 
-/// The node's metrics.
 #[derive(Debug, Default)]
 pub struct Meters {
-    /// Checks that passed.
     pub passed: Meter,
-    /// Checks that failed.
     pub failed: Meter,
-    /// Inconclusive checks.
     pub inconclusive: Meter,
     /// Scheduled checks that were skipped: too late, no capacity, or the previous one still
     /// running.
@@ -50,7 +46,6 @@ pub struct Meters {
     pub queue_streams_in: Meter,
     /// Bytes that wait for streams to other nodes.
     pub queue_streams_out: Meter,
-    /// Traffic on the cluster port.
     pub traffic: Arc<Traffic>,
     /// Ignored peer messages, in the order of [`IGNORED`].
     pub ignored: [Meter; IGNORED.len()],
@@ -68,9 +63,7 @@ pub struct Meters {
     pub store_failing: Meter,
     /// Records of the store file that this version could not read at boot.
     pub store_unreadable: Meter,
-    /// Records in the store file.
     pub store_records: Meter,
-    /// The origins that the replicated store knows.
     pub store_origins: Meter,
     /// Batches of check results that were dropped because the history queue was full.
     pub history_dropped: Meter,
@@ -102,7 +95,6 @@ pub const ALERTED: [&str; 6] = [
 ];
 
 impl Meters {
-    /// Counts a check by its finding.
     pub fn judged(&self, result: CheckResult) {
         match result {
             CheckResult::Passed => self.passed.add(1),
@@ -137,7 +129,6 @@ impl Meters {
         self.lists.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The counter of changes to `state`.
     #[must_use]
     pub fn transitions_to(&self, state: State) -> &Meter {
         let at = State::ALL
@@ -184,7 +175,6 @@ impl Lag {
             })
     }
 
-    /// The number of observations.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count.get()

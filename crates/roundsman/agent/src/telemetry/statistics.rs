@@ -42,17 +42,12 @@ pub struct Reading {
     pub checked_at: Option<Time>,
     /// The last result, even if inconclusive.
     pub last: Option<CheckRecord>,
-    /// Its phases.
     pub phases: Phases,
     /// The error detail, or the notes of a check that passed.
     pub detail: Option<Private>,
-    /// The address that was probed.
     pub address: Option<IpAddr>,
-    /// The HTTP response status.
     pub http_status: Option<u16>,
-    /// The certificate's expiry time.
     pub cert_expiry: Option<Wall>,
-    /// The domain's expiry time.
     pub domain_expiry: Option<Wall>,
     /// Set if the last check needed the OpenSSL fallback.
     pub tls_fallback: Option<Arc<TlsFallback>>,
@@ -190,7 +185,6 @@ impl Statistics {
         (at > 0).then_some(Time(at))
     }
 
-    /// The time of the last passed check of `slot`.
     #[must_use]
     pub fn passed_at(&self, slot: Slot) -> Option<Time> {
         let at = self.with(slot, |entry| entry.passed_at.load(Relaxed))?;

@@ -71,13 +71,11 @@ impl Supervisor {
         }
     }
 
-    /// Reports that the shutdown has begun.
     pub fn stops(&self) {
         self.is_stopping.store(true, Relaxed);
         self.send(&format!("STOPPING=1\nSTATUS={STOPPING}"));
     }
 
-    /// Whether a supervisor listens.
     pub const fn is_connected(&self) -> bool {
         self.socket.is_some()
     }

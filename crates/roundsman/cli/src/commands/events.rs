@@ -147,7 +147,6 @@ impl Received {
         document
     }
 
-    /// The human-readable form.
     fn line(&self) -> String {
         let event: EventTransition = serde_json::from_str(&self.content).unwrap_or_default();
         let Transition {

@@ -10,7 +10,6 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::{ago, from_zone, millis, pad, plain, prefixed, rows, scalar, span, text};
 
-/// Prints the node's explanation for `target`.
 pub(crate) fn explain(node: &Client, target: &str, json: bool) -> Result<(), Failure> {
     let path = format!("/v1/targets/{}/explain", segment(target));
     if json {

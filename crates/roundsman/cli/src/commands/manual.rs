@@ -6,7 +6,6 @@ use clap_mangen::Man;
 use crate::failure::Failure;
 use crate::out;
 
-/// Prints the completions of `command` for `shell`.
 pub(crate) fn completions(
     mut command: Command,
     shell: clap_complete::Shell,

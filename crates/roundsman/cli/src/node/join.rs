@@ -28,7 +28,6 @@ pub(super) struct Entry {
     pub(super) peers: Vec<SocketAddr>,
     /// Whether that lookup also returned this node.
     pub(super) lists_this_node: bool,
-    /// Whether the latest lookup succeeded.
     pub(super) is_resolved: bool,
     /// Whether it succeeded after the last [`Message::Listed`].
     is_fresh: bool,

@@ -106,7 +106,6 @@ impl Monitor {
         }
     }
 
-    /// The addresses to test now.
     fn due(&mut self, now: Time) -> Vec<SocketAddr> {
         let due = self.tests.iter_mut().filter(|(_, (at, _))| *at <= now);
         let postponed = due.map(|(address, (at, _))| {
@@ -146,7 +145,6 @@ impl Monitor {
         joining
     }
 
-    /// Whether to log a warning about `joining` now.
     fn warns(&mut self, now: Time, joining: &Joining) -> bool {
         let is_lasting = self.since.values().any(|began| now.since(*began) >= GRACE);
         let has_passed = |span| self.logged_at.is_none_or(|at| now.since(at) >= span);

@@ -13,7 +13,6 @@ use crate::support::targets::shop;
 const QUESTION: &str = "Checkout has recovered. Resolve the notice?";
 const ALL_CLEAR: &str = "Orders work again.";
 
-/// Asserts that the element shows `texts` in this order.
 fn assert_order(browser: &mut Browser, selector: &str, texts: &[&str]) {
     let shown = browser.text(selector);
     let mut rest = shown.as_str();

@@ -125,7 +125,6 @@ fn calls_api(line: &str) -> bool {
     line.contains("curl ") && line.contains("http://127.0.0.1:7717/")
 }
 
-/// Whether a line starts a node in the foreground.
 fn runs_in_foreground(line: &str) -> bool {
     let line = line.replace("cargo run", "cargo");
     calls_roundsman(&line) && line.contains(" run ") && !line.ends_with(['&', '\\'])
@@ -208,7 +207,6 @@ fn files_of(config: &str) -> BTreeSet<(&str, &str)> {
     files
 }
 
-/// Returns the variables that a config refers to.
 fn variables_of(config: &str) -> BTreeSet<&str> {
     let named = config.split("${").skip(1);
     named

@@ -13,7 +13,6 @@ use crate::support::node::Node;
 use crate::support::process::key_file;
 use crate::support::targets::{Mode, Targets};
 
-/// How often each target is checked.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// The time to detect a dead node, plus its successor's grace period.
 pub(crate) const DETECTION: Duration = Duration::from_secs(8);
@@ -43,7 +42,6 @@ pub(crate) struct Fleet {
     _key: TempFile,
 }
 
-/// Whether this target always fails.
 pub(crate) fn always_fails(nth: usize) -> bool {
     FAILING.iter().any(|(of, _)| *of == nth % 100)
 }

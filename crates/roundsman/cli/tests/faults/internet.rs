@@ -43,7 +43,6 @@ impl Site {
         ["eu", "us", "office"][self as usize]
     }
 
-    /// The address of the site's nodes.
     pub(crate) const fn host(self) -> Ipv4Addr {
         match self {
             Self::Office => Ipv4Addr::new(172, 16, 0, 2),
@@ -51,12 +50,10 @@ impl Site {
         }
     }
 
-    /// The address of the private target.
     pub(crate) const fn printer(self) -> Ipv4Addr {
         Ipv4Addr::new(192, 168, self as u8, 10)
     }
 
-    /// The address of the local sink.
     pub(crate) const fn sink(self) -> Ipv4Addr {
         Ipv4Addr::new(192, 168, self as u8, 20)
     }

@@ -12,7 +12,6 @@ use testkit::Background;
 use crate::fleet::{Fleet, always_fails};
 use crate::support::client::Client;
 
-/// The polling interval.
 const EVERY: Duration = Duration::from_millis(300);
 
 /// Targets that were made to fail during the run.

@@ -14,7 +14,6 @@ use testkit::network::{self, Host, Namespace, ROUTER};
 /// The addresses of the targets on the router.
 const TARGETS: &str = "10.78.0.0/16";
 
-/// Nodes of a fleet.
 pub(crate) const NODES: usize = 5;
 
 /// The network of five nodes and the targets.
@@ -22,13 +21,11 @@ pub(crate) struct Network {
     /// `None` on loopback.
     router: Option<network::Network>,
     hosts: [Host; NODES],
-    /// The first target's address.
     pub(crate) targets: Ipv4Addr,
     /// The addresses that targets created through the API may use.
     pub(crate) allowed: &'static str,
 }
 
-/// A fault of the network between the nodes.
 #[derive(Clone, Debug)]
 pub(crate) enum NetworkFault {
     None,
@@ -93,7 +90,6 @@ impl Network {
         (self.hosts[nth].ip, port).into()
     }
 
-    /// A command that runs `program` in the network of node `nth`.
     pub(crate) fn command(&self, nth: usize, program: &str) -> Command {
         self.hosts[nth].command(program)
     }

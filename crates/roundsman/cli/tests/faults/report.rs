@@ -16,7 +16,6 @@ impl Report {
         self.show(title);
     }
 
-    /// One requirement.
     pub(crate) fn line(&mut self, what: &str, required: &str, measured: &str, holds: bool) {
         let verdict = if holds { "holds" } else { "VIOLATED" };
         let line = format!("  {what:<44} {required:>24} {measured:>28}  {verdict}");

@@ -41,7 +41,6 @@ impl ResponseMeter {
         Self(Background::repeat(EVERY, measure))
     }
 
-    /// A line for the report.
     pub(crate) fn summary(&self) -> String {
         let all = self.0.state();
         format!(

@@ -21,14 +21,11 @@ use crate::writer::Writer;
 /// The deadline for all connected nodes to report an outage: three failures, two timeouts and 2 s.
 const REPORT_DEADLINE: Duration = Duration::from_secs(3 + 1 + 2);
 
-/// The size and duration of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Size {
     /// Targets in the config file.
     pub(crate) targets: usize,
-    /// How long a partition lasts.
     pub(crate) partition: Duration,
-    /// How long a process is stalled.
     pub(crate) pause: Duration,
     /// How many nodes are killed, restarted and so on.
     pub(crate) nodes: usize,
@@ -61,7 +58,6 @@ pub(crate) struct Outage {
 /// was delayed this long.
 const SKIPPED: Duration = Duration::from_millis(100);
 
-/// A fleet with its observers.
 pub(crate) struct Scenario {
     pub(crate) fleet: Fleet,
     pub(crate) report: Report,
@@ -79,7 +75,6 @@ impl Scenario {
         Self::observe(title, Fleet::start(network, size.targets), size)
     }
 
-    /// Starts to observe a running fleet.
     pub(crate) fn observe(title: &str, fleet: Fleet, size: Size) -> Self {
         let stalls = StallMeter::start();
         let mut report = Report::default();
@@ -101,7 +96,6 @@ impl Scenario {
         }
     }
 
-    /// Seconds since the beginning.
     pub(crate) fn seconds(&self) -> f64 {
         self.zero.elapsed().as_secs_f64()
     }
@@ -180,7 +174,6 @@ impl Scenario {
         self.fail(healthy.find(is_owned).expect("every node owns some"))
     }
 
-    /// Makes this healthy target fail.
     pub(crate) fn fail(&self, target: usize) -> Outage {
         self.failed.lock().expect("no panic").insert(target);
         self.fleet.targets.set(target, Mode::Status503);

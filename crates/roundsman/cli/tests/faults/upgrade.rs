@@ -77,7 +77,6 @@ struct Known {
     /// See [`Upgrade::read_items`].
     items: Vec<(String, String, Value)>,
     token: String,
-    /// The ID of the silence.
     silence: Value,
     outage: RecordedOutage,
 }

@@ -16,10 +16,8 @@ use crate::chaos::below;
 use crate::fleet::Fleet;
 use crate::support::client::Client;
 
-/// How often something is written.
 const EVERY: Duration = Duration::from_millis(250);
 
-/// The outcome of the writes to one name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     /// Its creation got no response, or an error with an unknown outcome.
@@ -32,7 +30,6 @@ enum Outcome {
     Deleted,
 }
 
-/// The background writer.
 pub(crate) struct Writer {
     is_paused: Arc<AtomicBool>,
     thread: Background<Written>,
@@ -65,12 +62,10 @@ impl Writer {
         Self { is_paused, thread }
     }
 
-    /// Pauses or resumes writing.
     pub(crate) fn set_paused(&self, is_paused: bool) {
         self.is_paused.store(is_paused, Relaxed);
     }
 
-    /// Stops writing.
     pub(crate) fn end(self) -> Written {
         self.thread.end()
     }

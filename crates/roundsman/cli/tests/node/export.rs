@@ -225,7 +225,6 @@ fn an_export_without_secrets_is_valid_and_no_placeholder_is_a_password() {
     assert_eq!(status("/status/vip"), 503);
 }
 
-/// Whether the top-level `section` of an export has `key`.
 fn has_key(export: &str, section: &str, key: &str) -> bool {
     let mut lines = export
         .lines()

@@ -30,7 +30,6 @@ fn incidents(node: &Node, query: &str) -> Vec<Value> {
     list(&node.get(&format!("/v1/incidents?{query}"))["items"])
 }
 
-/// All incidents, read in pages of `limit`.
 fn in_pages(node: &Node, limit: usize) -> Vec<Value> {
     let (mut all, mut query) = (Vec::new(), Some(String::new()));
     while let Some(after) = query {

@@ -31,7 +31,6 @@ const PASS: char = 'P';
 const FAIL: char = 'F';
 const HANG: char = 'H';
 
-/// A request at the server.
 #[derive(Clone, Debug)]
 struct Request {
     at: SystemTime,
@@ -274,7 +273,6 @@ fn start_cluster(config: &str) -> Cluster {
     cluster
 }
 
-/// The name of each target's owner.
 fn owners(cluster: &Cluster) -> BTreeMap<String, String> {
     let targets = cluster.nodes[0].targets();
     let names = column(&targets, "name").into_iter();

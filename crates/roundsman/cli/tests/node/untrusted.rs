@@ -41,7 +41,6 @@ fn a_cluster_port_that_all_can_reach_is_refused_without_a_key() {
     }
 }
 
-/// Pseudorandom bytes from a seed.
 fn noise(seed: u64, len: usize) -> Vec<u8> {
     let mut word = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut next = || {

@@ -21,7 +21,6 @@ pub(crate) struct Client {
     /// The node's name in failure messages.
     pub(crate) name: String,
     pub(crate) address: SocketAddr,
-    /// Whether the node is expected to respond.
     pub(crate) is_ready: Arc<AtomicBool>,
     agent: Agent,
 }
@@ -76,7 +75,6 @@ impl Client {
         }
     }
 
-    /// A client with a generous timeout.
     pub(crate) fn at(address: impl Into<SocketAddr>) -> Self {
         Self::new("test", address.into(), Duration::from_secs(20))
     }

@@ -8,7 +8,6 @@ pub(crate) mod process;
 pub(crate) mod targets;
 mod terminal;
 
-/// Asserts that `text` contains all of `parts`.
 #[track_caller]
 pub(crate) fn assert_has(text: &str, parts: &[&str]) {
     for part in parts {

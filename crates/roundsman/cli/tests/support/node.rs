@@ -109,7 +109,6 @@ impl Node {
         node
     }
 
-    /// The path of a file in the node's directory.
     pub(crate) fn path(&self, name: &str) -> String {
         self.directory.path().join(name).display().to_string()
     }
@@ -175,7 +174,6 @@ impl Node {
         printed
     }
 
-    /// Writes the whole config file.
     pub(crate) fn replace_config(&self, text: &str) {
         self.write("roundsman.yaml", text);
     }
@@ -184,7 +182,6 @@ impl Node {
         fs::read_to_string(self.config()).expect("a config")
     }
 
-    /// The command that runs this node.
     pub(crate) fn command(&self) -> Command {
         let wrapper = self.wrapper.iter().map(String::as_str);
         let mut words = wrapper.chain([testkit::roundsman!()]);

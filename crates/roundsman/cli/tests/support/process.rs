@@ -41,7 +41,6 @@ impl Exit {
     }
 }
 
-/// Runs a program until it exits.
 pub(crate) fn run(command: &mut Command) -> Exit {
     let output = command.output().expect("the program starts");
     Exit {
@@ -66,7 +65,6 @@ pub(crate) fn roundsman_with(arguments: &[&str], variables: &[(&str, &str)]) -> 
         .envs(variables.iter().copied()))
 }
 
-/// A file with a new cluster key.
 pub(crate) fn key_file() -> TempFile {
     TempFile::new(roundsman(&["keygen"]).success())
 }

@@ -17,7 +17,6 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 /// The address of the first target on loopback.
 pub(crate) const FIRST: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 1);
 
-/// How one target responds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Mode {
     #[default]
@@ -25,7 +24,6 @@ pub(crate) enum Mode {
     Status503,
     /// Accepts the request and never responds.
     Silent,
-    /// Resets the connection.
     Reset,
 }
 
@@ -44,7 +42,6 @@ struct Target {
 }
 
 impl Targets {
-    /// Servers on loopback addresses.
     pub(crate) fn start() -> Self {
         Self::start_at(FIRST)
     }
@@ -101,7 +98,6 @@ impl Targets {
         self.lock().entry(nth).or_default().requests.clone()
     }
 
-    /// Whether a target has received a request since `from`.
     pub(crate) fn is_checked_since(&self, nth: usize, from: Instant) -> bool {
         self.requests(nth).last().is_some_and(|(at, _)| *at >= from)
     }

@@ -32,7 +32,6 @@ impl Terminal {
         }
     }
 
-    /// The terminal as the output of a process.
     pub(crate) fn output(&self) -> Stdio {
         let device = File::options().write(true).open(&self.device);
         device.expect("a terminal").into()

@@ -10,7 +10,6 @@ use super::{constant_time_eq, sign};
 
 const PURPOSE: &str = "key";
 
-/// The token that has signed `key`.
 pub fn signer(tokens: &Tokens, key: &str) -> Option<Token> {
     // A name may contain dots.
     let [tag, nonce, name] = *Vec::from_iter(key.rsplitn(3, '.')) else {

@@ -121,7 +121,6 @@ fn base_url(handle: &NodeHandle, origin: Option<&str>) -> String {
     }
 }
 
-/// The scheme that this node serves.
 pub fn scheme(handle: &NodeHandle) -> &'static str {
     let settings = handle.settings();
     settings.secured.as_ref().map_or("http", |_| "https")
@@ -130,7 +129,6 @@ pub fn scheme(handle: &NodeHandle) -> &'static str {
 /// A link with a valid signature.
 #[derive(Debug)]
 pub struct Link {
-    /// The token that the link signs in with.
     pub token: Token,
     kind: Kind,
     nonce: String,
@@ -161,7 +159,6 @@ impl Link {
         }
     }
 
-    /// When the link was issued.
     pub const fn issued_at(&self) -> Wall {
         Wall(self.expiry.0 - self.kind.lifetime_ms())
     }

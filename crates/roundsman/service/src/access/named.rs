@@ -72,7 +72,6 @@ pub(crate) async fn insert(
     Ok(value)
 }
 
-/// The token [`OWNER`], if it exists.
 pub(super) fn owner(handle: &NodeHandle) -> Option<Token> {
     let items = handle.items();
     Some(in_effect(&items, stored(&items, OWNER)?))

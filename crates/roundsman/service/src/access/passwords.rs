@@ -27,9 +27,7 @@ use attempts::{Attempts, QueueFull, Source};
 use hasher::{Hasher, Password, Queue};
 use history::Authority;
 
-/// The fewest characters of a password.
 pub const LENGTH_MIN: usize = 8;
-/// The most characters of a password.
 pub const LENGTH_MAX: usize = 256;
 
 /// What keeps passwords from being guessed, and from exhausting the node. A node needs only one.
@@ -111,7 +109,6 @@ impl Permit {
     }
 }
 
-/// Whether the holder of `token` has a password.
 pub fn is_set(handle: &NodeHandle, token: &Token) -> bool {
     let tokens = Tokens::of(handle);
     let issued = tokens.as_issued(token);

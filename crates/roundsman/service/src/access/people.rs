@@ -23,7 +23,6 @@ use names::{comparable, invited_as, normalized};
 pub struct Person {
     /// The name under which the person is shown and signs in.
     pub name: String,
-    /// Whether the person has set a password.
     pub has_password: bool,
 }
 

@@ -30,9 +30,7 @@ pub struct Tokens {
     pub(crate) generated: Option<Secret>,
     /// The replicated items, which include the tokens from the API.
     pub items: Arc<ApiItems>,
-    /// Whether the token `owner` is valid.
     pub(crate) has_owner: bool,
-    /// Whether reads need no token.
     pub(crate) are_reads_open: bool,
 }
 
@@ -121,12 +119,10 @@ impl Tokens {
         self.is_generated(token) || self.as_issued(token).is_some()
     }
 
-    /// All API tokens.
     pub fn all(&self) -> impl Iterator<Item = Token> {
         self.local().chain(self.stored())
     }
 
-    /// The tokens that can sign in.
     pub fn signers(&self) -> impl Iterator<Item = Token> {
         self.all().chain(self.reader())
     }

@@ -63,7 +63,6 @@ pub fn no_alert(handle: &NodeHandle, name: &str) -> Error {
     }
 }
 
-/// The open alerts that match `query`.
 pub async fn find(handle: &NodeHandle, query: AlertQuery) -> Result<OpenAlerts, Error> {
     let targets: BTreeSet<Arc<str>> = match &query {
         AlertQuery::Targets(names) | AlertQuery::Names(names) | AlertQuery::GroupsOf(names) => {

@@ -22,9 +22,7 @@ pub use offers::Offer;
 /// A target before and after an edit.
 #[derive(Clone, Debug)]
 pub struct Edit {
-    /// The present definition.
     pub old: Arc<Definition>,
-    /// The definition that replaces it.
     pub new: Arc<Definition>,
 }
 
@@ -124,7 +122,6 @@ fn sentences(effects: &[Effect]) -> Vec<String> {
     effects.iter().flat_map(Effect::sentences).collect()
 }
 
-/// The warnings about the edit of one target.
 pub(crate) fn of_target(handle: &NodeHandle, edit: &Edit) -> Vec<String> {
     if !edit.is_visible() {
         return Vec::new();

@@ -49,7 +49,6 @@ pub async fn generate(service: &Service, secrets: bool, by: &str) -> String {
 struct Export<'a> {
     handle: &'a NodeHandle,
     secrets: Secrets,
-    /// What the file lacks.
     omitted: Vec<String>,
 }
 

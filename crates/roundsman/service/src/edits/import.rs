@@ -44,7 +44,6 @@ use targets::Target;
 const ITEMS_MAX: usize = 20_701;
 /// The most bytes of JSON in one import.
 pub const JSON_MAX: usize = 16 << 20;
-/// How long an import waits for the previous one.
 const TURN_WAIT: Duration = Duration::from_secs(30);
 const TARGETS: &str = "targets";
 
@@ -100,7 +99,6 @@ pub async fn import(
     })
 }
 
-/// An import in progress.
 struct Run {
     handle: Arc<NodeHandle>,
     author: Author,
@@ -108,7 +106,6 @@ struct Run {
     editor: Option<Editor>,
     outcomes: Outcomes,
     origin: Origin,
-    /// The targets to add.
     new: Vec<Target>,
     /// The targets of the request whose names the node has.
     existing: Vec<targets::Existing>,

@@ -14,7 +14,6 @@ use crate::items::{ItemKind, Section, store};
 
 const LOGIN_WARNING: &str = "the login in 'url' is not used in links, because visitors would see it; remove it from this address";
 
-/// The result of writing an item.
 #[derive(Clone, Debug)]
 pub struct SavedItem {
     /// Whether the API had no item of that name.
@@ -31,7 +30,6 @@ struct Admitted {
 }
 
 impl Editor {
-    /// Creates or replaces an item.
     pub async fn put_item(
         &self,
         section: Section,

@@ -8,7 +8,6 @@ use health::Answer;
 use crate::access::credentials;
 use crate::error::Error;
 
-/// A change of membership that the node has accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MembershipChange {
     /// This node is handing over its targets.

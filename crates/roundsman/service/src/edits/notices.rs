@@ -208,7 +208,6 @@ fn services_error(
     ))
 }
 
-/// The notice with this ID.
 pub fn find(handle: &NodeHandle, id: &str) -> Result<Notice, Error> {
     find_for(handle, id, Audience::Authenticated)
 }

@@ -35,7 +35,6 @@ fn subject(entry: &LoggedChange) -> (&str, &str, bool) {
     })
 }
 
-/// Whether the item of an entry exists now.
 pub fn exists(handle: &NodeHandle, entry: &LoggedChange) -> bool {
     match subject(entry) {
         (TARGETS, name, _) => handle.view().get(name).is_some(),

@@ -16,7 +16,6 @@ use crate::items::SETTINGS;
 
 pub use agent::handle::access::READ;
 
-/// The key of the public address.
 pub const URL: &str = "url";
 const URL_MAX: usize = 1_000;
 
@@ -27,7 +26,6 @@ pub fn stored(handle: &NodeHandle) -> Map<String, Value> {
     (item.and_then(|it| it.settings.as_object().cloned())).unwrap_or_default()
 }
 
-/// Whether this node's config file sets `key`.
 pub fn is_in_file(handle: &NodeHandle, key: &str) -> bool {
     let file = handle.settings();
     key == READ && file.sets_read() || key == URL && file.url.is_some()

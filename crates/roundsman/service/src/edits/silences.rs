@@ -73,7 +73,6 @@ pub async fn post(handle: &Arc<NodeHandle>, posted: PostedSilence) -> Result<Sil
     })
 }
 
-/// Replaces the matchers of a silence.
 pub(super) async fn set_matchers(
     handle: &NodeHandle,
     id: &str,
@@ -96,7 +95,6 @@ pub(super) async fn set_matchers(
     save(handle, vec![changed]).await
 }
 
-/// Silences one target from now on.
 pub async fn silence_target(
     handle: &NodeHandle,
     name: &str,
@@ -330,7 +328,6 @@ fn is_too_long(posted: &PostedSilence) -> bool {
     posted.matchers.len() > MATCHERS_MAX || texts.any(|text| text.len() > TEXT_MAX)
 }
 
-/// The silence with this ID.
 pub fn find(handle: &NodeHandle, id: &str) -> Result<Arc<Silence>, Error> {
     let alert_status = handle.alert_status();
     let silence = alert_status.quiet.silences.get(id).cloned();

@@ -105,7 +105,6 @@ pub async fn test_sink(handle: &NodeHandle, name: &str) -> Result<(), Error> {
     }
 }
 
-/// The result of a test of the sink `name`.
 fn delivered(name: &str, answer: Answer) -> Result<(), Error> {
     let why = match answer {
         Answer::Delivered => return Ok(()),

@@ -95,7 +95,6 @@ fn parse(view: &View, name: &str, body: &str, keys: &Value) -> Result<Definition
 /// The result of defining a target.
 #[derive(Clone, Copy, Debug)]
 pub struct Defined {
-    /// Whether no target had this name.
     pub is_new: bool,
     /// The version of the write.
     pub version: Version,

@@ -13,7 +13,6 @@ use crate::error::{Error, ErrorKind};
 use crate::items::records::TOKENS;
 
 impl Editor {
-    /// Creates a token, and returns its value.
     pub async fn create_token(&self, name: &str, role: &str) -> Result<Secret, Error> {
         Token::check_name(name).map_err(|why| Error::refused(vec![why]))?;
         let role = parse_role(role)?;

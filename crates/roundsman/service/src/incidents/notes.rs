@@ -55,7 +55,6 @@ pub fn get(items: &ApiItems, incident: &Incident) -> Option<IncidentNote> {
     })
 }
 
-/// The incident with this ID.
 pub async fn incident(service: &Service, caller: &Principal, id: &str) -> Result<Incident, Error> {
     let missing = || Error::not_found("there is no such incident");
     let (began, target, rest) = parse_cursor(id).ok_or_else(missing)?;

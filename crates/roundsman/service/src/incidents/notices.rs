@@ -40,7 +40,6 @@ struct AffectedPage {
 /// The end of the outages that a notice is about.
 #[derive(Debug)]
 pub struct Recovery {
-    /// The titles of the targets that have recovered.
     pub titles: Vec<String>,
     /// When the last of them recovered.
     pub at: Wall,

@@ -120,7 +120,6 @@ pub(crate) struct StoredPerson {
 
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct StoredInvitation {
-    /// The nonce of its link.
     pub(crate) nonce: String,
     /// In milliseconds since 1970.
     pub(crate) expiry: i64,
@@ -144,7 +143,6 @@ pub(crate) struct Issuer {
 /// Times are in milliseconds since 1970.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct EndedSession {
-    /// When it was ended.
     pub(crate) at: i64,
     /// The name of the session's token or user. `None` in a record that covers all holders.
     pub(crate) holder: Option<String>,

@@ -61,7 +61,6 @@ impl Submission {
         Self { exact, ..self }
     }
 
-    /// Runs the handler of this submission.
     pub fn scope<F: Future>(self, handler: F) -> impl Future<Output = F::Output> {
         CURRENT.scope(Some(self), handler)
     }

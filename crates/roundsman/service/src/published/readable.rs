@@ -52,7 +52,6 @@ impl Labels {
     /// What a reader with credentials sees.
     pub const ALL: Self = Self { shows_all: true };
 
-    /// Whether the reader sees the label with this key.
     pub fn shows(self, key: &str) -> bool {
         self.shows_all || ![LABEL, GROUP_LABEL].contains(&key)
     }

@@ -25,7 +25,6 @@ pub(super) const MILLION: u32 = 1_000_000;
 /// The month of a report whose query names no period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DefaultMonth {
-    /// The last month that has ended.
     Previous,
     /// The latest with data, or else the present one.
     Latest,
@@ -36,7 +35,6 @@ pub enum DefaultMonth {
 pub struct Request {
     /// The first and the last date.
     pub dates: (Date, Date),
-    /// The time zone of the dates.
     pub zone: TimeZone,
     /// The time that the dates cover.
     pub range: Span,
@@ -52,7 +50,6 @@ pub struct Request {
     view: Arc<View>,
     /// The status page whose services are the rows.
     pub page: Option<Arc<StatusPage>>,
-    /// Who reads the report.
     pub audience: Audience,
     /// Whether that reader gets the reasons of exclusions.
     pub(crate) reads_internal_notes: bool,
@@ -80,7 +77,6 @@ impl Request {
         keys.into_iter().any(|key| query.get(key).is_some())
     }
 
-    /// Parses the parameters of a report.
     pub fn read(
         caller: &Principal,
         query: &Parameters,
@@ -243,7 +239,6 @@ fn range_of((first, last): (Date, Date), zone: &TimeZone) -> Result<Span, Error>
     })
 }
 
-/// The first and the last date.
 fn dates(query: &Parameters, default: DefaultMonth, today: Date) -> Result<(Date, Date), Error> {
     let month = query.parse("month", "a month such as 2026-11", |text| {
         date(&format!("{text}-01"))

@@ -23,7 +23,6 @@ const LAG: i64 = 10_000;
 /// Whether a reader needs response times. They cost a query to the target's replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResponseTimes {
-    /// Read them.
     Included,
     /// Read only the uptime.
     Omitted,
@@ -205,16 +204,13 @@ impl History {
     }
 }
 
-/// One period of a window.
 #[derive(Clone, Debug)]
 pub struct Period {
-    /// Its start and end.
     pub span: Span,
     /// Its time up and down.
     pub figures: Figures,
     /// Whether it has downtime in maintenance.
     pub has_planned_outage: bool,
-    /// Its response times.
     pub times: Sum,
     /// Its slowest check, if the period is an hour and that check is known.
     pub slowest: Option<SlowestCheck>,
@@ -250,12 +246,10 @@ impl Uptime {
         ("365d", Duration::from_hours(365 * 24)),
     ];
 
-    /// The time that the target was up.
     pub const fn up(&self) -> Duration {
         Duration::from_millis(self.figures.up_ms())
     }
 
-    /// The time that the target was down.
     pub const fn down(&self) -> Duration {
         Duration::from_millis(self.figures.down_ms())
     }
@@ -291,7 +285,6 @@ impl Uptime {
         self.times.latency(rank).map(Duration::from_micros)
     }
 
-    /// The Apdex score of the checks.
     pub fn apdex(&self) -> Option<f64> {
         let apdex = self.times.apdex()?;
         Some((apdex * 100.0).floor() / 100.0)

@@ -39,7 +39,6 @@ pub const fn impact_word(impact: Impact) -> Option<Text> {
 /// The start, the end and the duration of a notice, as its page, its feed and its messages give them.
 #[derive(Clone, Copy, Debug)]
 pub struct Times {
-    /// When the incident began.
     pub started: Wall,
     /// When it ended, if the notice is resolved and records that.
     pub ended: Option<Wall>,

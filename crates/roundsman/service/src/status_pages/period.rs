@@ -8,9 +8,7 @@ use notify::MaintenanceWindow;
 /// The current or next period of a window. Occurrences that touch are one period.
 #[derive(Clone, Copy, Debug)]
 pub struct Period<'a> {
-    /// The start.
     pub from: Wall,
-    /// The end.
     pub until: Wall,
     /// The first occurrence in the period.
     pub window: &'a Silence,
@@ -41,7 +39,6 @@ impl<'a> Period<'a> {
         })
     }
 
-    /// Whether the window applies to `target`.
     pub fn covers(&self, target: &Definition) -> bool {
         let patterns = Patterns(notify::pattern_matches);
         let mut matchers = self.window.of.iter();

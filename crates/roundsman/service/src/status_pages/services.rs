@@ -22,13 +22,11 @@ pub enum Condition {
     Paused,
     /// Working.
     Up,
-    /// In a maintenance window.
     Maintenance,
     /// Up, but slow, flapping or down from some zones.
     Degraded,
     /// Without a recent result.
     Unknown,
-    /// Not working.
     Down,
 }
 
@@ -42,7 +40,6 @@ pub struct Sign {
 }
 
 impl Sign {
-    /// The service works.
     pub const OPERATIONAL: Self = Self::new(Text::Operational, "up");
     /// The service works, but has a warning that affects visitors.
     pub const DEGRADED: Self = Self::new(Text::Degraded, "warning");
@@ -50,9 +47,7 @@ impl Sign {
     pub const INCIDENT: Self = Self::new(Text::Incident, "warning");
     /// Some of the service's targets are down.
     pub const PARTIAL_OUTAGE: Self = Self::new(Text::PartialOutage, "partial");
-    /// The service is down.
     pub const OUTAGE: Self = Self::new(Text::Outage, "down");
-    /// The service is in a maintenance window.
     pub const MAINTENANCE: Self = Self::new(Text::Maintenance, "maintenance");
     /// The service is paused.
     pub const NOT_MONITORED: Self = Self::new(Text::NotMonitored, "paused");
@@ -73,7 +68,6 @@ impl Default for Sign {
 /// What the row and the badge of a service show.
 #[derive(Debug)]
 pub struct Summary {
-    /// The present state.
     pub sign: Sign,
     /// The start of the oldest current outage.
     pub down_since: Option<Wall>,
@@ -84,7 +78,6 @@ pub struct Summary {
 /// The targets with one public name.
 #[derive(Debug, Default)]
 pub struct Service<'a> {
-    /// The targets.
     pub rows: Vec<&'a Row>,
     /// The group that the first of its targets with such a label specifies.
     group: Option<&'a str>,
@@ -130,7 +123,6 @@ impl Service<'_> {
 /// The services of a page, by public name.
 pub type Services<'a> = BTreeMap<&'a str, Service<'a>>;
 
-/// The services of `page`.
 pub fn services<'a>(
     handle: &NodeHandle,
     view: &'a View,

@@ -11,9 +11,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// A container that a target can check.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Choice {
-    /// Its name.
     pub name: String,
-    /// Whether it runs.
     pub is_running: bool,
 }
 

@@ -28,14 +28,11 @@ pub use explanation::DescribeFailure;
 /// A transition with its error detail, if that is still known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The change of state.
     pub transition: Transition,
-    /// The details of the error.
     pub detail: Option<Private>,
 }
 
 impl Change {
-    /// The change as the API returns it to `audience`.
     pub fn describe(&self, audience: Audience) -> api::Transition {
         let transition = &self.transition;
         api::Transition {
@@ -149,7 +146,6 @@ fn network_path(path: &health::PathReport) -> api::NetworkPath {
     }
 }
 
-/// The result of one check, as the API returns it.
 pub fn outcome(record: &CheckRecord) -> api::Outcome {
     api::Outcome {
         at: time(record.at),
@@ -159,7 +155,6 @@ pub fn outcome(record: &CheckRecord) -> api::Outcome {
     }
 }
 
-/// The phases of a check, as the API returns them.
 pub fn phases_ms(phases: &health::Phases) -> Phases {
     Phases {
         resolve: millis(phases.get(Phase::Resolve)),
@@ -181,7 +176,6 @@ pub struct TargetDetails {
     pub reading: Reading,
     /// Whether its certificate or domain has an expiry warning.
     pub expires_soon: bool,
-    /// The results of the latest checks.
     pub recent: Vec<CheckRecord>,
     /// `None` when the owner's part is missing.
     pub counters: Option<Explanation>,
@@ -205,7 +199,6 @@ pub struct TargetDetails {
     pub now: Time,
     /// The same moment as a time of day.
     pub wall: Wall,
-    /// Who reads the details.
     pub audience: Audience,
 }
 
@@ -335,7 +328,6 @@ impl TargetDetails {
 /// A report by one node that another did not respond.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accusation {
-    /// The member that did not respond.
     pub member: Arc<str>,
     /// The member that reported it.
     pub by: Arc<str>,

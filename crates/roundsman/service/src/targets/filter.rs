@@ -19,7 +19,6 @@ pub struct Filter {
     pub stale: Option<bool>,
     /// Only those with (or without) a warning.
     warning: Option<bool>,
-    /// The group that a target must be in.
     pub group: Option<String>,
     labels: Vec<(String, String)>,
     /// The terms that a target must match.
@@ -31,10 +30,8 @@ pub struct Filter {
 impl Filter {
     /// The parameters that may be given once.
     pub const ONCE: [&'static str; 5] = ["state", "stale", "warning", "group", "q"];
-    /// The parameters that may be repeated.
     pub const REPEATED: [&'static str; 1] = ["label"];
 
-    /// Reads the filter's part of `query`.
     pub fn read(query: &Parameters) -> Result<Self, Error> {
         let states = query.get("state").unwrap_or_default();
         let states = states.split(',').filter(|name| !name.is_empty());
@@ -50,7 +47,6 @@ impl Filter {
         })
     }
 
-    /// Whether [`Self::admits`] alone decides.
     pub const fn is_by_state_only(&self) -> bool {
         self.group.is_none()
             && self.labels.is_empty()
@@ -58,7 +54,6 @@ impl Filter {
             && !self.has_search()
     }
 
-    /// Whether the filter has search terms.
     pub const fn has_search(&self) -> bool {
         self.search.is_some()
     }
@@ -90,7 +85,6 @@ impl Filter {
         rows.take(if can_match { usize::MAX } else { 0 })
     }
 
-    /// Whether `row` meets all conditions.
     pub fn matches(&self, handle: &NodeHandle, row: &Row, now: Time) -> bool {
         self.has_state(handle, row, now)
             && self

@@ -41,7 +41,6 @@ pub struct Inventory {
 /// Addresses without secrets, by slot.
 pub type Addresses = Arc<[Box<str>]>;
 
-/// Shares an [`Inventory`] between requests.
 #[derive(Debug, Default)]
 pub struct InventoryCache {
     last: Arc<tokio::sync::Mutex<Option<Arc<Inventory>>>>,

@@ -55,7 +55,6 @@ pub(super) fn of_target(view: &View, row: &Row, shown: Labels) -> Option<api::Pa
         .map(|(selector, pause)| describe_pause(view, &shown.selector(selector), pause))
 }
 
-/// A pause as the API returns it.
 pub fn describe_pause(view: &View, selector: &Selector, pause: &Pause) -> api::Pause {
     let (target, labels) = match selector {
         Selector::Name(name) => (Some(name.to_string()), None),

@@ -15,7 +15,6 @@ use crate::items::SINKS;
 pub struct Routing(Vec<Sink>);
 
 impl Routing {
-    /// The sinks in effect.
     pub fn of(handle: &NodeHandle) -> Self {
         let mut sinks = Vec::from_iter(SINKS.list(handle).into_iter().filter_map(alerted));
         sinks.sort_by_cached_key(|sink| sink.name.to_lowercase());
@@ -51,7 +50,6 @@ pub fn can_be_named(handle: &NodeHandle, name: &str) -> bool {
     SINKS.get(handle, name).ok().and_then(alerted).is_some()
 }
 
-/// Whether a sink receives the outages of a target.
 #[must_use]
 pub fn receives_outages(sink: &Sink, target: &Definition) -> bool {
     sink.subscriptions.down && is_outage_routed(sink, target, target.notify())

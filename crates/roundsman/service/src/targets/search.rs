@@ -16,7 +16,6 @@ use crate::published::readable::Labels;
 /// A text with more terms is searched as one phrase.
 const TERMS_MAX: usize = 20;
 
-/// The terms of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Search {
     terms: Vec<Term>,

@@ -28,7 +28,6 @@ pub struct Survey {
     expires: Instant,
 }
 
-/// Shares a [`Survey`] between requests.
 #[derive(Debug, Default)]
 pub struct SurveyCache(Arc<Mutex<Option<Arc<Survey>>>>);
 

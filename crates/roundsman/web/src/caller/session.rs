@@ -203,7 +203,6 @@ impl Session {
         self.id.fresh_link(handle.clock().wall())
     }
 
-    /// Whether the session comes from single sign-on.
     pub(crate) const fn is_sso(&self) -> bool {
         self.user.is_some()
     }

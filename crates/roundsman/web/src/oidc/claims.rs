@@ -10,7 +10,6 @@ use super::Failure;
 use crate::caller::user::User;
 
 const NAME_CLAIMS: [&str; 3] = ["preferred_username", "email", "name"];
-/// The most characters in a name.
 const NAME_MAX: usize = 100;
 
 /// A missing part of a user can come from further claims.

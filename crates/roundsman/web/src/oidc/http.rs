@@ -88,7 +88,6 @@ impl<'a> Request<'a> {
 }
 
 impl Response {
-    /// The body of a successful response.
     pub(super) fn json(&self) -> Result<Value, Failure> {
         let why = match serde_json::from_slice(&self.body) {
             _ if self.status != StatusCode::OK => {

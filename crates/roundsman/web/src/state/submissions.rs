@@ -64,7 +64,6 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
-    /// Reads `response` to its end.
     pub(crate) async fn read(response: Response) -> Self {
         let (parts, body) = response.into_parts();
         Self {
@@ -99,7 +98,6 @@ pub(crate) enum Effect {
     Repeatable,
     /// It has switched between states, as pausing and signing in do. After the next switch, it may be repeated.
     Switched,
-    /// It has sent a test notification.
     Tested,
     /// It has made a change, which a duplicate must not repeat.
     Done,

@@ -21,7 +21,6 @@ use crate::problem::Problem;
 use crate::state::submissions::Effect;
 use holders::Holder;
 
-/// What a role allows, in words.
 pub(super) const fn permissions(role: Role) -> &'static str {
     match role {
         Role::Read => "view only",
@@ -71,7 +70,6 @@ fn stored_token(viewer: &Viewer, name: &str) -> Result<api::Token, service::Erro
     found.ok_or_else(|| named::not_found(name))
 }
 
-/// Whether the viewer is signed in with `token`.
 fn is_own(viewer: &Viewer, token: &api::Token) -> bool {
     let own = viewer.caller.token.as_ref();
     !token.shadowed && own.is_some_and(|own| *own.name == token.name)
@@ -131,7 +129,6 @@ async fn try_create(
     Ok(shown_once(viewer, &title, &token_section(&value)))
 }
 
-/// A page with new secrets.
 fn shown_once(viewer: &Viewer, title: &str, secrets: &Html) -> Response {
     let content = html! {
         p { "Copy what you need now, because this page is shown only once." }

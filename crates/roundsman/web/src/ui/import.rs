@@ -66,7 +66,6 @@ pub(super) async fn submit(
         })
 }
 
-/// A file that has been converted.
 struct Converted {
     content: Items,
     sealed: String,

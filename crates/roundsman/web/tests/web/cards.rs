@@ -46,7 +46,6 @@ async fn announce(user: &User, link: &str) -> String {
     reply.header("location").to_owned()
 }
 
-/// The section of the open cards.
 async fn open_cards(user: &User) -> String {
     let page = user.get("/incidents").await.text;
     between(&page, "id=\"ongoing\"", "</section>").to_owned()

@@ -38,7 +38,6 @@ pub(crate) const ODD: [&str; 8] = [
     "'apostrophe'",
 ];
 
-/// A handle with `rows` and a fake driver.
 pub(crate) fn handle(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
     started_with(ConfigSource::File("/etc/checks.yaml".into()), rows)
 }
@@ -252,7 +251,6 @@ pub(crate) fn label(handle: &NodeHandle, name: &str, key: &str, value: &str) {
     });
 }
 
-/// Changes a target's definition.
 pub(crate) fn redefine(handle: &NodeHandle, name: &str, change: impl FnOnce(&mut Definition)) {
     let view = handle.view_owned();
     let old = view.get(name).expect("a target of this name");

@@ -38,7 +38,6 @@ fn code_in(text: &str) -> String {
     decoded.into_owned()
 }
 
-/// Invites a person on the Access page.
 async fn invite(router: &Router, name: &str) -> Reply {
     let admin = User::sign_in(router, "ada-token").await;
     let fields = [("person", name), ("person_role", "admin")];

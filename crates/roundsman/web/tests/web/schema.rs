@@ -19,7 +19,6 @@ pub(crate) static DOCUMENT: LazyLock<Value> =
 static VALIDATORS: LazyLock<Mutex<BTreeMap<String, Arc<Validator>>>> =
     LazyLock::new(Mutex::default);
 
-/// A complete response.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
@@ -32,7 +31,6 @@ impl Reply {
         serde_json::from_str(&self.text).unwrap_or_else(|e| panic!("{e}: {}", self.text))
     }
 
-    /// Asserts that the response has this status and contains `part`.
     #[track_caller]
     pub(crate) fn assert_is(&self, status: u16, part: &str) {
         assert_eq!(self.status, status, "{part}: {}", self.text);
@@ -46,7 +44,6 @@ impl Reply {
     }
 }
 
-/// Asserts that `text` contains all of `present` and none of `absent`.
 #[track_caller]
 pub(crate) fn assert_text(text: &str, present: &[&str], absent: &[&str]) {
     for part in present {
@@ -73,7 +70,6 @@ pub(crate) async fn execute(router: &Router, request: Request<Body>) -> Reply {
     }
 }
 
-/// Sends a request with this `Authorization` header.
 pub(crate) async fn send_as(
     router: &Router,
     credentials: &str,
@@ -145,7 +141,6 @@ pub(crate) fn request_as(
         .expect("a request")
 }
 
-/// Reads `target`.
 pub(crate) async fn get(router: &Router, target: &str) -> Reply {
     send(router, "GET", target, "").await
 }
@@ -155,7 +150,6 @@ pub(crate) fn operation(path: &str, method: &str) -> Option<&'static Value> {
     DOCUMENT["paths"][path].get(method.to_lowercase())
 }
 
-/// Asserts that the response is documented for `method` at `path`.
 pub(crate) fn assert_documented(path: &str, method: &str, reply: &Reply) {
     assert_eq!(reply.header("x-content-type-options"), "nosniff");
     if reply.status == StatusCode::METHOD_NOT_ALLOWED {

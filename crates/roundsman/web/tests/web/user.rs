@@ -80,7 +80,6 @@ impl User {
         self.send("GET", path, &[], &[]).await
     }
 
-    /// Asserts that the page at `path` contains `part`.
     pub(crate) async fn assert_sees(&self, path: &str, part: &str) {
         assert_text(&self.get(path).await.text, &[part], &[]);
     }

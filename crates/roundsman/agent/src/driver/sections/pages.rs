@@ -19,7 +19,6 @@ use crate::handle::{NodeHandle, NodeRequest, deleted_pages};
 
 const SECTIONS: [&str; 2] = [STATUS_PAGE, STATUS_PAGES];
 
-/// One definition of a page.
 struct Version {
     /// The page, or an unavailable one in its place if this node has not resolved it.
     page: Arc<StatusPage>,

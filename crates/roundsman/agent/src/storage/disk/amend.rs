@@ -11,7 +11,6 @@ pub type Amendments = BTreeMap<ItemId, Option<ApiItem>>;
 /// The items on both sides of a restore.
 #[derive(Debug)]
 pub struct RestoredItems {
-    /// The items of the backup.
     pub backup: Vec<(ItemId, ApiItem)>,
     /// The items of the store that the backup replaces. It may be empty, older than the backup, or unrelated.
     pub replaced: Vec<(ItemId, ApiItem)>,

@@ -29,27 +29,21 @@ pub(super) const AT_ONCE: usize = 10_000;
 /// Why the store file cannot be used. The file is never replaced.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// The data directory cannot be created.
     #[error("cannot create the data directory {path}: {source}; choose another with --data-dir")]
     Directory {
-        /// The directory.
         path: PathBuf,
-        /// The cause.
         source: std::io::Error,
     },
     /// The data directory has a format that this version cannot use.
     #[error(transparent)]
     Format(#[from] MigrationError),
-    /// Another process has it open.
     #[error("{0} is in use by another process; give each node its own --data-dir")]
     InUse(PathBuf),
-    /// A newer version wrote it.
     #[error(
         "{path} has format {found}, but this version reads up to format {FORMAT}; the \
              file is unchanged. Upgrade roundsman or use another --data-dir"
     )]
     Newer {
-        /// The store file.
         path: PathBuf,
         /// Its format.
         found: u64,
@@ -60,22 +54,15 @@ pub enum OpenError {
              from a backup, or move it away to start with an empty store"
     )]
     Corrupt {
-        /// The store file.
         path: PathBuf,
         /// The database's error.
         why: String,
     },
     /// The file cannot be read or written.
     #[error("cannot open {path}: {why}")]
-    Unreadable {
-        /// The store file.
-        path: PathBuf,
-        /// The cause.
-        why: String,
-    },
+    Unreadable { path: PathBuf, why: String },
 }
 
-/// The open store file.
 #[derive(Debug)]
 pub struct Store {
     pub(super) path: PathBuf,
@@ -116,7 +103,6 @@ pub fn open(directory: &Path) -> Result<(Store, Vec<Record>), OpenError> {
     opened.unwrap_or_else(|_| Err(corrupt("inconsistent internal structure")))
 }
 
-/// The path of the store's file in a data directory.
 pub fn path_in(directory: &Path) -> PathBuf {
     directory.join("store.redb")
 }

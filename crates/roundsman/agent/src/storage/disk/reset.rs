@@ -27,7 +27,6 @@ impl ResetTag {
         Self(format!("{PREFIX}{:0DIGITS$x}", origin.0 >> 32))
     }
 
-    /// The tag with which `text` ends.
     fn ending(text: &str) -> Option<Self> {
         let (_, digits) = text.rsplit_once(PREFIX)?;
         let is_hex = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
@@ -61,7 +60,6 @@ pub enum AdmissionError {
          use the label that it prints"
     )]
     OldStore {
-        /// The store file.
         path: PathBuf,
         /// The label's tag.
         tag: ResetTag,
@@ -72,9 +70,7 @@ pub enum AdmissionError {
          cluster.label to '{tag}' on every node, so that no node with the old data can join"
     )]
     OldLabel {
-        /// The store file.
         path: PathBuf,
-        /// The configured label.
         label: String,
         /// The store's tag.
         tag: ResetTag,

@@ -22,7 +22,6 @@ use crate::storage::backup::{self, InvalidBackup, Pair};
 use crate::storage::history::{RestoredHistory, StagedHistory, ledger};
 use crate::storage::migrations;
 
-/// How to restore.
 #[derive(Clone, Copy, Debug)]
 pub struct RestoreOptions {
     /// Whether to replace an existing store.
@@ -39,14 +38,12 @@ struct Replaced {
     items: ItemsAtRest,
 }
 
-/// The result of a restore.
 #[derive(Debug)]
 pub struct Restored {
     /// How many records of the store the backup held.
     pub records: u64,
     /// How many records of the journal were kept from the previous store; `None` if that was unreadable.
     pub journal: Option<usize>,
-    /// What happened to the history.
     pub history: RestoredHistory,
     /// How many of the backup's chunks the ledger lacked.
     pub chunks: usize,
@@ -59,10 +56,8 @@ pub struct Restored {
 /// Why a restore failed. The data directory still holds all that it held before.
 #[derive(Debug, Error)]
 pub enum RestoreError {
-    /// The backup is invalid.
     #[error("{0}: {1}")]
     InvalidBackup(PathBuf, InvalidBackup),
-    /// A running node uses the directory.
     #[error("{0} is in use: stop its node first, or choose another directory with --data-dir")]
     InUse(PathBuf),
     /// The directory already contains data.
@@ -71,15 +66,12 @@ pub enum RestoreError {
              current file is kept under another name)"
     )]
     Occupied {
-        /// The store file.
         path: PathBuf,
         /// A description of its content.
         what: String,
     },
-    /// The directory cannot be used.
     #[error(transparent)]
     Directory(OpenError),
-    /// The new files cannot be written.
     #[error("cannot restore into {0}: {1}; nothing was changed")]
     Unwritable(PathBuf, String),
     /// The new files cannot be put in place.

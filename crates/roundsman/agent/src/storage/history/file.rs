@@ -18,7 +18,6 @@ pub(crate) const FILE: &str = "history";
 pub(crate) const STAND_IN: &str = "new";
 const LOG_EVERY: Duration = Duration::from_mins(10);
 
-/// Opens the history.
 pub(super) fn load(path: &Path, wall: Wall, seed: u64) -> History {
     let mut pages = HistoryFile::open(path);
     let replacement = match is_history(&mut pages) {

@@ -14,7 +14,6 @@ use health::history::{Broken, Merged, Pages, merge};
 use super::file::{FILE, STAND_IN};
 use crate::storage::migrations;
 
-/// What a restore has done with the history.
 #[derive(Debug)]
 pub enum RestoredHistory {
     /// The backup has none, so the data directory keeps its own, if it has any.
@@ -120,7 +119,6 @@ impl Drop for StagedHistory {
     }
 }
 
-/// A file of a merge.
 #[derive(Debug)]
 struct MergeFile {
     file: File,

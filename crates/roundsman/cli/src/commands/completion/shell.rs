@@ -12,7 +12,6 @@ pub(super) enum Quote {
 /// A command line up to the cursor, without its quotes and escapes.
 #[derive(Debug, Default)]
 pub(super) struct Line {
-    /// The finished words.
     pub(super) words: Vec<String>,
     /// The word at the cursor, which may be empty.
     pub(super) last: String,

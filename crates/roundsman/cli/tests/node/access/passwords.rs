@@ -13,7 +13,6 @@ use crate::support::node::{IN_OWN_DIRECTORY, Node};
 const ACCOUNT: &str = "/access/account";
 const OFFER: &str = "password-offer";
 
-/// Submits a form of the session in `cookie`.
 pub(crate) fn submit(node: &Node, cookie: &str, path: &str, fields: &str) -> Response {
     let page = visit(node, ACCOUNT, cookie).text;
     let (_, rest) = page.split_once("\"form_token\" value=\"").expect("a form");

@@ -20,7 +20,6 @@ const VALUES: [&str; 3] = ["a", "b.c", "d e"];
 /// The pairs of a sink, page or suppression and the name of a target to which it applies.
 type Pairs = BTreeSet<(String, String)>;
 
-/// The generated setups.
 struct Fleet {
     node: Node,
     webhook: Webhook,

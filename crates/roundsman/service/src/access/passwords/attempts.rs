@@ -49,7 +49,6 @@ impl Source {
 #[derive(Clone, Copy, Debug)]
 struct Failures {
     count: u32,
-    /// The earliest time of the next attempt.
     next_at: Instant,
 }
 

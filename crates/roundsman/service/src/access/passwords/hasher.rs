@@ -24,7 +24,6 @@ impl Password {
         Self(Secret::new(&String::from_iter(text.nfc())))
     }
 
-    /// The number of characters.
     pub(super) fn length(&self) -> usize {
         self.0.expose().chars().count()
     }

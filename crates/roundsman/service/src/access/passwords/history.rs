@@ -136,7 +136,6 @@ pub(in crate::access) fn entries(items: &ApiItems, issued: &Token) -> Vec<Entry>
     entries
 }
 
-/// The entry of the password in effect.
 pub(in crate::access) fn current_entry(items: &ApiItems, issued: &Token) -> Option<Entry> {
     let next = |current: Entry, later: Entry| {
         if later.replaces(&current) {

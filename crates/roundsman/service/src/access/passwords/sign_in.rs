@@ -21,14 +21,11 @@ use crate::error::Error;
 pub struct Client<'a> {
     /// Its own address, rather than that of a proxy.
     pub address: IpAddr,
-    /// The names and values of its cookies.
     pub cookies: Vec<(&'a str, &'a str)>,
 }
 
-/// Why a client was not signed in.
 #[derive(Debug)]
 pub enum Refusal {
-    /// The name or the password is wrong.
     Wrong,
     /// Too many attempts are waiting for their turn. The password was not checked.
     TooManyAttempts,

@@ -13,7 +13,6 @@ use crate::access::tokens::Tokens;
 use crate::error::{Error, ErrorKind};
 use crate::items::records::TOKENS;
 
-/// The most characters of a name.
 const NAME_MAX: usize = 64;
 /// The most characters of a token's derived name, which leaves room for a number.
 const STEM_MAX: usize = 56;

@@ -117,7 +117,6 @@ impl Filter {
         }
     }
 
-    /// Whether the filter applies to a target.
     pub(crate) fn selects(&self, target: &Definition) -> bool {
         let label = |name: &str| {
             let mut labels = target.labels.iter();
@@ -253,7 +252,6 @@ pub fn accepted_values(matcher: &Matcher) -> Option<Vec<String>> {
 pub struct Filters(Vec<Filter>);
 
 impl Filters {
-    /// The filters in effect.
     pub(crate) fn of(handle: &NodeHandle) -> Self {
         let now = handle.clock().wall();
         let mut all = Vec::from_iter(Routing::of(handle).sinks().iter().map(Filter::of_sink));

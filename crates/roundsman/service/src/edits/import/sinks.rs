@@ -21,7 +21,6 @@ use crate::edits::{sinks, targets};
 use crate::items::SINKS;
 use crate::targets::routing::{Routing, is_matched};
 
-/// A sink of the request.
 pub(super) struct Checked {
     item: Item,
     /// Why it cannot be added. An equal sink of the config file may still be usable.

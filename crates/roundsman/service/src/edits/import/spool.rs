@@ -57,13 +57,11 @@ impl Spool {
         self.write(bytes).map_err(|it| failure(&it))
     }
 
-    /// Where the file is.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.file.path()
     }
 
-    /// Whether the file has no content.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.length == 0

@@ -16,7 +16,6 @@ use crate::edits::{hosts, targets, titles};
 /// The targets that are written together, so that they share a disk commit without filling the node's queue.
 const BATCH: usize = 500;
 
-/// A target of the request.
 pub(super) struct Target {
     /// Its position in the request.
     pub(super) at: usize,

@@ -212,7 +212,6 @@ fn target_labels(handle: &NodeHandle) -> HashSet<String> {
         .collect()
 }
 
-/// The windows in effect.
 fn known_windows(handle: &NodeHandle) -> Vec<Window> {
     let applied = handle.applied().windows();
     let stored = handle.items();

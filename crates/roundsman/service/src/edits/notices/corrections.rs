@@ -15,7 +15,6 @@ use crate::edits::notices;
 use crate::error::Error;
 use crate::format::strings;
 
-/// The update of `notice` with this ID.
 pub fn find_update<'a>(notice: &'a Notice, id: &str) -> Result<&'a Update, Error> {
     let update = id.parse().ok().and_then(|id| notice.update(id));
     update.ok_or_else(|| not_found(id))

@@ -14,7 +14,6 @@ pub type DescribeFailure = fn(Reason, Option<&str>) -> Option<String>;
 
 /// What differs between the explanation of a state in the API and on a page.
 struct Wording {
-    /// The time at which the state began.
     since: String,
     /// Formats the config keys that decided the state, such as "fall 3".
     cite: fn(&str) -> String,

@@ -21,7 +21,6 @@ pub(super) enum Holder {
 }
 
 impl Holder {
-    /// The holder whose form was submitted.
     pub(super) fn of(form: &Form) -> Self {
         if form.has(Self::Person.name_field().name) {
             Self::Person

@@ -144,7 +144,6 @@ pub(crate) async fn serve(viewer: Viewer, Path(file): Path<String>) -> Response 
         .unwrap_or_else(|| not_found(&viewer, "There is no such file in this version."))
 }
 
-/// The asset at `path`, if there is one.
 pub(crate) fn response(path: &str) -> Option<Response> {
     let asset = ALL.iter().find(|asset| asset.path() == path)?;
     let forever = "public, max-age=31536000, immutable";

@@ -129,7 +129,6 @@ pub(crate) fn take(
 /// The keys of a submitted form.
 pub(crate) struct Document {
     pub(crate) root: Node<'static>,
-    /// The field that holds YAML.
     yaml: Field,
     /// The field of each artificial line.
     fields: Vec<&'static str>,
@@ -176,7 +175,6 @@ impl Document {
         self.get(&[key]).is_some()
     }
 
-    /// The value at `keys`.
     pub(crate) fn get(&self, keys: &[&str]) -> Option<&Node<'static>> {
         let mut node = &self.root;
         for key in keys {

@@ -134,7 +134,6 @@ impl Form {
         self.errors.is_empty() && self.conflict.is_none()
     }
 
-    /// The status of a page that shows this form.
     pub(crate) fn status(&self) -> StatusCode {
         self.status.unwrap_or(if self.is_valid() {
             StatusCode::OK
@@ -356,7 +355,6 @@ fn with_label(message: &Message, field: Field) -> String {
 
 #[cfg(test)]
 impl Form {
-    /// The texts of all errors.
     pub(crate) fn messages(&self) -> impl Iterator<Item = &str> {
         self.errors.iter().map(|(_, error)| &*error.message)
     }

@@ -11,7 +11,6 @@ use service::targets::nearest;
 use super::document::BARE_LABEL;
 use super::format;
 
-/// A state as shape, colour and word.
 pub(crate) fn state(state: State) -> Html {
     sign(state.name(), state.name())
 }
@@ -139,7 +138,6 @@ pub(crate) fn as_yaml(file: &serde_json::Value) -> Html {
     }
 }
 
-/// The path of a target's page.
 pub(crate) fn target_path(name: &str) -> String {
     format!("/targets/{}", encode_target(name))
 }

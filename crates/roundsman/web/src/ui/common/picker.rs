@@ -34,7 +34,6 @@ pub(crate) struct Picker {
     pub(crate) prefix: &'static str,
 }
 
-/// What a [`Picker`] offers.
 #[derive(Default)]
 pub(crate) struct Options {
     pub(crate) listed: Vec<String>,
@@ -46,7 +45,6 @@ pub(crate) struct Options {
     targets: Option<Arc<View>>,
 }
 
-/// The text of a picker's search field.
 pub(crate) struct Search {
     text: String,
     words: Vec<String>,
@@ -128,7 +126,6 @@ impl Picker {
         Search { text, words }
     }
 
-    /// The ticked names.
     pub(crate) fn chosen(&self, form: &Form) -> BTreeSet<String> {
         let all = form.checked(self.prefix);
         all.filter(|it| !it.is_empty()).map(str::to_owned).collect()

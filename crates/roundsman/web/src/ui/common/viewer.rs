@@ -31,7 +31,6 @@ pub(crate) struct Viewer {
     pub(crate) caller: Caller,
     /// The path of the request, without the external prefix.
     pub(crate) path: String,
-    /// The query of the request.
     query: Option<String>,
     /// Whether this browser has dismissed the offer to set a password.
     pub(super) has_dismissed_offer: bool,
@@ -129,7 +128,6 @@ impl Viewer {
         format!("/sign-in?next={}", encode_segment(&next))
     }
 
-    /// The user as the author of an edit.
     pub(crate) fn as_author(&self) -> Author {
         self.caller.as_author(self.author().to_owned())
     }

@@ -26,7 +26,6 @@ pub(super) struct Card {
     pub(super) incidents: Vec<Incident>,
     /// The open alerts. They are looked up only for a user who may acknowledge them.
     pub(super) alerts: Vec<OpenAlert>,
-    /// The targets that have a warning.
     pub(super) warned: Vec<Row>,
     pub(super) notices: Vec<Arc<LinkedNotice>>,
 }
@@ -87,7 +86,6 @@ impl Card {
         }
     }
 
-    /// The incidents that have not ended.
     pub(super) fn ongoing(&self) -> impl Iterator<Item = &Incident> {
         self.incidents
             .iter()

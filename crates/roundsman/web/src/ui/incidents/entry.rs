@@ -24,7 +24,6 @@ const DETAILED_MAX: usize = 50;
 /// The most names in a heading, and the most warnings below it.
 const NAMED_MAX: usize = 3;
 
-/// Where a card is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     /// The page of incidents, with the key of the alert group that a message has linked to.

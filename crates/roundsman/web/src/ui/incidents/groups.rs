@@ -18,12 +18,10 @@ const BURST_GAP_MS: u64 = 120_000;
 /// Fewer targets are easier to read as separate entries.
 const BURST_MIN: usize = 5;
 
-/// One page of the list.
 #[derive(Debug, Default)]
 pub(super) struct Page {
     /// The incidents of each entry, newest first.
     pub(super) entries: Vec<Vec<Incident>>,
-    /// The cursor of the next page.
     pub(super) next: Option<String>,
 }
 

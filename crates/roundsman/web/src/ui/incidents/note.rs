@@ -27,7 +27,6 @@ pub(super) fn link(it: &Incident, is_on_target: bool) -> String {
     form_link(it, "note", is_on_target)
 }
 
-/// The link to one of an incident's forms.
 pub(super) fn form_link(it: &Incident, form: &str, is_on_target: bool) -> String {
     let path = format!("/incidents/{}/{form}", it.id);
     if is_on_target {

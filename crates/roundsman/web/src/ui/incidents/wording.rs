@@ -15,7 +15,6 @@ use crate::ui::common::parts;
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Subject {
     pub(super) name: String,
-    /// The path of its page.
     pub(super) path: String,
     pub(super) is_target: bool,
 }
@@ -103,7 +102,6 @@ pub(super) const fn label(kind: IncidentKind) -> &'static str {
     }
 }
 
-/// How a past incident has ended.
 pub(super) fn ending(incident: &Incident) -> &'static str {
     let kind = kind(incident);
     match incident.ending.as_deref() {

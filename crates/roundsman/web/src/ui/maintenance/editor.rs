@@ -85,7 +85,6 @@ pub(in crate::ui) async fn edit(viewer: Viewer, query: Query) -> Response {
     }
 }
 
-/// The form of an existing window.
 fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
     let handle = &*viewer.app.handle;
     let item = editable(handle, name)?;

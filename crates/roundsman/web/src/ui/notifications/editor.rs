@@ -141,7 +141,6 @@ pub(in crate::ui) async fn edit(viewer: Viewer, Name(name): Name) -> Response {
     }
 }
 
-/// The service and the form of an existing sink.
 fn filled(viewer: &Viewer, name: &str) -> Result<(&'static Service, Form), Problem> {
     let item = editable(viewer, name)?;
     let mut form = Form::default();

@@ -43,7 +43,6 @@ static SETTINGS: [Setting; 3] = [
     },
 ];
 
-/// The settings that a kind of sink accepts.
 pub(super) fn settings(kind: &str) -> &'static [Setting] {
     match kind {
         SWITCH => &[],

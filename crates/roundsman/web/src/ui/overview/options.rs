@@ -97,7 +97,6 @@ impl ListOptions {
         out.finish()
     }
 
-    /// The URL for [`Self::query_with`].
     pub(super) fn address(&self, changes: &[(&str, Option<&str>)]) -> String {
         match self.query_with(changes) {
             text if text.is_empty() => "/".to_owned(),

@@ -39,7 +39,6 @@ pub(super) struct Sections {
     unlisted: usize,
 }
 
-/// Whether any target has a group.
 pub(super) fn has_groups(overview: &Overview) -> bool {
     overview.groups.iter().any(|group| group.name.is_some())
 }

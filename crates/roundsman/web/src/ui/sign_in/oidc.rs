@@ -22,7 +22,6 @@ use crate::ui::{Form, Viewer, not_found};
 const FAILURE_MAX: usize = 600;
 const DISABLED: &str = "Single sign-on is not configured on this node.";
 
-/// The button of the sign-in page.
 pub(super) fn button(viewer: &Viewer, next: &str) -> Html {
     // The login's cookie must belong to the host of the callback, so the link is absolute. A form
     // would not do, because the content security policy forbids its redirect to the provider.

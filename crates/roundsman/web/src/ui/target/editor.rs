@@ -88,7 +88,6 @@ pub(in crate::ui) async fn edit(
     page::show(&viewer, Some(&name), &form, &html! {})
 }
 
-/// The form of an existing target.
 fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
     let current = editable(viewer, name)?;
     let view = viewer.app.handle.view();

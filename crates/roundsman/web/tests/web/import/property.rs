@@ -125,7 +125,6 @@ async fn populate(rng: &mut Rng, router: &Router) -> [Effects; 2] {
     by_group
 }
 
-/// The setup of another tool.
 struct Source {
     urls: [String; 2],
     hours: [u64; 2],

@@ -23,7 +23,6 @@ const GROUP: &str = "group:";
 pub(super) struct Groups<'a> {
     view: &'a View,
     page: &'a StatusPage,
-    /// The group of each service.
     by_service: BTreeMap<&'a str, &'a str>,
     /// The submitted fields, by target.
     entered: BTreeMap<String, String>,

@@ -131,7 +131,6 @@ impl Sources {
 
 #[derive(Debug, Default)]
 pub(super) struct Cache {
-    /// The content of the overview.
     overview: Html,
     /// Its sections of open and past incidents, whose Markdown is parsed only after a change.
     incidents: [Html; 2],

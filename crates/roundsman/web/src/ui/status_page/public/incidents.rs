@@ -59,7 +59,6 @@ pub(super) fn history(page: &StatusPage, all: &[Shown<'_>], number: usize) -> Op
     })
 }
 
-/// A notice with all its updates.
 pub(super) fn report(page: &StatusPage, shown: &Shown<'_>) -> Html {
     let notice = shown.notice;
     html! {

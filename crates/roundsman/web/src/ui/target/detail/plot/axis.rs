@@ -63,7 +63,6 @@ impl Axis {
         }
     }
 
-    /// The text beside a tick.
     pub(super) fn label(&self, tick: f64) -> String {
         let tick = (tick * 10.0).round() / 10.0;
         match self.unit {

@@ -21,7 +21,6 @@ pub(super) struct Series {
     pub(super) now: Wall,
 }
 
-/// A single check.
 pub(super) struct Check {
     pub(super) record: CheckRecord,
     /// The time for which its result describes the target.
