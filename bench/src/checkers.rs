@@ -24,9 +24,7 @@ pub enum Checker {
 /// The checks that a checker runs.
 #[derive(Clone, Debug)]
 pub struct Job {
-    /// The number of targets.
     pub targets: u32,
-    /// The check interval.
     pub interval_ms: u64,
     /// Whether roundsman reuses connections.
     pub keep_alive: bool,
@@ -34,11 +32,9 @@ pub struct Job {
     pub authority: Option<PathBuf>,
 }
 
-/// The address of roundsman's API.
 pub const API: &str = "127.0.0.1:18790";
 
 impl Checker {
-    /// The name in tables.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

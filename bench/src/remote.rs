@@ -79,7 +79,6 @@ pub fn tail(log: &Path) -> String {
     text[text.floor_char_boundary(text.len().saturating_sub(2_000))..].to_owned()
 }
 
-/// A running target server.
 #[derive(Debug)]
 pub struct Targets {
     running: Running,

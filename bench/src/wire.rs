@@ -2,7 +2,6 @@
 
 use std::net::Ipv4Addr;
 
-/// The TCP port of all targets.
 pub const TARGET_PORT: u16 = 18_080;
 /// The UDP port on which the target server receives commands.
 pub const CONTROL_PORT: u16 = 18_081;
@@ -32,15 +31,12 @@ pub const fn is_in_tenths(index: u32, tenths: u32) -> bool {
 pub struct Record {
     /// The time, on the monotonic clock.
     pub ns: u64,
-    /// The target's address.
     pub address: u32,
 }
 
 impl Record {
-    /// Bytes of one record.
     pub const SIZE: usize = 12;
 
-    /// The record as bytes.
     #[must_use]
     pub fn to_bytes(self) -> [u8; Self::SIZE] {
         let mut bytes = [0; Self::SIZE];
@@ -49,7 +45,6 @@ impl Record {
         bytes
     }
 
-    /// The record that was written as `bytes`.
     #[must_use]
     pub fn from_bytes(bytes: [u8; Self::SIZE]) -> Self {
         let [a, b, c, d, e, f, g, h, i, j, k, l] = bytes;

@@ -54,7 +54,6 @@ pub(crate) struct Options {
     source_url: Option<String>,
 }
 
-/// Builds both books.
 pub(crate) fn build(options: &Options) -> Result<()> {
     let mdbook = tools::from_conda(MDBOOK).context(MDBOOK_MISSING)?;
     render(&mdbook, options.source_url.as_deref())?;

@@ -137,7 +137,6 @@ fn pack_wheel(program: &Path, version: &Version, folder: &Path) -> Result<PathBu
     Ok(wheel)
 }
 
-/// The version information in the packages.
 #[derive(Clone, Debug)]
 struct Version {
     /// The version in Cargo.toml.

@@ -19,7 +19,6 @@ fn skips() -> PathBuf {
     root().join(format!("target/tmp/test-skips-{}", std::process::id()))
 }
 
-/// The test counts that the runner reported.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct TestCounts {
     /// Includes the skipped tests.
@@ -37,7 +36,6 @@ impl TestCounts {
         Ok(Self::default())
     }
 
-    /// Counts a test that cannot run here.
     pub(crate) fn skip(&mut self, why: &str) -> Result<()> {
         let mut file = fs::OpenOptions::new().append(true).open(skips())?;
         writeln!(file, "{why}")?;

@@ -49,7 +49,6 @@ pub(crate) struct Options {
     mutation: Option<String>,
 }
 
-/// Prints the timeline.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let Some(scenario) = &options.scenario else {
         if options.files.is_empty() {
@@ -96,7 +95,6 @@ fn logs_in(directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Reads all lines of these files and directories.
 fn read(files: &[PathBuf]) -> Result<Vec<Line>> {
     let mut lines = Vec::new();
     for file in files {

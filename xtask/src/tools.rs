@@ -19,7 +19,6 @@ pub(crate) struct Tool {
     pub(crate) variable: &'static str,
 }
 
-/// The tools that tests need.
 pub(crate) const TOOLS: [Tool; 29] = [
     Tool {
         name: "Docker's API specification",

@@ -62,7 +62,6 @@ enum Kind {
     Pgbouncer,
 }
 
-/// One line of the table.
 #[derive(Clone, Debug)]
 struct Row {
     label: String,
@@ -250,7 +249,6 @@ struct Harness {
 }
 
 impl Harness {
-    /// Opens a new connection.
     fn registry(&self) -> Result<Arc<dyn Registry>> {
         Ok(match &self.url {
             Some(url) => registry::open(url)?,
@@ -431,7 +429,6 @@ struct Step<'g> {
     writes: u64,
 }
 
-/// The measurements of a step.
 struct Outcome {
     took: Duration,
     writes: u64,

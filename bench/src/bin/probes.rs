@@ -63,7 +63,6 @@ fn main() -> Result<()> {
     }
 }
 
-/// The figures of one measurement.
 #[derive(Clone, Copy, Debug)]
 struct Window {
     cpu_ms_per_1000: f64,
@@ -159,7 +158,6 @@ impl Bench<'_> {
         Ok(running)
     }
 
-    /// Runs a checker for one measurement.
     fn measure(&self, checker: Checker, job: &Job, targets: &mut Targets) -> Result<Window> {
         let mut running = self.start(checker, job, targets)?;
         thread::sleep(Duration::from_secs(2));

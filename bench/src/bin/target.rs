@@ -42,7 +42,6 @@ fn main() -> Result<()> {
     Server::new(tls)?.run()
 }
 
-/// A connection to one target.
 struct Connection {
     stream: TcpStream,
     address: u32,

@@ -27,7 +27,6 @@ pub(super) struct Product {
 }
 
 impl Product {
-    /// The path of one of its packaging files.
     pub(super) fn source(&self, file: &str) -> PathBuf {
         root().join(self.packaging).join(file)
     }

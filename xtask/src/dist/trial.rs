@@ -157,7 +157,6 @@ fn has_every_registry(program: &Path) -> Result<()> {
     Ok(())
 }
 
-/// An unpacked image.
 struct Image {
     folder: TempDir,
     config: Value,

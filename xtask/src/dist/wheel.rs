@@ -58,7 +58,6 @@ pub(super) fn pack(
     Ok(wheel)
 }
 
-/// The wheel in `folder`.
 pub(crate) fn find(folder: &Path) -> Result<PathBuf> {
     let mut files = files(folder)?.into_iter();
     let wheel = files.find(|file| file.extension().is_some_and(|it| it == "whl"));

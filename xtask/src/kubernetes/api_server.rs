@@ -20,7 +20,6 @@ const PACKAGES: [&str; 4] = [
     "kubernetes-helm",
     "etcd",
 ];
-/// The administrator's token.
 const TOKEN: &str = "test-token";
 const WAIT_MAX: Duration = Duration::from_secs(180);
 
@@ -128,7 +127,6 @@ impl ApiServer {
         self.command("kubectl")
     }
 
-    /// Creates or updates the objects in `yaml`.
     pub(crate) fn apply(&self, yaml: &str) -> Result<()> {
         let file = self.directory.path().join("objects.yaml");
         fs::write(&file, yaml)?;
@@ -145,7 +143,6 @@ impl ApiServer {
 pub(crate) struct Daemon(Child);
 
 impl Daemon {
-    /// Starts `command` with its output in the file `log`.
     pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
         let log = File::create(log)?;
         let child = command.stdout(log.try_clone()?).stderr(log).spawn();
@@ -155,7 +152,6 @@ impl Daemon {
         ))
     }
 
-    /// The process id.
     pub(crate) fn id(&self) -> u32 {
         self.0.id()
     }
@@ -179,7 +175,6 @@ pub(crate) fn free_ports<const N: usize>() -> Result<[u16; N]> {
     Ok(ports)
 }
 
-/// Polls `is_met` until it returns true.
 pub(crate) fn wait_until(condition: &str, mut is_met: impl FnMut() -> Result<bool>) -> Result<()> {
     let end = Instant::now() + WAIT_MAX;
     while !is_met()? {

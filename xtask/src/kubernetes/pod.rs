@@ -251,7 +251,6 @@ impl Pod {
         serde_json::from_str(&body.unwrap_or_default()).unwrap_or_default()
     }
 
-    /// Whether the API accepts `token` for writes.
     pub(super) fn accepts(&self, token: &str) -> bool {
         self.request(token, "/v1/backup").is_some()
     }

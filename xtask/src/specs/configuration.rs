@@ -64,7 +64,6 @@ impl Configuration {
         [format!("{}.cfg", self.name), format!("{}.tla", self.spec())]
     }
 
-    /// Runs TLC on this configuration.
     pub(super) fn check(&self, tlc: &Tlc) -> Result<Row> {
         let run = tlc.run(&Check {
             folder: &root().join("specs"),
@@ -108,7 +107,6 @@ impl Configuration {
     }
 }
 
-/// One line of the table.
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) name: String,

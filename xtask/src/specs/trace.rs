@@ -9,7 +9,6 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The generated module's name.
 pub(crate) const MODULE: &str = "Recorded";
 
 /// The maximum number of steps in a trace, because TLC keeps every claim ever made.

@@ -17,7 +17,6 @@ use crate::{python, simulations, specs};
 /// The highest nice value.
 const LOWEST_PRIORITY: i32 = 19;
 
-/// Runs all tests of the workspace.
 pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
     let mut totals = TestCounts::start()?;
     let mut steps = Steps::default();

@@ -9,7 +9,6 @@ use cargo_metadata::Message;
 use super::targets::Target;
 use crate::process::read;
 
-/// A test executable that has been built.
 #[derive(Debug)]
 pub(super) struct Executable {
     pub(super) target: Target,

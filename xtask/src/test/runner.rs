@@ -16,14 +16,12 @@ use crate::process::wait;
 /// The number of tests between two lines of progress.
 const PROGRESS_EVERY: usize = 200;
 
-/// One test that is ready to run.
 pub(super) struct Test {
     /// The shell command that runs this test again.
     pub(super) replay: String,
     pub(super) command: Command,
 }
 
-/// How a test ended.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Passed,

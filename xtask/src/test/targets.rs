@@ -22,7 +22,6 @@ const ENABLED_FEATURE: &str = "conformance";
 pub(super) struct Target {
     package: String,
     kind: Kind,
-    /// The package's folder.
     pub(super) folder: PathBuf,
     /// The root source file.
     pub(super) source: PathBuf,

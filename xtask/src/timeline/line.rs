@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-/// One line of a node's log.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Line {
     /// Microseconds since the epoch. [`super::clocks`] may correct it.
@@ -72,7 +71,6 @@ fn parse(text: &str) -> Option<Line> {
 }
 
 impl Line {
-    /// A field as text.
     pub(super) fn text(&self, key: &str) -> Option<&str> {
         self.fields.get(key)?.as_str()
     }
@@ -95,7 +93,6 @@ impl Line {
                 ))
     }
 
-    /// Whether it is about this target.
     pub(super) fn concerns(&self, target: &str) -> bool {
         let named = |key| self.text(key) == Some(target);
         let among = self

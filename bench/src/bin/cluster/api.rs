@@ -9,7 +9,6 @@ use ureq::{Agent, RequestBuilder};
 
 pub(crate) const TOKEN: &str = "token-of-the-cluster-benchmark";
 
-/// A client for one node.
 #[derive(Debug)]
 pub(crate) struct Api {
     agent: Agent,

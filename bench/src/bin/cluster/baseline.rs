@@ -5,7 +5,6 @@ use std::fmt::Write;
 use crate::report::{Run, UNFINISHED};
 use crate::scenario::{Phase, Scenario};
 
-/// One measurement in the comparison.
 struct Row {
     name: &'static str,
     unit: &'static str,

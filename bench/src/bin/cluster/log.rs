@@ -50,7 +50,6 @@ fn parse(line: &str) -> Option<Event> {
 /// What all nodes have logged.
 #[derive(Debug, Default)]
 pub(crate) struct LogSummary {
-    /// When each node was killed.
     pub(crate) killed: BTreeMap<String, Instant>,
     /// When each killed node was first reported dead.
     pub(crate) detected: BTreeMap<String, Instant>,

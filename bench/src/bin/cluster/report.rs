@@ -38,7 +38,6 @@ impl Run {
     }
 }
 
-/// What one node has used.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     pub(crate) cpu_s: f64,

@@ -5,7 +5,6 @@ use std::fmt::Write;
 use crate::report::{Measurement, Run, UNFINISHED};
 use crate::scenario::{Phase, Scenario};
 
-/// One measurement in the table.
 struct Row {
     name: &'static str,
     goal: &'static str,

@@ -22,7 +22,6 @@ pub(crate) struct Checker {
     processes: Vec<Process>,
     /// The file that all processes write their output to.
     log: PathBuf,
-    /// The addresses of the nodes' APIs.
     apis: Vec<SocketAddr>,
     notified_at: Arc<OnceLock<Instant>>,
 }

@@ -52,7 +52,6 @@ impl Fault {
     ];
 }
 
-/// An invariant of the uptime history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Invariant {
     /// No period has less time than was observed. A crash may cost a minute.

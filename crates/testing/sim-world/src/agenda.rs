@@ -23,7 +23,6 @@ impl<E> Default for Agenda<E> {
 }
 
 impl<E> Agenda<E> {
-    /// Schedules an event.
     pub fn push(&mut self, at: Time, event: E) {
         self.pushed += 1;
         let nth = self.pushed;

@@ -11,7 +11,6 @@ use base::{Duration, Rng, Time};
 /// One key and its new content, or `None` to remove it.
 pub type Write = (Vec<u8>, Option<Vec<u8>>);
 
-/// One host's disk.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     content: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -107,13 +106,11 @@ impl Disk {
         self.pending.clear();
     }
 
-    /// Empties the disk.
     pub fn wipe(&mut self) {
         self.content.clear();
         self.pending.clear();
     }
 
-    /// Makes this disk a copy of another.
     pub fn copy_from(&mut self, other: &Self) {
         self.content.clone_from(&other.content);
         self.pending.clear();

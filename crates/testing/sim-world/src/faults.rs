@@ -13,7 +13,6 @@ use super::{Host, Link};
 pub enum DiskAfter {
     /// The writes that reached the disk before the crash.
     Kept,
-    /// The disk is empty.
     Wiped,
     /// The disk has an older state, as if a backup was restored or its controller ignored flushes.
     RolledBack,
@@ -66,7 +65,6 @@ pub struct Mix {
 }
 
 impl Mix {
-    /// Enables every kind of fault.
     #[must_use]
     pub const fn all() -> Self {
         Self {
@@ -93,12 +91,10 @@ pub struct Plan {
     pub faults: Vec<(Time, Fault)>,
     /// The time after which no fault is active.
     pub healthy_from: Time,
-    /// The time at which the run ends.
     pub end: Time,
 }
 
 impl Plan {
-    /// Returns a plan without faults.
     #[must_use]
     pub const fn fault_free(seed: u64, hosts: u32, span: Duration) -> Self {
         Self {

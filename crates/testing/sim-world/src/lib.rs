@@ -36,7 +36,6 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 pub struct Host(pub u32);
 
 impl Host {
-    /// The host as an index.
     #[must_use]
     pub const fn index(self) -> usize {
         self.0 as usize

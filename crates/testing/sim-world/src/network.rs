@@ -65,10 +65,8 @@ impl Link {
     }
 }
 
-/// A message that the network will deliver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival {
-    /// The time of delivery.
     pub at: Time,
     /// The delivered bytes, which may be corrupted.
     pub bytes: Vec<u8>,
@@ -138,7 +136,6 @@ impl Network {
         };
     }
 
-    /// Returns the settings of one direction.
     #[must_use]
     pub fn link(&self, from: Host, to: Host) -> &Link {
         self.links.get(&(from, to)).unwrap_or(&self.default)

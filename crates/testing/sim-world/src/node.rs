@@ -15,7 +15,6 @@ pub trait Node {
     type Observation: Debug;
     /// Handles a message from another host.
     fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>);
-    /// Handles a request from the test.
     fn call(&mut self, now: Time, call: Self::Call);
     /// Reports that every transaction up to this one is on disk. Never called unless the node
     /// writes.
@@ -26,14 +25,12 @@ pub trait Node {
     fn tick(&mut self, now: Time);
     /// Returns when [`Self::tick`] is due.
     fn deadline(&self) -> Option<Time>;
-    /// Returns the next effect to perform.
     fn poll(&mut self) -> Option<Effect<Self::Observation>>;
 }
 
 /// An action that a node requests from the simulation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<O> {
-    /// Send bytes.
     Send(SocketAddr, Way, Vec<u8>),
     /// Write the transaction with this number.
     Persist(u64, Vec<Write>),
@@ -44,7 +41,6 @@ pub enum Effect<O> {
 /// The environment of a starting process.
 #[derive(Clone, Debug)]
 pub struct Boot {
-    /// The host on which the process runs.
     pub host: Host,
     /// The number of earlier lives of this host's process, that is, how many times it was started before.
     pub life: u64,
@@ -56,20 +52,16 @@ pub struct Boot {
     pub skew_ms: u64,
     /// How much faster the host's clock runs than the true time, in parts per million.
     pub drift: i64,
-    /// The host's current address.
     pub address: SocketAddr,
     /// A random seed that differs for each boot.
     pub seed: u64,
-    /// The content of the host's disk.
     pub disk: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 /// The event that caused a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Happened<C> {
-    /// The process started.
     Booted,
-    /// The process died.
     Crashed,
     /// A message of this length arrived.
     Received(SocketAddr, Way, usize),
@@ -85,10 +77,8 @@ pub enum Happened<C> {
     Faulted(Fault),
 }
 
-/// One step of the simulation.
 #[derive(Clone, Debug)]
 pub struct Step<N: Node> {
-    /// The simulation time of the step.
     pub at: Time,
     /// The affected host, or `None` if the step concerns several.
     pub host: Option<Host>,

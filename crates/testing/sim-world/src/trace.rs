@@ -5,7 +5,6 @@ use std::fmt::{self, Display};
 
 use base::{Time, hash64};
 
-/// The trace of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trace {
     lines: VecDeque<(Time, String)>,

@@ -6,16 +6,12 @@ use base::Time;
 
 use crate::Host;
 
-/// A violation of an invariant of type `P`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation<P> {
-    /// The invariant that did not hold.
     pub invariant: P,
-    /// The time of the violation.
     pub at: Time,
     /// The host, or `None` if the violation concerns the whole cluster.
     pub host: Option<Host>,
-    /// A description of the offending state.
     pub details: String,
 }
 

@@ -89,13 +89,11 @@ impl<N: Node> World<N> {
         world
     }
 
-    /// Returns the simulation time.
     #[must_use]
     pub const fn now(&self) -> Time {
         self.now
     }
 
-    /// The plan that this world follows.
     #[must_use]
     pub const fn plan(&self) -> &Plan {
         &self.plan
@@ -107,7 +105,6 @@ impl<N: Node> World<N> {
         self.machines.get(host.index())?.node.as_ref()
     }
 
-    /// All running nodes.
     pub fn nodes(&self) -> impl Iterator<Item = (Host, &N)> {
         (0..)
             .map(Host)
@@ -135,19 +132,16 @@ impl<N: Node> World<N> {
         &self.machines[host.index()].disk
     }
 
-    /// Returns a host's current address.
     #[must_use]
     pub fn address(&self, host: Host) -> SocketAddr {
         self.machines[host.index()].address
     }
 
-    /// Returns the host that currently has this address.
     #[must_use]
     pub fn host(&self, address: SocketAddr) -> Option<Host> {
         self.hosts_by_address.get(&address).copied()
     }
 
-    /// Reads a host's own clock.
     fn local_time(&self, host: Host) -> Time {
         self.machines[host.index()].local_time(self.now)
     }
@@ -169,7 +163,6 @@ impl<N: Node> World<N> {
             .push(at, Event::Reply(host, self.boot_count(host), call));
     }
 
-    /// Schedules a fault.
     pub fn fault_at(&mut self, at: Time, fault: Fault) {
         self.agenda.push(at, Event::Fault(fault));
     }
@@ -343,7 +336,6 @@ impl<N: Node> World<N> {
         observed
     }
 
-    /// Sends bytes from a host, as [`Effect::Send`] does.
     pub fn send(&mut self, host: Host, to: SocketAddr, way: Way, bytes: Vec<u8>) {
         let from = self.address(host);
         let Some(peer) = self.host(to) else {

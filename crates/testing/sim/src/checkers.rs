@@ -170,15 +170,10 @@ pub enum Harm {
 /// A report that an invariant did not hold at some time.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The invariant.
     pub invariant: Invariant,
-    /// The time of the violation.
     pub at: Time,
-    /// The node that the violation concerns.
     pub node: Option<usize>,
-    /// The target that the violation concerns.
     pub target: Option<usize>,
-    /// What was observed.
     pub message: String,
 }
 

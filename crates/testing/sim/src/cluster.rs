@@ -59,7 +59,6 @@ enum Event {
     Process(usize, usize, Message),
 }
 
-/// A scenario in progress.
 pub struct Cluster {
     env: Rc<Environment>,
     defect: Option<Defect>,
@@ -143,7 +142,6 @@ impl Cluster {
         self
     }
 
-    /// The current time.
     #[must_use]
     pub const fn now(&self) -> Time {
         self.now
@@ -170,7 +168,6 @@ impl Cluster {
         std::mem::take(&mut self.record.nodes[node].longest_turn)
     }
 
-    /// Runs to the end of the scenario.
     #[must_use]
     pub fn run(mut self) -> Record {
         let end = self.env.end();
@@ -184,7 +181,6 @@ impl Cluster {
         self.record
     }
 
-    /// Handles every event up to `end`.
     pub fn run_until(&mut self, end: Time) {
         while let Some((at, event)) = self.agenda.pop_due(end) {
             self.now = self.now.max(at);
@@ -251,7 +247,6 @@ impl Cluster {
     }
 }
 
-/// A random duration below `most`.
 pub(crate) fn up_to(rng: &mut Rng, most: Duration) -> Duration {
     Duration::from_micros(rng.below((Time::ZERO + most).0.max(1)))
 }

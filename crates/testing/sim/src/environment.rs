@@ -19,15 +19,12 @@ use crate::scenario::{
 /// A scenario in which the names of sites, nodes, targets and sinks are resolved to indexes.
 #[derive(Debug)]
 pub struct Environment {
-    /// The scenario.
     pub scenario: Scenario,
     /// The default site, for everything that names no site, followed by the sites of the scenario.
     pub sites: Vec<Site>,
     /// Every node, with its site.
     pub nodes: Vec<(Node, usize)>,
-    /// Every target.
     pub targets: Vec<Server>,
-    /// The site of each sink.
     pub sink_sites: Vec<usize>,
     /// The kind and the name of every config item that a step writes through the API, sorted.
     pub items: Vec<(ItemKind, String)>,
@@ -42,7 +39,6 @@ pub struct Environment {
 /// The server or job behind a target's name, which stays the same when the target's definition changes.
 #[derive(Debug)]
 pub struct Server {
-    /// The name.
     pub name: Arc<str>,
     /// The index of the server's site.
     pub site: usize,
@@ -53,11 +49,8 @@ pub struct Server {
 /// A [`Step`] in which all names are resolved to indexes.
 #[derive(Debug)]
 pub struct Effect {
-    /// The step.
     pub step: Step,
-    /// Its start.
     pub from: Time,
-    /// Its end.
     pub until: Time,
     /// The sorted indexes of the sites, nodes, targets or sinks that the step affects.
     pub on: Vec<usize>,
@@ -79,14 +72,12 @@ pub enum Path {
     /// The path works. The values are the losses per thousand packets on the source's and on the
     /// destination's uplink.
     Open(u64, u64),
-    /// The source has no uplink.
     SourceOffline,
     /// The destination has no power or no uplink.
     Unreachable,
 }
 
 impl Path {
-    /// A path that loses nothing.
     pub const CLEAR: Self = Self::Open(0, 0);
 }
 
@@ -246,7 +237,6 @@ impl Environment {
         }
     }
 
-    /// The end of the run.
     #[must_use]
     pub fn end(&self) -> Time {
         Time::ZERO + self.scenario.end
@@ -258,13 +248,11 @@ impl Environment {
         Duration::from_secs(1 + self.targets.len() as u64 / 2_000)
     }
 
-    /// The selected nodes, sorted.
     #[must_use]
     pub fn nodes_named(&self, names: &Names) -> Vec<usize> {
         positions(names, self.nodes.iter().map(|(node, _)| &node.name))
     }
 
-    /// The selected targets, sorted.
     #[must_use]
     pub fn targets_named(&self, names: &Names) -> Vec<usize> {
         let mut found = Vec::new();
@@ -283,7 +271,6 @@ impl Environment {
         found
     }
 
-    /// The target with this name.
     #[must_use]
     pub fn target(&self, name: &str) -> Option<usize> {
         self.by_name.get(name).copied()
@@ -402,7 +389,6 @@ impl Environment {
         }
     }
 
-    /// The network path from a node to a target.
     #[must_use]
     pub fn path_to_target(&self, node: usize, target: usize, at: Time) -> Path {
         let from = self.nodes[node].1;
@@ -454,7 +440,6 @@ impl Environment {
         }
     }
 
-    /// The network path from a node to a sink.
     #[must_use]
     pub fn path_to_sink(&self, node: usize, sink: usize, at: Time) -> Path {
         let from = self.nodes[node].1;
@@ -487,7 +472,6 @@ impl Environment {
             && self.meets(&[Action::Cut], from, to, at).is_none()
     }
 
-    /// Whether the supervisor keeps a node stopped.
     #[must_use]
     pub fn is_stopped(&self, node: usize, at: Time) -> bool {
         let stops =

@@ -61,9 +61,7 @@ pub struct Simulation {
 /// An event in which a node's process is killed. The node keeps its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kill {
-    /// The node.
     pub host: Host,
-    /// The time of the kill.
     pub at: Time,
     /// The time at which the process is restarted; `None` if it stays stopped.
     pub returns: Option<Time>,
@@ -74,16 +72,13 @@ pub struct Kill {
 pub struct Partition {
     /// The nodes on each side. There are at least two sides, and every node is on one of them.
     pub sides: Vec<Vec<Host>>,
-    /// The start.
     pub from: Time,
-    /// The end.
     pub until: Time,
 }
 
 /// The zones of a simulation. Each zone is a separate network site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Zones {
-    /// The zone of each node.
     pub of_node: Vec<Arc<str>>,
     /// The round-trip time between zones.
     pub rtt: Duration,
@@ -143,7 +138,6 @@ fn span(from: Time, until: Time) -> (Duration, Duration) {
 }
 
 impl Simulation {
-    /// The maximum number of nodes.
     pub const NODES_MAX: u32 = 200;
     /// The maximum of `nodes * targets`. The product matters because each node has a row for each target.
     pub const ROWS_MAX: u64 = 1_000_000;

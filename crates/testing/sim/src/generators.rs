@@ -17,7 +17,6 @@ use faults::{Family, OF_LINKS, OF_NODES, OF_OPERATORS, OF_SITES};
 pub use neighbours::neighbours;
 pub use retries::retries;
 
-/// A function from a seed to a scenario.
 pub type Generator = fn(u64) -> Scenario;
 
 /// Every generator, by name.

@@ -16,9 +16,7 @@ const FAULTS_MIN: usize = 3;
 /// A scenario in which the product violates invariants. Its name is `INVARIANT,INVARIANT/SUMMARY`.
 #[derive(Clone, Debug)]
 pub struct KnownFailure {
-    /// The invariants that the scenario violates.
     pub invariants: Vec<Invariant>,
-    /// The scenario.
     pub scenario: Scenario,
 }
 

@@ -30,12 +30,10 @@ pub use record::*;
 pub use scenario::Scenario;
 pub use spans::{NEVER, Series, Spans};
 
-/// A finished run.
 #[derive(Debug)]
 pub struct Run {
     /// The scenario.
     pub env: Environment,
-    /// What was observed.
     pub record: Record,
     /// The violated invariants, earliest first.
     pub violations: Vec<Violation>,

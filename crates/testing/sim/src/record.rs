@@ -14,7 +14,6 @@ use crate::spans::{Series, Spans};
 /// Everything that was observed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// The record of each node.
     pub nodes: Vec<NodeRecord>,
     /// For each target, its probes, or for a job the heartbeats that nodes accepted, earliest first.
     pub probes: Vec<Vec<Probe>>,
@@ -29,11 +28,9 @@ pub struct Record {
     /// How often each test message of [`Action::Ping`](crate::scenario::Action::Ping) arrived, by sender,
     /// receiver, size class and second of sending.
     pub pings: BTreeMap<(usize, usize, usize, u8), u32>,
-    /// The log, if it was requested.
     pub log: Vec<LogLine>,
 }
 
-/// What was observed of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeRecord {
     /// The processes that ran on the node, one for each start.
@@ -99,7 +96,6 @@ impl NodeRecord {
         self.boots.iter().map(|it| (it.from, it.until)).collect()
     }
 
-    /// The process that existed at `at`.
     #[must_use]
     pub fn boot(&self, at: Time) -> Option<&Boot> {
         let mut boots = self.boots.iter();
@@ -121,11 +117,9 @@ impl NodeRecord {
 /// One process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Boot {
-    /// Its start.
     pub from: Time,
     /// Its end, or [`crate::NEVER`].
     pub until: Time,
-    /// Why it ended.
     pub exit: Exit,
     /// The process ran without a `cluster` section.
     pub is_standalone: bool,
@@ -133,7 +127,6 @@ pub struct Boot {
     pub cursor: (u64, u64),
 }
 
-/// Why a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// The process was killed, or still runs.
@@ -149,9 +142,7 @@ pub enum Exit {
 /// A target's state, with the reasons for `unknown` that the manual distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
-    /// `up`.
     Up,
-    /// `down`.
     Down,
     /// `unknown`, because too few nodes have confirmed a failure.
     Unconfirmed,
@@ -159,7 +150,6 @@ pub enum State {
     Unchecked,
     /// `unknown`, because the target has no result yet.
     New,
-    /// `paused`.
     Paused,
 }
 
@@ -174,7 +164,6 @@ impl State {
 /// A response of `GET /v1/targets/NAME`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// The state.
     pub state: State,
     /// Whether the status is so old that the public page shows "no recent data" in place of "up".
     pub is_stale: bool,
@@ -187,17 +176,14 @@ pub struct Status {
 /// An entry of `/v1/events`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// When it was sent.
     pub at: Time,
     /// The target.
     pub target: usize,
     /// The new state; `None` if the target was deleted.
     pub to: Option<State>,
-    /// Whether the previous state was `down`.
     pub was_down: bool,
     /// A number that identifies the reason for the new state.
     pub reason: u32,
-    /// The number of the transition.
     pub number: u32,
     /// The transition's timestamp in milliseconds, which is the same on all nodes.
     pub stamp: i64,
@@ -210,7 +196,6 @@ pub struct Event {
 pub struct StoredIncident {
     /// Set if only the checks from this zone failed.
     pub zone: Option<Arc<str>>,
-    /// Its start.
     pub began: i64,
     /// Its end, with `recovered`, `paused`, `deleted` or `unknown`. It is `None` while the incident lasts.
     pub ended: Option<(i64, &'static str)>,
@@ -236,30 +221,22 @@ pub struct OtherIncident {
 /// An API response that gives the age of a target's status, as the time of the target's last check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Age {
-    /// When it was returned.
     pub at: Time,
-    /// The target.
     pub target: usize,
     /// The reported time of the last check. The real check must be at least this recent.
     pub checked: Time,
-    /// The reported status.
     pub status: Status,
-    /// The reported owner.
     pub owner: Option<usize>,
 }
 
 /// A request that a node sent to a target, or a job's heartbeat that a node accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// When it started.
     pub at: Time,
-    /// How long it took, in milliseconds.
     pub took_ms: u32,
-    /// The node.
     pub node: u16,
     /// Whether another node requested the probe to confirm a failure.
     pub is_vote: bool,
-    /// How the target responded.
     pub response: Response,
 }
 
@@ -271,38 +248,30 @@ impl Probe {
     }
 }
 
-/// How a target responded to a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// The target responded correctly.
     Good,
     /// The target refused the connection or responded with an error.
     Bad,
-    /// No response arrived.
     Missing,
 }
 
 /// A request that a sink accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification {
-    /// When it arrived.
     pub at: Time,
-    /// The sender.
     pub node: usize,
-    /// The sink.
     pub sink: usize,
     /// The key of the incident to open or update, for a sink that tracks incidents, such as PagerDuty.
     pub group: u64,
     /// Whether the request resolves the incident of `group`.
     pub closes_group: bool,
-    /// The alerts.
     pub alerts: Vec<Alert>,
 }
 
 /// One item of a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alert {
-    /// The deduplication key.
     pub key: String,
     /// The key of its alert group. A message to a sink that is not `keyed` may mix several groups.
     pub group: u64,
@@ -310,9 +279,7 @@ pub struct Alert {
     pub alertname: &'static str,
     /// The name of the target, node or zone.
     pub name: Arc<str>,
-    /// The target's state.
     pub state: State,
-    /// The reason for that state.
     pub reason: Arc<str>,
     /// For a target that each zone checks separately, a description of its state in every zone.
     pub zones: Option<Arc<str>>,
@@ -332,7 +299,6 @@ pub struct Alert {
 /// A request that changes one target or one item through the API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// When it was sent.
     pub at: Time,
     /// The node that it was sent to.
     pub node: usize,
@@ -352,25 +318,19 @@ pub struct Write {
 /// A target's uptime over the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Uptime {
-    /// The time that counts as up.
     pub up: Duration,
-    /// The time that counts as down.
     pub down: Duration,
     /// Whether the API marks the uptime as `partial`, which means that it omits some time.
     pub is_partial: bool,
 }
 
-/// A line of the merged log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLine {
-    /// The time of the line.
     pub at: Time,
     /// The node that logged the line; `None` if the line announces a scenario step.
     pub node: Option<usize>,
     /// Whether the line is of a frequent kind, such as the result of a single probe.
     pub is_verbose: bool,
-    /// The target that the line is about.
     pub target: Option<Arc<str>>,
-    /// What happened.
     pub message: String,
 }

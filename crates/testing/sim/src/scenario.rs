@@ -21,7 +21,6 @@ pub struct Scenario {
     pub name: String,
     /// The seed for random delays, packet losses and node ids.
     pub seed: u64,
-    /// The length of the run.
     pub end: Duration,
     /// How much is simulated and recorded.
     pub detail: Detail,
@@ -46,7 +45,6 @@ pub enum Detail {
     Minimal,
     /// The API is polled, and everything except the uptime history is recorded.
     Api,
-    /// Everything is recorded.
     #[default]
     Full,
 }
@@ -61,13 +59,11 @@ impl Names {
         self.0.split(',').filter(|name| !name.is_empty())
     }
 
-    /// Whether there is no name.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether `name` is selected.
     #[must_use]
     pub fn selects(&self, name: &str) -> bool {
         self.iter().any(|it| match it.strip_suffix('*') {
@@ -94,7 +90,6 @@ impl<T: AsRef<str>> FromIterator<T> for Names {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Site {
-    /// The site's name.
     pub name: String,
     /// Which traffic between nodes the site's router lets through.
     pub access: Access,
@@ -143,7 +138,6 @@ impl Access {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Node {
-    /// The node's name.
     pub name: String,
     /// If above 0, this entry declares that many nodes. The name `n` then becomes `n1`, `n2` and so on.
     pub count: u32,
@@ -204,7 +198,6 @@ impl Default for Node {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Target {
-    /// The target's name.
     pub name: String,
     /// If above 0, this entry declares that many targets. The name `t` then becomes `t1`, `t2` and so on.
     pub count: u32,
@@ -246,7 +239,6 @@ pub struct Target {
     pub interval: Duration,
     /// The target's `retry_interval`, if it has one.
     pub retry: Option<Duration>,
-    /// The time limit of one probe.
     pub timeout: Duration,
     /// The number of failed checks after which the target is down.
     pub fall: u16,
@@ -256,7 +248,6 @@ pub struct Target {
     pub rise: u16,
     /// The number of other nodes that are asked to confirm a failure before the target goes down.
     pub confirm: u8,
-    /// Whether the config pauses the target.
     pub paused: bool,
     /// The zones that check the target; empty for all zones.
     pub from: Names,
@@ -347,7 +338,6 @@ pub enum DownIf {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Sink {
-    /// The sink's name.
     pub name: String,
     /// If true, the sink is in no config file, and exists only after [`Action::PutSink`].
     pub api: bool,
@@ -371,11 +361,9 @@ pub struct Sink {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Step {
-    /// When the step begins.
     pub at: Duration,
     /// When the step ends. Equal to `at` for an instant step, and [`FOREVER`] for one that never ends.
     pub until: Duration,
-    /// What happens.
     pub action: Action,
     /// The sites, nodes, targets, sinks or items that the step acts on; see [`Action::subject`].
     pub on: Names,

@@ -12,7 +12,6 @@ pub const NEVER: Time = Time(u64::MAX);
 pub struct Spans(Vec<(Time, Time)>);
 
 impl Spans {
-    /// All times from `from` on.
     #[must_use]
     pub fn since(from: Time) -> Self {
         Self::from_iter([(from, NEVER)])
@@ -28,20 +27,17 @@ impl Spans {
         self.0.iter().copied()
     }
 
-    /// The earliest time.
     #[must_use]
     pub fn first(&self) -> Option<Time> {
         self.0.first().map(|span| span.0)
     }
 
-    /// The interval that contains `at`.
     #[must_use]
     pub fn around(&self, at: Time) -> Option<(Time, Time)> {
         let next = self.0.get(self.0.partition_point(|span| span.1 <= at));
         next.copied().filter(|span| span.0 <= at)
     }
 
-    /// Whether `at` is in the set.
     #[must_use]
     pub fn contains(&self, at: Time) -> bool {
         self.around(at).is_some()
@@ -156,13 +152,11 @@ impl<T: PartialEq> Series<T> {
         }
     }
 
-    /// The latest value.
     #[must_use]
     pub fn last(&self) -> Option<&T> {
         self.0.last().map(|(_, value)| value)
     }
 
-    /// The value at `at`.
     #[must_use]
     pub fn at(&self, at: Time) -> Option<&T> {
         let periods = &self.0[..self.0.partition_point(|it| it.0 <= at)];

@@ -60,7 +60,6 @@ fn field(text: &str, key: &str) -> Option<u64> {
     rest.split_whitespace().next()?.parse().ok()
 }
 
-/// A thread of another process.
 #[derive(Debug)]
 pub struct Thread {
     /// The kernel's thread id.

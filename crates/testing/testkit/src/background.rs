@@ -33,7 +33,6 @@ impl<T: Default + Send + 'static> Background<T> {
         }
     }
 
-    /// Locks the state.
     pub fn state(&self) -> MutexGuard<'_, T> {
         self.state.lock().expect("no panic")
     }

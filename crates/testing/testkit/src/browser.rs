@@ -34,7 +34,6 @@ const ARGUMENTS: [&str; 13] = [
     "--remote-debugging-port=0",
 ];
 
-/// A browser with one page.
 pub struct Browser {
     _process: Process,
     socket: WebSocket<TcpStream>,
@@ -151,7 +150,6 @@ impl Browser {
         }
     }
 
-    /// Errors in the page's console so far.
     pub fn console_errors(&mut self) -> &[String] {
         self.eval("0");
         &self.console_errors
@@ -175,7 +173,6 @@ impl Browser {
         ));
     }
 
-    /// Evaluates `script` in the page.
     pub fn eval(&mut self, script: &str) -> Value {
         let params = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
         let done = self.call("Runtime.evaluate", params);
@@ -273,13 +270,11 @@ impl Browser {
         self.until("!window.isPreviousPage && document.readyState === 'complete'");
     }
 
-    /// Replaces the text of a field.
     pub fn fill(&mut self, selector: &str, text: &str) {
         self.click(selector);
         self.type_text(text);
     }
 
-    /// Waits until the element shows `text`.
     pub fn until_text(&mut self, selector: &str, text: &str) {
         let (selector, text) = (json!(selector), json!(text));
         self.until(&format!(
@@ -299,7 +294,6 @@ impl Browser {
         );
     }
 
-    /// Saves a screenshot as `file`.
     pub fn screenshot(&mut self, file: &Path) {
         let taken = self.call("Page.captureScreenshot", json!({ "format": "png" }));
         let bytes = BASE64_STANDARD

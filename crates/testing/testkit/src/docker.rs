@@ -22,15 +22,12 @@ use crate::fixtures::{read_request, response, serve};
 /// The folders of the recorded engines.
 pub const ENGINES: [&str; 2] = ["docker", "podman"];
 
-/// A recorded response.
 pub struct Recording {
-    /// The status code.
     pub status: u16,
     /// The value of its `Date` header.
     pub date: SystemTime,
     /// The value of its `Api-Version` header, or empty.
     pub version: String,
-    /// The body.
     pub body: String,
 }
 
@@ -53,13 +50,11 @@ impl Recording {
         }
     }
 
-    /// The body as JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap()
     }
 }
 
-/// A container of the mock daemon.
 #[derive(Clone)]
 pub struct Container {
     /// Its item in the list.
@@ -72,7 +67,6 @@ pub struct Container {
 }
 
 impl Container {
-    /// The container that was recorded as `name`.
     pub fn recorded(engine: &str, name: &str) -> Self {
         let recording = Recording::of(engine, name);
         let details = recording.json();
@@ -132,7 +126,6 @@ impl Container {
         self
     }
 
-    /// The container with a label.
     #[must_use]
     pub fn labelled(mut self, name: &str, value: &str) -> Self {
         self.summary["Labels"][name] = value.into();
@@ -149,10 +142,8 @@ impl Container {
     }
 }
 
-/// How the daemon treats requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// It responds.
     Serving,
     /// It accepts connections, and never responds.
     Frozen,
@@ -211,7 +202,6 @@ impl Daemon {
         }
     }
 
-    /// The path of the socket.
     pub fn socket(&self) -> String {
         let path: PathBuf = self.directory.path().join("docker.sock");
         path.display().to_string()
@@ -234,7 +224,6 @@ impl Daemon {
             .insert(name.to_owned(), container);
     }
 
-    /// Removes a container.
     pub fn remove(&self, name: &str) {
         self.state.lock().unwrap().containers.remove(name);
     }
@@ -280,7 +269,6 @@ impl Daemon {
         state.is_busy = false;
     }
 
-    /// Changes how requests are treated.
     pub fn set_mode(&self, mode: Mode) {
         self.state.lock().unwrap().mode = mode;
     }

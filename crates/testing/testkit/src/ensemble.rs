@@ -22,7 +22,6 @@ pub const LOOPBACK: [Host; 3] = [Host::LOOPBACK; 3];
 
 /// Where Debian puts ZooKeeper.
 const JAR: &str = "/usr/share/java/zookeeper.jar";
-/// The timeout of a status query.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The servers of one registry. Dropping it kills them.
@@ -36,7 +35,6 @@ pub struct Ensemble {
     folder: TempDir,
 }
 
-/// One server, and how it is started.
 #[derive(Debug)]
 struct Server {
     host: Host,
@@ -189,13 +187,11 @@ impl Ensemble {
         }
     }
 
-    /// The number of servers.
     #[must_use]
     pub const fn size(&self) -> usize {
         self.servers.len()
     }
 
-    /// The output of a server so far.
     #[must_use]
     pub fn output(&self, at: usize) -> String {
         fs::read_to_string(self.folder.path().join(format!("{at}.log"))).unwrap_or_default()

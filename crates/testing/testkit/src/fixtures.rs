@@ -26,14 +26,12 @@ pub use tls::{
 pub struct TempFile(NamedTempFile);
 
 impl TempFile {
-    /// A new file with `content`.
     pub fn new(content: impl AsRef<[u8]>) -> Self {
         let file = Self(NamedTempFile::new().unwrap());
         file.write(content);
         file
     }
 
-    /// Replaces the content.
     pub fn write(&self, content: impl AsRef<[u8]>) {
         fs::write(&self.0, content).unwrap();
     }

@@ -88,7 +88,6 @@ impl fmt::Display for Request {
 
 /// Records requests, and responds to each with the result of a function, until the process exits.
 pub struct Server {
-    /// The address at which it listens.
     pub address: SocketAddr,
     /// Without a final slash.
     pub url: String,
@@ -125,12 +124,10 @@ impl Server {
         }
     }
 
-    /// The requests received so far.
     pub fn requests(&self) -> Vec<Request> {
         self.requests.lock().expect("no panic").clone()
     }
 
-    /// The most recent request.
     pub fn last(&self) -> Request {
         self.requests().pop().expect("a request has arrived")
     }

@@ -16,7 +16,6 @@ use crate::Wait;
 pub struct Process(pub Child);
 
 impl Process {
-    /// Starts a program.
     #[track_caller]
     pub fn spawn(command: &mut Command) -> Self {
         Self(command.spawn().expect("the program starts"))
@@ -27,7 +26,6 @@ impl Process {
         Self::spawn(command.stdout(Stdio::null()).stderr(Stdio::null()))
     }
 
-    /// The process id.
     #[must_use]
     pub fn pid(&self) -> Pid {
         Pid::from_child(&self.0)

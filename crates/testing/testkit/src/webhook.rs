@@ -13,7 +13,6 @@ use crate::http::{empty, serve};
 pub struct Webhook(Arc<Mutex<Vec<Value>>>);
 
 impl Webhook {
-    /// A webhook with one listener on loopback.
     pub fn start() -> (Self, SocketAddr) {
         let webhook = Self::default();
         let address = webhook.listen(Ipv4Addr::LOCALHOST);

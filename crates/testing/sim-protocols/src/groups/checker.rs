@@ -14,7 +14,6 @@ use super::scenario::{Kind, Scenario};
 use super::server::Quorum;
 use world::{Happened, Host, Step, World};
 
-/// An invariant of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invariant {
     /// No member starts work on a resource before another member's stop has completed.
@@ -43,12 +42,9 @@ pub enum Invariant {
     NoGarbage,
 }
 
-/// A violation of an invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The invariant that did not hold.
     pub invariant: Invariant,
-    /// A description of the offending state.
     pub details: String,
 }
 

@@ -24,20 +24,17 @@ pub(super) enum Call {
     Write(Op),
     /// The registry has no leader for this long.
     LoseLeader(Duration),
-    /// The registry is backed up.
     BackUp,
     /// The registry is restored from the backup, or wiped if the flag is set.
     Restore(bool),
     /// The member's watch delivers nothing for this long.
     StallWatch(Duration),
-    /// The member receives a request to leave.
     Leave,
 }
 
 /// A report from a process to the checker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Observation {
-    /// Work begins.
     Started {
         resource: Name,
         token: u64,
@@ -53,13 +50,9 @@ pub(super) enum Observation {
     StoppedNeedlessly(Name),
     /// Work is asked to stop for a valid reason.
     StopRequested(Name),
-    /// Work has ended.
     Ended(Name, u64),
-    /// The member logs an event.
     Logged(LogEvent),
-    /// The process exits.
     Exits,
-    /// The member has left its group.
     Left,
 }
 
@@ -205,7 +198,6 @@ impl MemberProcess {
         self.core.name()
     }
 
-    /// The time on the member's drifting clock.
     fn clock(&self, now: Time) -> Duration {
         let micros = now.0.cast_signed();
         Duration::from_micros((micros + micros * self.drift / MILLION).unsigned_abs())

@@ -15,14 +15,12 @@ use super::server::{Server, SharedState};
 use world::Trace;
 use world::{Boot, DiskAfter, Fault, Happened, Host, Step, World, cut_down};
 
-/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The first violation, which ended the run.
     pub violation: Option<Violation>,
     /// The last `keep` lines of the trace.
     pub trace: Trace,
-    /// How often work was started.
     pub starts: u64,
 }
 

@@ -21,7 +21,6 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Every kind.
     pub const ALL: [Self; 5] = [
         Self::NoFaults,
         Self::ShortPauses,
@@ -31,10 +30,8 @@ impl Kind {
     ];
 }
 
-/// The behaviour of the application's work on a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WorkBehaviour {
-    /// The longest that a stop takes.
     pub stops_within: Duration,
     /// The percentage of runs of work that end by themselves, until the faults end.
     pub ends_itself: u64,
@@ -60,7 +57,6 @@ pub enum Action {
     StallWatch(Host, Duration),
     /// The registry has no leader for a while.
     LoseLeader(Duration),
-    /// The registry is backed up.
     BackUp,
     /// The registry is restored from the backup, or wiped if the flag is set.
     Restore(bool),
@@ -86,9 +82,7 @@ pub struct Scenario {
     pub plan: Plan,
     /// The number of registry servers, which run on the first hosts.
     pub servers: u32,
-    /// How many resources there are.
     pub resources: u32,
-    /// Settings of all members.
     pub config: Config,
     /// Whether members keep their names across restarts.
     pub named: bool,
@@ -100,7 +94,6 @@ pub struct Scenario {
     pub rebalance_delay: Duration,
     /// What the members declare.
     pub lists: Lists,
-    /// The behaviour of the members' work.
     pub work: WorkBehaviour,
     /// The faults and operator actions, ordered by time.
     pub actions: Vec<(Time, Action)>,
@@ -113,7 +106,6 @@ pub(super) const FAULT_PHASE: Duration = Duration::from_secs(16);
 const BACKOFF: Duration = Duration::from_secs(24);
 /// It exceeds the TTL, so a pause that makes healthy work miss it has also ended the lease.
 pub(super) const PROGRESS_DEADLINE: Duration = Duration::from_secs(3);
-/// The number of registry servers.
 const SERVERS: u32 = 2;
 
 impl Scenario {
@@ -148,7 +140,6 @@ impl Scenario {
         scenario
     }
 
-    /// Generates a scenario of any kind.
     #[must_use]
     pub fn generate(seed: u64) -> Self {
         let kind = match seed % 20 {
@@ -161,7 +152,6 @@ impl Scenario {
         Self::of(kind, seed)
     }
 
-    /// Generates a scenario of one kind.
     #[must_use]
     pub fn of(kind: Kind, seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x6702_9b5e);
@@ -360,7 +350,6 @@ impl Scenario {
         self.plan.end = self.plan.healthy_from + self.bound() * 2 + BACKOFF;
     }
 
-    /// Returns the same scenario with an injected defect.
     #[must_use]
     pub const fn with(mut self, defect: Option<Defect>) -> Self {
         self.config.defect = defect;

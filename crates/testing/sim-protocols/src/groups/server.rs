@@ -13,7 +13,6 @@ use super::member::Observation;
 use super::messages::{Connection, Message, MessageTable};
 use world::Effect;
 
-/// The state that all servers share.
 #[derive(Debug)]
 pub(super) struct SharedState {
     pub(super) state: State,

@@ -194,7 +194,6 @@ impl Cluster {
         }
     }
 
-    /// The owner checks a target and finds it in this state.
     pub(super) fn check(&mut self, target: usize, state: State) {
         self.states[target] = state;
         let passed = (state == State::Up).then_some(Duration::from_millis(20));

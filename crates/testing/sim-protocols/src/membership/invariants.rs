@@ -13,7 +13,6 @@ use super::node::{Call, Observation, PACKET_SIZE, Peer};
 use super::truth::{Connectivity, Truth};
 use world::{Happened, Host, Network, Plan, Step, World};
 
-/// An invariant of the membership protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invariant {
     /// In one node's table a member only moves forward: to a higher incarnation, or at the same one
@@ -22,7 +21,6 @@ pub enum Invariant {
     /// Only a member raises its own incarnation, also across restarts. The address and metadata of
     /// a live member are those that it published.
     OnlyOwnerRaisesIncarnation,
-    /// Every change of a table is reported.
     EveryChangeIsReported,
     /// A running member that is not stalled and has good links to a majority is not declared dead
     /// by a node that is not partitioned, even if that node stalls or has bad links. A member that
@@ -75,7 +73,6 @@ struct Table {
     accused: VecDeque<Time>,
 }
 
-/// The state of the invariant checks.
 #[derive(Debug)]
 pub(super) struct Checker {
     violation: Option<Violation>,
@@ -488,7 +485,6 @@ impl Checker {
     }
 }
 
-/// Formats a member in one short line.
 pub(super) fn brief(member: &Member) -> String {
     format!(
         "{} ({:.6}) {:?} at {}",

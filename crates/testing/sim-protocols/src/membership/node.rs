@@ -18,7 +18,6 @@ use world::{Boot, Effect, Host, Node};
 pub enum Call {
     /// Join the cluster through these addresses.
     Join(Vec<SocketAddr>),
-    /// Leave the cluster gracefully.
     Leave,
     /// Publish this metadata.
     Describe(Meta),
@@ -31,7 +30,6 @@ pub enum Call {
 pub enum Observation {
     /// The node has an identity and has started. Contains its initial member record.
     Began(Member),
-    /// The node's record of a member has changed.
     Changed(Member),
     /// The node has removed this member from its table.
     Forgotten(NodeId),
@@ -52,9 +50,7 @@ pub enum EdgeDefect {
     Core(Defect),
     /// Every boot starts from the same incarnation.
     LostIncarnation,
-    /// A node leaves without sending a leave message.
     NoLeaveMessage,
-    /// Suspicions are not reported.
     HidesSuspicions,
     /// Every suspicion is immediately reported as cleared, at the same incarnation.
     ClearsSuspicions,
@@ -68,7 +64,6 @@ pub enum EdgeDefect {
     Spins,
 }
 
-/// The disk key of the identity.
 const IDENTITY: &[u8] = b"identity";
 
 /// A process that runs the membership protocol.
@@ -84,7 +79,6 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Creates the process for a boot, with an optional defect.
     #[must_use]
     pub fn new(boot: &Boot, edge_defect: Option<EdgeDefect>) -> Self {
         Self::named(boot, name_of(boot.host), edge_defect)
@@ -148,7 +142,6 @@ impl Peer {
         self.core.as_ref()
     }
 
-    /// Returns the node's id.
     #[must_use]
     pub const fn id(&self) -> NodeId {
         self.config.me.id
@@ -281,7 +274,6 @@ pub(crate) fn name_of(host: Host) -> Arc<str> {
     format!("n{}", host.0).into()
 }
 
-/// The initial metadata of a host's node.
 pub(crate) fn meta_of(host: Host) -> Meta {
     Meta {
         zone: ["a", "b", "c"][host.index() % 3].into(),

@@ -11,7 +11,6 @@ use super::scenario::{Action, Scenario};
 use world::Trace;
 use world::{DiskAfter, Fault, Happened, Host, Step, World, cut_down};
 
-/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The first violation, which ended the run.

@@ -13,7 +13,6 @@ use world::{Fault, Host, Link};
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     pub(super) host: Host,
-    /// Whether its process runs.
     pub(super) runs: bool,
     /// When its process last started or ended.
     pub(super) since: Time,

@@ -12,10 +12,8 @@ use world::{Fault, Happened, Host, Link, Node, World};
 
 use crate::membership::{Call, EdgeDefect, Observation, Peer};
 
-/// How many nodes there are.
 const NODES: u32 = 3;
 
-/// Returns the trace of a membership run with this seed and an optional defect.
 #[must_use]
 pub fn membership(seed: u64, defect: Option<EdgeDefect>) -> String {
     let mut run = Recorder::new(seed, defect);

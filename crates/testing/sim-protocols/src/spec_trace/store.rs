@@ -12,12 +12,9 @@ use base::{Duration, Origin, Rng, Time};
 use crate::store::{Call, Detector, Instrumentation, Replica, View};
 use world::{DiskAfter, Fault, Happened, Host, Link, Plan, Step, World};
 
-/// How many nodes there are.
 const NODES: u32 = 3;
-/// How long the world runs.
 const SPAN: Duration = Duration::from_secs(32);
 
-/// Returns the trace of a store run with this seed and an optional defect.
 #[must_use]
 pub fn store(seed: u64, defect: Option<Defect>) -> String {
     let mut scenario = Scenario::generate(seed);
@@ -109,7 +106,6 @@ impl Scenario {
     }
 }
 
-/// Builds the text of a trace.
 #[derive(Default)]
 struct Recorder {
     /// The host and boot number of each origin.

@@ -24,7 +24,6 @@ pub struct Detector {
     due: Time,
 }
 
-/// The interval between updates.
 const EVERY: Duration = Duration::from_millis(250);
 
 impl Detector {

@@ -69,7 +69,6 @@ impl Bits {
     }
 }
 
-/// One write.
 #[derive(Clone, Debug)]
 pub(crate) struct Written {
     pub(crate) dot: Version,

@@ -14,9 +14,7 @@ use world::{Boot, Effect, Host, Node};
 /// A request from the run to a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// Write a key and its value.
     Put(Vec<u8>, Vec<u8>),
-    /// Delete this key.
     Delete(Vec<u8>),
     /// If the key has siblings, write its visible value again to replace them: a collapse write.
     Collapse(Vec<u8>),
@@ -37,7 +35,6 @@ pub enum Observation {
     Renamed(Origin, &'static str),
 }
 
-/// The instrumentation of a simulated store.
 #[derive(Clone, Debug)]
 pub struct Instrumentation {
     /// Whether messages carry a checksum. Disable it to measure the store's own message sizes.
@@ -60,13 +57,11 @@ pub struct Replica {
     sends: (usize, usize),
 }
 
-/// The id of a host's node.
 #[must_use]
 pub fn id_of(host: Host) -> NodeId {
     NodeId(u64::from(host.0) + 1)
 }
 
-/// The host of a node.
 #[must_use]
 pub fn host_of(id: NodeId) -> Host {
     Host(u32::try_from(id.0 - 1).expect("ids are made from hosts"))
@@ -94,7 +89,6 @@ impl Replica {
         }
     }
 
-    /// Returns the store.
     #[must_use]
     pub const fn store(&self) -> &Store {
         &self.store
@@ -153,7 +147,6 @@ impl Replica {
     }
 }
 
-/// A disk's content as records.
 pub(crate) fn records(disk: &[(Vec<u8>, Vec<u8>)]) -> Vec<Record> {
     let record = |(key, content): &(Vec<u8>, Vec<u8>)| Record {
         key: key.clone(),

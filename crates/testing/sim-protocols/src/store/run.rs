@@ -14,20 +14,16 @@ use super::view::View;
 use world::Trace;
 use world::{DiskAfter, Fault, Happened, Host, Step, World};
 
-/// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// The first violation, which ended the run.
     pub violation: Option<Violation>,
     /// The last `keep` lines of the trace.
     pub trace: Trace,
-    /// How many writes there were.
     pub writes: u64,
-    /// How many of them were confirmed.
     pub confirmed: u64,
     /// How often a node took a fresh origin.
     pub renamed: u64,
-    /// How many origins were retired.
     pub retired: u64,
 }
 

@@ -20,12 +20,10 @@ pub enum Kind {
     Deletes,
     /// Lost disks and crashes, and the origins of lost disks are retired.
     Retirement,
-    /// All of the other kinds at once.
     All,
 }
 
 impl Kind {
-    /// Every kind.
     pub const ALL: [Self; 7] = [
         Self::Network,
         Self::Partitions,
@@ -80,7 +78,6 @@ impl Kind {
 /// The settings, faults and writes of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scenario {
-    /// The focus of the scenario.
     pub kind: Kind,
     /// The hosts, the faults and the end.
     pub plan: Plan,

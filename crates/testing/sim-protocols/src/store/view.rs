@@ -9,7 +9,6 @@ use store::{Store, Vector};
 /// One entry under a key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Held {
-    /// The entry's key.
     pub key: Vec<u8>,
     /// The version of the write.
     pub dot: Version,
@@ -70,7 +69,6 @@ impl Debug for View {
 }
 
 impl View {
-    /// Returns the visible state of a store.
     #[must_use]
     pub fn of(store: &Store) -> Self {
         let mut view = Self::of_vector(&store.vector());

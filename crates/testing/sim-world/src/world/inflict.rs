@@ -8,7 +8,6 @@ use super::{Event, World};
 use crate::{DiskAfter, Fault, Happened, Host, Node, Step};
 
 impl<N: Node> World<N> {
-    /// Injects a fault now.
     pub fn inflict(&mut self, fault: Fault) -> Step<N> {
         let mut host = None;
         let mut what = Happened::Faulted(fault.clone());

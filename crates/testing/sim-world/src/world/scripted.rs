@@ -12,16 +12,12 @@ use super::{Event, World};
 use crate::machine::Machine;
 use crate::{Disk, Host, Link, Node, Plan};
 
-/// A message in transit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
-    /// The sender's address.
     pub from: SocketAddr,
-    /// The receiver's address.
     pub to: SocketAddr,
     /// Whether it is a datagram or a stream message.
     pub way: Way,
-    /// The payload.
     pub bytes: Vec<u8>,
 }
 
@@ -97,7 +93,6 @@ impl<N: Node> World<N> {
         self.machines[host.index()].node.as_mut()
     }
 
-    /// A host's disk.
     pub fn disk_mut(&mut self, host: Host) -> &mut Disk {
         &mut self.machines[host.index()].disk
     }

@@ -33,7 +33,6 @@ pub(super) struct Member<'a> {
     pub(super) from: Time,
     /// When the outage was first shown, or the gap began.
     began: Time,
-    /// The node that sent the alert.
     sender: usize,
     /// When the target's recovery was shown, or the alert ended if that was earlier.
     pub(super) recovered: Time,

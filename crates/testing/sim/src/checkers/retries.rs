@@ -221,7 +221,6 @@ impl Checks<'_> {
             .collect()
     }
 
-    /// When the retry after `check` is due.
     fn retry_time(&self, check: &Probe) -> Time {
         (check.end() + self.retry).min(check.at + self.settings.interval)
     }

@@ -35,7 +35,6 @@ const BUFFER: Duration = Duration::from_millis(200);
 pub(super) enum Packet {
     /// An input for the node's [`links::Router`]: a control datagram, or an event of a TCP connection.
     Router(Input),
-    /// A message for the node.
     Message(SocketAddr, Way, Vec<u8>),
 }
 
@@ -145,7 +144,6 @@ impl Network {
         self.hosts[node].address
     }
 
-    /// The node whose cluster address this is.
     pub(super) fn node_at(&self, address: SocketAddr) -> Option<usize> {
         self.hosts.iter().position(|host| host.address == address)
     }

@@ -10,16 +10,11 @@ use crate::checkers::{CONVERGENCE, Truth, disagreement, recovery_time, verdict_t
 use crate::scenario::Subject;
 use crate::{Invariant, NEVER, Notification, Probe, Run, Spans, State, Status};
 
-/// The distribution of some durations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Spread {
-    /// The number of durations.
     pub count: usize,
-    /// The median.
     pub median: Duration,
-    /// The 99th percentile.
     pub p99: Duration,
-    /// The maximum.
     pub max: Duration,
 }
 
@@ -69,14 +64,12 @@ pub struct Gap {
     pub span: Duration,
     /// The target, counted from 1.
     pub target: usize,
-    /// Its end.
     pub until: Time,
 }
 
 /// How the cluster reacted after a node was killed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fate {
-    /// The kill.
     pub kill: Kill,
     /// The number of targets whose last check before the kill was made by this node.
     pub targets: usize,
@@ -89,7 +82,6 @@ pub struct Fate {
 /// How the cluster recovered after a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Healed {
-    /// The partition.
     pub partition: Partition,
     /// The time from the end of the partition until every running node listed every other as alive.
     pub together: Option<Duration>,
@@ -100,9 +92,7 @@ pub struct Healed {
 /// One node's share of the cluster's checks, votes and traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
-    /// The node.
     pub host: Host,
-    /// How long it ran.
     pub ran: Duration,
     /// The number of scheduled checks that the node started.
     pub checks: u64,
@@ -117,21 +107,14 @@ pub struct Share {
 /// A summary of one invariant's violations: the first violation, and the total number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// The invariant.
     pub invariant: Invariant,
-    /// The time of the violation.
     pub at: Time,
-    /// The node that the violation concerns.
     pub host: Option<Host>,
-    /// The target that the violation concerns.
     pub target: Option<String>,
-    /// What was observed.
     pub message: String,
-    /// The number of violations of this invariant.
     pub count: u64,
 }
 
-/// The results of a simulation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forecast {
     /// The time limits that the measurements are compared with.
@@ -167,7 +150,6 @@ pub struct Forecast {
     pub partitions: Vec<Healed>,
     /// Each node's share of the checks, votes and traffic.
     pub shares: Vec<Share>,
-    /// What the sink received.
     pub notifications: Vec<Notification>,
     /// The violated invariants, earliest first.
     pub violations: Vec<Summary>,

@@ -84,7 +84,6 @@ pub enum Action {
     BadList,
     /// A node cannot read a secret file.
     LostSecret,
-    /// A node's last reload has failed.
     BadReload,
 
     /// A target refuses connections from the nodes in `by`.
@@ -158,7 +157,6 @@ pub enum Action {
 /// The kind of a config item that operators write through the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ItemKind {
-    /// A sink.
     Sink,
     /// A one-time maintenance window.
     Window,
@@ -169,13 +167,9 @@ pub enum ItemKind {
 /// The kind of thing that a step happens to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// A site.
     Site,
-    /// A node.
     Node,
-    /// A target.
     Target,
-    /// A sink.
     Sink,
     /// A config item of the API.
     Item,
@@ -206,7 +200,6 @@ impl Action {
         }
     }
 
-    /// Whether the action deletes an item.
     #[must_use]
     pub const fn deletes_item(self) -> bool {
         matches!(

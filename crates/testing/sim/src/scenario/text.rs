@@ -25,7 +25,6 @@ use thiserror::Error;
 
 use super::{Detail, FOREVER, Scenario, Step};
 
-/// The error for a line that cannot be parsed.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("cannot parse '{line}': {why}")]
 pub struct ParseError {

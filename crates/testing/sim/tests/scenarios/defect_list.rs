@@ -91,7 +91,6 @@ const EDGE: [Edge; 25] = [
     Edge::KeepFault,
 ];
 
-/// Every defect with its name.
 pub(crate) fn all() -> impl Iterator<Item = (String, Defect)> {
     let node = NODE.map(|it| (format!("{it:?}"), Defect::Node(it)));
     let edge = EDGE.map(|it| (format!("{it:?}"), Defect::Edge(it)));

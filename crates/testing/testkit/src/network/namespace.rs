@@ -52,12 +52,10 @@ impl Namespace {
         result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
-    /// Returns a command that runs `program` in this namespace.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         self.host(Ipv4Addr::LOCALHOST).command(program)
     }
 
-    /// Runs a shell script in this namespace, and returns its output.
     pub fn shell(&self, script: &str) -> Result<String> {
         shell(self.host(Ipv4Addr::LOCALHOST), script)
     }

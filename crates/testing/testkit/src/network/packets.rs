@@ -14,7 +14,6 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 /// The protocol number of TCP, in byte 9 of a packet.
 pub const TCP: u8 = 6;
-/// The protocol number of UDP.
 pub const UDP: u8 = 17;
 const IPPROTO_RAW: i32 = 255;
 const ETH_P_IP: u16 = 0x0800;
@@ -59,7 +58,6 @@ impl Link {
         Ok(Self(queue))
     }
 
-    /// Sends `packet` to its destination after `delay`.
     pub fn send(&self, packet: &[u8], delay: Duration) {
         let _ = self.0.try_send((Instant::now() + delay, packet.to_vec()));
     }

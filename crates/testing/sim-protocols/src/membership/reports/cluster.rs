@@ -14,7 +14,6 @@ use world::{Happened, Host, Link, Plan, Step, World};
 pub struct Spans(Vec<Duration>);
 
 impl Spans {
-    /// Adds a duration.
     pub fn push(&mut self, span: Duration) {
         let at = self.0.partition_point(|other| *other <= span);
         self.0.insert(at, span);
@@ -26,7 +25,6 @@ impl Spans {
         self.0.sort_unstable();
     }
 
-    /// Returns the size of the sample.
     #[must_use]
     pub const fn count(&self) -> usize {
         self.0.len()
@@ -39,31 +37,25 @@ impl Spans {
         self.0.get(rank).copied().unwrap_or_default()
     }
 
-    /// Returns the 50th percentile.
     #[must_use]
     pub fn median(&self) -> Duration {
         self.percentile(50)
     }
 
-    /// Returns the maximum.
     #[must_use]
     pub fn longest(&self) -> Duration {
         self.percentile(100)
     }
 }
 
-/// A change in one node's member table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableChange {
-    /// The host of the changed member.
     pub of: Host,
-    /// The member's new state.
     pub state: State,
 }
 
 /// Many nodes in one world, all of which join through host 0.
 pub struct Cluster {
-    /// The simulated hosts.
     pub world: World<Peer>,
     hosts: BTreeMap<NodeId, Host>,
     /// The state of each member in each table, indexed as `[at][of]`.
@@ -90,7 +82,6 @@ impl Cluster {
         }
     }
 
-    /// How many hosts there are.
     #[must_use]
     pub const fn size(&self) -> usize {
         self.held.len()
@@ -119,7 +110,6 @@ impl Cluster {
         self.is_converged()
     }
 
-    /// Runs until `until`.
     pub fn pass(&mut self, until: Time) {
         while self.world.now() < until && self.step().is_some() {}
     }

@@ -145,7 +145,6 @@ pub fn heals_after(seed: u64, hosts: u32, link: Link, span: Duration) -> Duratio
     cluster.world.now().since(healed)
 }
 
-/// Returns a cluster that has converged.
 fn converged(seed: u64, hosts: u32, link: Link, span: Duration) -> Cluster {
     let mut cluster = Cluster::new(seed, hosts, link, CONVERGENCE_TIMEOUT + SETTLE + span);
     let whole = cluster.converge(Time::ZERO + CONVERGENCE_TIMEOUT);
