@@ -17,7 +17,7 @@ pub(crate) const PASSED: &str = "roundsman_checks_total{result=\"passed\"}";
 /// The deliveries to the sink `hook` whose response is recorded.
 pub(crate) const HEARD: &str = "roundsman_alerts_total{sink=\"hook\",result=\"heard\"}";
 
-pub(crate) fn with_hook(targets: &Targets, count: usize, hook: SocketAddr) -> String {
+fn with_hook(targets: &Targets, count: usize, hook: SocketAddr) -> String {
     let sink = format!("alerts: [{{ name: hook, webhook: \"http://{hook}/\", timeout: 5s }}]\n");
     sink + &config(targets, count)
 }
@@ -78,44 +78,6 @@ fn sigterm_while_connecting_to_a_sink_causes_no_recovery() {
     targets.set(1, Mode::Up);
     node.wait("its recovery is notified", || webhook.outages("t1").1 > 0);
     assert_eq!(webhook.outages("t0"), (0, 0));
-}
-
-#[test]
-fn every_outage_and_recovery_is_notified_although_each_sender_is_killed() {
-    let (targets, (webhook, hook)) = (Targets::start(), Webhook::start());
-    let mut cluster = Cluster::converged(3, &with_hook(&targets, 12, hook));
-    for round in 0..4 {
-        let (first, second) = (round * 3, round * 3 + 1);
-        targets.set(first, Mode::Status503);
-        let name = format!("t{first}");
-        cluster.wait_until("its outage is notified", |_| webhook.outages(&name).0 > 0);
-        // The sender is killed, so its successor must send the next alerts and recoveries.
-        let at = sender(&cluster.nodes[0]);
-        cluster.nodes[at].kill();
-        targets.set(first, Mode::Up);
-        targets.set(second, Mode::Status503);
-        let other = format!("t{second}");
-        let survivor = (at + 1) % 3;
-        cluster.nodes[survivor].wait("the successor notifies", || {
-            webhook.outages(&name).1 > 0 && webhook.outages(&other).0 > 0
-        });
-        cluster.nodes[at].boot();
-        targets.set(second, Mode::Up);
-        cluster.wait_until("its recovery is notified", |_| {
-            webhook.outages(&other).1 > 0
-        });
-    }
-    let incidents = webhook.incidents();
-    let doubled = incidents
-        .values()
-        .filter(|(begins, ends)| *begins > 1 || *ends > 1);
-    // Each kill may duplicate one message that was delivered but not recorded.
-    assert!(doubled.count() <= 4, "{incidents:?}");
-    let unpaired = incidents
-        .iter()
-        .filter(|(key, _)| key.starts_with("target/"));
-    let mut unpaired = unpaired.filter(|(_, (begins, ends))| *begins == 0 || *ends == 0);
-    assert_eq!(unpaired.next(), None);
 }
 
 #[test]

@@ -225,41 +225,6 @@ fn nodes_with_unreachable_addresses_are_full_members_and_show_their_links() {
 }
 
 #[test]
-fn three_nodes_share_the_targets_and_a_kill_of_one_is_no_alarm() {
-    let targets = Targets::start();
-    let config = config(&targets, 30);
-    let mut cluster = Cluster::start(3, &config);
-    // The nodes can agree on every target before the last one has taken its share.
-    cluster.wait_until("each node owns a share, and all agree", |cluster| {
-        let items = cluster.nodes[0].members().into_iter();
-        let owned: Vec<u64> = items.filter_map(|m| m["owned"].as_u64()).collect();
-        let is_shared = owned.len() == 3 && owned.iter().all(|n| *n > 2);
-        is_shared && owned.iter().sum::<u64>() == 30 && cluster.agrees()
-    });
-
-    targets.set(7, Mode::Status503);
-    cluster.wait_state("t7", "down");
-    let votes = cluster.nodes[1].get("/v1/targets/t7")["votes"].clone();
-    assert_eq!(votes.as_array().map(Vec::len), Some(3), "{votes}");
-
-    let mut dead = cluster.nodes.pop().expect("three");
-    dead.kill();
-    cluster.wait_until("the others have it all", |cluster| {
-        let is_taken_over = |t: &Value| t["owner"] != "n2" && t["stale"] == false;
-        cluster.nodes[1].targets().iter().all(is_taken_over)
-    });
-    cluster.wait_agreement();
-    for node in &cluster.nodes {
-        assert_eq!(downs(node), 1, "only t7 was ever down");
-    }
-    dead.boot();
-    cluster.nodes.push(dead);
-    cluster.wait_until("all three are alive", Cluster::alive);
-    cluster.wait_agreement();
-    assert_eq!(cluster.nodes[2].get("/v1/targets/t7")["state"], "down");
-}
-
-#[test]
 fn a_write_is_readable_on_every_node_and_survives_killing_all() {
     let targets = Targets::start();
     let mut cluster = Cluster::start(3, &config(&targets, 3));

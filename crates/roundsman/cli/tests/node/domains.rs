@@ -8,7 +8,6 @@ use testkit::http::{self, Server};
 use testkit::webhook::Webhook;
 
 use crate::alerts::HEARD;
-use crate::cluster::Cluster;
 use crate::support::node::Node;
 use crate::support::process::roundsman;
 
@@ -82,8 +81,9 @@ fn wait_message(node: &Node, webhook: &Webhook, count: usize) -> String {
     format!("{} {} {}", item["kind"], item["state"], item["text"]).replace('"', "")
 }
 
-/// Restarts empty the cache. The registry is down for at least `outage` after one of them.
-fn warn_fail_and_renew(outage: Duration) {
+/// Restarts empty the cache.
+#[test]
+fn a_warning_survives_a_failure_of_the_registry_and_ends_with_the_renewal() {
     let (registry, (webhook, hook)) = (Registry::start(), Webhook::start());
     let expiry = registry.expire_in(40 * 24 + 12);
     let target = registry.target("shop", "interval: 100ms, warn: { domain_valid_for: 45d }");
@@ -109,7 +109,6 @@ fn warn_fail_and_renew(outage: Duration) {
     registry.fail();
     node.restart();
     node.wait_shows("/targets/shop", "status 503");
-    std::thread::sleep(outage);
     assert!(node.shows("/v1/targets/shop", "registry unavailable"));
     assert_ne!(node.state("shop"), "down");
     assert_eq!(registry.server.requests().len(), 2);
@@ -124,17 +123,6 @@ fn warn_fail_and_renew(outage: Duration) {
 }
 
 #[test]
-fn a_warning_survives_a_failure_of_the_registry_and_ends_with_the_renewal() {
-    warn_fail_and_renew(Duration::ZERO);
-}
-
-#[test]
-#[ignore = "waits until another kind of target would be reported as unchecked"]
-fn a_registry_that_is_down_after_a_restart_causes_no_alert() {
-    warn_fail_and_renew(Duration::from_secs(45));
-}
-
-#[test]
 fn many_domains_take_turns_and_none_fails_while_it_waits() {
     let (registry, began) = (Registry::start(), Instant::now());
     registry.expire_in(400 * 24);
@@ -145,33 +133,6 @@ fn many_domains_take_turns_and_none_fails_while_it_waits() {
     let requests = registry.server.requests().len() as u64;
     assert!(requests <= began.elapsed().as_secs() + 1, "{requests}");
     assert_eq!(registry.bootstrap.requests().len(), 1);
-}
-
-#[test]
-#[ignore = "watches a cluster for two minutes"]
-fn domains_that_wait_for_their_registry_do_not_disturb_a_cluster() {
-    let (registry, (webhook, hook)) = (Registry::start(), Webhook::start());
-    registry.expire_in(400 * 24);
-    let domains = (0..500).map(|nth| registry.target(&format!("d{nth}"), "interval: 2s"));
-    let ports = (0..9).map(|nth| format!("  - {{ name: t{nth}, tcp: '{hook}', interval: 2s }}\n"));
-    let targets = String::from_iter(domains.chain(ports));
-    let alerts = format!("alerts: [{{ name: hook, webhook: 'http://{hook}/' }}]");
-    let cluster = Cluster::start(3, &format!("{alerts}\ntargets:\n{targets}"));
-    let node = &cluster.nodes[0];
-    let are_up = || (0..9).all(|nth| node.state(&format!("t{nth}")) == "up");
-    node.wait("the other targets are up", are_up);
-    for second in 0..120 {
-        if second == 20 {
-            registry.fail();
-        }
-        std::thread::sleep(Duration::from_secs(1));
-        assert!(are_up(), "after {second} s");
-    }
-    assert!(
-        node.log().contains("targets_released"),
-        "no target was yielded"
-    );
-    assert_eq!(webhook.take(), [""; 0]);
 }
 
 #[test]

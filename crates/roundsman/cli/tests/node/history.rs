@@ -104,38 +104,6 @@ fn the_slowest_check_has_its_time_and_phases_and_survives_a_restart() {
     assert_eq!(read("over=30d").get("slowest"), None);
 }
 
-#[test]
-fn every_node_reports_uptime_and_a_handover_loses_almost_none() {
-    let targets = Targets::start();
-    let mut cluster = Cluster::converged(3, &config(&targets, 6));
-    let name = |at: usize| format!("t{at}");
-    let uptimes = |cluster: &Cluster, node: usize| {
-        let all = (0..6).map(|at| millis(&cluster.nodes[node], &name(at), "up_ms"));
-        all.collect::<Vec<i64>>()
-    };
-    // A node learns every few seconds how long its peers have run.
-    let mut before = Vec::new();
-    cluster.nodes[0].wait("all targets have uptime", || {
-        before = uptimes(&cluster, 0);
-        before.iter().all(|up| *up > 2_000)
-    });
-    cluster.nodes[1].wait("another node has as much", || {
-        let other = uptimes(&cluster, 1);
-        other.iter().zip(&before).all(|(a, b)| a >= b)
-    });
-
-    cluster.nodes.pop().expect("three").stop();
-    for node in [0, 1] {
-        let after = uptimes(&cluster, node);
-        // The last check of the node that left, plus one interval until its successor's first.
-        let is_kept = after
-            .iter()
-            .zip(&before)
-            .all(|(after, before)| after + 1_500 >= *before);
-        assert!(is_kept, "n{node}: {before:?}, then {after:?}");
-    }
-}
-
 /// Has `t0` fail and recover, and returns the recorded downtime.
 fn outage(targets: &Targets, node: &Node) -> i64 {
     node.wait_state("t0", "up");

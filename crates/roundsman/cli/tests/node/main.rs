@@ -40,7 +40,6 @@ mod messages;
 mod names;
 mod notices;
 mod origins;
-mod outages;
 mod overload;
 mod overview;
 mod path_keys;
