@@ -1,9 +1,7 @@
 //! Connects the membership, store and ownership crates, which are independent of each other.
 //!
-//! For example, it tells `ownership` when a member dies, tells `store` which members to sync with, and packs
-//! their messages into shared packets. Anything about targets goes to the node as an [`Effect`]. To drive the
-//! cluster, feed it inputs, call [`Cluster::poll`] until `None`, and wait until [`Cluster::deadline`]. The
-//! rules are in docs/internals/ownership.md and docs/internals/freshness.md.
+//! Feed it inputs, call [`Cluster::poll`] until `None`, and wait until [`Cluster::deadline`]. The rules are
+//! in docs/internals/ownership.md and docs/internals/freshness.md.
 
 pub(crate) mod commits;
 mod config;
@@ -87,7 +85,6 @@ pub(crate) use view::{
     Vote, Votes, is_stale,
 };
 
-/// This node's state as a member of the cluster.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     members: Members,
@@ -106,18 +103,16 @@ pub(crate) struct Cluster {
     /// Membership has changed since the last `count_members`.
     needs_recount: bool,
     effects: VecDeque<Effect>,
-    /// [`Effect::Suspect`]s that are held back until all ownership changes have been emitted. A standby
-    /// checks an owner's targets while the owner is suspected. If the owner dies, the standby must be notified
-    /// that it is the new owner before the suspicion ends, or it would briefly stop checking.
+    /// Held back until all ownership changes have been emitted. If a suspected owner dies, its standby must
+    /// learn that it is the new owner before the suspicion ends, or it would briefly stop checking.
     suspicions: VecDeque<Effect>,
-    /// Members that have joined or changed. They are collected, and passed to `ownership` in one call.
+    /// Members that have joined or changed, collected to be passed to `ownership` in one call.
     joining: Vec<ownership::Member>,
     pub(crate) dropped: Dropped,
     pub(crate) refused_writes: RefusedWrites,
 }
 
 impl Cluster {
-    /// Restores the cluster state from the disk's records.
     pub(crate) fn new(
         config: &ClusterConfig,
         known: Known,
@@ -211,12 +206,10 @@ impl Cluster {
         &mut self.members.membership
     }
 
-    /// Injects a bug, for a test to catch.
     pub(crate) const fn plant(&mut self, defect: Option<Defect>) {
         self.members.defect = defect;
     }
 
-    /// Runs the timers that are due.
     pub(crate) fn tick(&mut self, now: Time, freshness: &mut FreshnessTracker) {
         freshness.detect_stall(self, now);
         self.members.now = now;
@@ -251,7 +244,6 @@ impl Cluster {
         }
     }
 
-    /// Handles a packet from a peer.
     pub(crate) fn received(
         &mut self,
         now: Time,
@@ -348,7 +340,6 @@ impl Cluster {
         first
     }
 
-    /// When [`Self::tick`] is due.
     pub(crate) fn deadline(&self) -> Time {
         let mut first = self.housekeeping_at;
         // `deadline` is called after every input, and this closure is faster than an iterator chain.
@@ -365,8 +356,8 @@ impl Cluster {
         self.drain();
     }
 
-    /// Puts a value, or deletes the key for `None`, and returns the write's version. If the store refuses
-    /// the write, the node gets a fault, and the version is that of the previous write.
+    /// Puts a value, or deletes the key for `None`. If the store refuses the write, the node gets a fault,
+    /// and the returned version is that of the previous write.
     pub(crate) fn write(&mut self, now: Time, key: Vec<u8>, value: Option<Vec<u8>>) -> Version {
         if !store::fits(&key, value.as_deref()) {
             let logged = self.refused_writes.add(now, key, value.as_deref());
@@ -392,7 +383,6 @@ impl Cluster {
         })
     }
 
-    /// The counters of dropped input.
     pub(crate) const fn dropped(&self, freshness: &FreshnessTracker) -> Dropped {
         let counted = self.members.membership.counters();
         Dropped {
@@ -424,8 +414,7 @@ impl Cluster {
         u32::try_from(before.count()).unwrap_or(u32::MAX)
     }
 
-    /// Whether this node is ready and its name sorts first among the live members. That member does the work
-    /// that only one node should do.
+    /// Whether this node is ready and first in name order, and so does the work that only one node should do.
     pub(crate) fn is_first(&self) -> bool {
         self.members.is_ready && !self.is_syncing() && self.rank() == 0
     }
@@ -480,7 +469,6 @@ impl Cluster {
         member_views
     }
 
-    /// Retires an origin (a writer id in the store) that no longer writes. Its entries move to a live origin.
     pub(crate) fn retire(&mut self, now: Time, origin: base::Origin) {
         self.members.now = now;
         self.store.handle(now, store::Input::Retire(origin));
@@ -547,9 +535,7 @@ impl Cluster {
     }
 }
 
-/// A turn may process only a limited number of targets. One step of recomputing owners in `ownership` counts
-/// as this many targets towards that limit.
+/// One step of recomputing owners uses as much of a [`Slice`] as this many targets.
 const RANKING_COST: usize = 500;
 
-/// Capacity that the effect queue keeps once it is drained.
 const EFFECTS_CAPACITY: usize = 64;

@@ -1,5 +1,4 @@
-//! The component that tells the replicated store when its writes are on disk, and holds API responses until
-//! their writes are durable.
+//! Tells the store when its writes are on disk, and holds API responses until their writes are durable.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +11,6 @@ use super::disk::{Key, Write};
 /// How long a response waits for a peer to confirm the write before the local disk suffices.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A component's response to a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Reply {
     /// Respond as soon as the next view is published, without waiting for a peer's confirmation.
@@ -21,12 +19,11 @@ pub(crate) enum Reply {
     WhenDurable(Version, Answer),
 }
 
-/// Tracks the API responses and the store *flushes* (groups of writes, see [`FlushId`]) that wait for a disk.
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
     /// The batches that the disk has not confirmed yet, each with the last store flush in it.
     at_disk: VecDeque<(Batch, FlushId)>,
-    /// The last flush (group of store writes) in the batch that has not been handed to the disk yet.
+    /// The last flush in the batch that has not been handed to the disk yet.
     open: Option<FlushId>,
     /// Responses that wait for a peer to confirm their write, with their deadlines.
     waiting: BTreeMap<Version, (Time, Request, Answer)>,
@@ -36,7 +33,6 @@ pub(crate) struct Commits {
 }
 
 impl Commits {
-    /// Converts a flush of the replicated store into disk writes, which the caller adds to the open batch.
     pub(crate) fn flush(
         &mut self,
         flush: FlushId,
@@ -76,19 +72,16 @@ impl Commits {
         None
     }
 
-    /// Holds a response until its write is confirmed.
     pub(crate) fn hold(&mut self, now: Time, write: Version, request: Request, answer: Answer) {
         self.waiting
             .insert(write, (now + CONFIRM_TIMEOUT, request, answer));
     }
 
-    /// Returns the response that waited for this write.
     pub(crate) fn confirmed(&mut self, write: Version) -> Option<(Request, Answer)> {
         let (_, request, answer) = self.waiting.remove(&write)?;
         Some((request, answer))
     }
 
-    /// The writes that no peer has confirmed in time.
     pub(crate) fn timed_out(&self, now: Time) -> Vec<Version> {
         let late = self.waiting.iter().filter(|(_, (until, ..))| *until <= now);
         late.map(|(version, _)| *version).collect()
@@ -98,7 +91,6 @@ impl Commits {
         self.are_members_old = true;
     }
 
-    /// The disk write that saves the member list, if the list has changed.
     pub(crate) fn take_members(&mut self, members: &Members) -> Option<Write> {
         let members = std::mem::take(&mut self.are_members_old).then(|| members.remembered())?;
         (members != self.members).then(|| {
@@ -112,22 +104,16 @@ impl Commits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Request(pub u64);
 
-/// The result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The target is new.
     Created(Version),
-    /// The target existed, and was replaced.
     Replaced(Version),
-    /// The target is gone.
     Deleted(Version),
-    /// There is no target of this name.
     NotFound,
     /// The target is defined in the config file, so the API can neither change nor delete it.
     FromFile,
     /// The maximum number of targets or of incident notices has been reached.
     Full,
-    /// The request was accepted.
     Accepted,
     /// The node is standalone, so it cannot drain or forget a member.
     NoCluster,
@@ -135,6 +121,5 @@ pub enum Answer {
     Alive,
 }
 
-/// The number of a batch of writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Batch(pub u64);

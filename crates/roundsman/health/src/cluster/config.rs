@@ -9,7 +9,6 @@ use thiserror::Error;
 
 use super::wire::WIRE_OLDEST;
 
-/// A node's identity and how it finds its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterConfig {
     /// Unique among live members. 1 to 128 bytes.
@@ -40,26 +39,20 @@ pub struct ClusterConfig {
     pub origin_limit: usize,
 }
 
-/// The cluster config is invalid, or the stored records cannot be read.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ClusterError {
-    /// A membership setting is out of range.
     #[error("{0}")]
     Member(#[from] membership::ConfigError),
-    /// A store setting is out of range, or a stored record is malformed.
     #[error("{0}")]
     Store(#[from] store::ConfigError),
 }
 
 impl ClusterConfig {
-    /// The maximum length of a cluster member's name, in bytes.
+    /// In bytes, like [`Self::ZONE_MAX`].
     pub const NAME_MAX: usize = membership::message::MAX_NAME;
-    /// The maximum length of a zone name, in bytes.
     pub const ZONE_MAX: usize = membership::message::MAX_ZONE;
-    /// The default and the maximum of [`Self::origin_limit`].
     pub const ORIGINS_MAX: usize = store::ORIGINS_MAX;
 
-    /// The config of a standalone node, with all randomness derived from `seed`.
     #[must_use]
     pub fn alone(seed: u64) -> Self {
         Self {
@@ -79,8 +72,7 @@ impl ClusterConfig {
         }
     }
 
-    /// The config for the `membership` crate. If the node will join peers (`joins`), it starts as `Draining`.
-    /// Peers then give it no targets until it has synced with them.
+    /// A node that `joins` peers starts as `Draining`, so that it gets no targets until it has synced.
     pub(super) fn membership(&self, me: NodeId, joins: bool) -> membership::Config {
         let standing = if joins {
             Standing::Draining

@@ -62,7 +62,6 @@ impl Presence {
     }
 }
 
-/// When this node was last interrupted, and in which way.
 #[derive(Debug, Default)]
 pub(crate) struct Continuity {
     started: Time,
@@ -81,11 +80,8 @@ pub(crate) struct Continuity {
 }
 
 impl Continuity {
-    /// Starts a turn of the event loop, and records whether this node may have missed something since the
-    /// previous one. Returns the interruption, or `None` if there was none.
-    ///
-    /// A running node has a turn at least once a second, so a pause of more than [`STALL`] means that the
-    /// process has stalled.
+    /// Starts a turn, and returns the interruption since the previous one, if any. A running node has a turn
+    /// at least once a second, so a longer wait than [`STALL`] means that the process has stalled.
     pub(crate) fn turn(&mut self, now: Time, cluster: &Cluster) -> Option<Interruption> {
         let since_last_turn = now.since(self.last_turn);
         self.last_turn = now;
@@ -182,7 +178,6 @@ impl Continuity {
         self.behind > at
     }
 
-    /// When the latest turn began.
     pub(crate) const fn last_turn(&self) -> Time {
         self.last_turn
     }
@@ -192,7 +187,6 @@ impl Continuity {
         self.stalled
     }
 
-    /// The time since the start or the latest stall.
     pub(crate) fn running_for(&self, now: Time) -> Duration {
         now.since(self.stalled.unwrap_or(self.started))
     }

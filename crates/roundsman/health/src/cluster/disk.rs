@@ -2,18 +2,15 @@
 
 use std::sync::Arc;
 
-/// The key of a record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Key {
     /// The ID of the node's event log, and the log's last sequence number.
     Origin,
-    /// A target's streak counters, with the status that the target had when the streak began.
+    /// A target's streak, with the status that the target had when the streak began.
     Status(Arc<str>),
     /// A target created through the API. The migrations move it to the replicated store.
     Definition(Arc<str>),
-    /// The node's id, and the members that it knew.
     Members,
-    /// A record of the replicated store.
     Store(Vec<u8>),
     /// A published event, by its position in the ring buffer of the event log.
     Event(u64),
@@ -25,12 +22,10 @@ pub enum Key {
     Reads,
 }
 
-/// The stored key of [`Key::Reads`].
 const READS: &[u8] = b"\xffreads";
 
 impl Key {
-    /// The key whose presence shows that the disk was restored from a backup. Every release, old or new,
-    /// deletes this key at startup.
+    /// Shows that the disk was restored from a backup. Every release, old or new, deletes it at startup.
     pub const RESTORED: Self = Self::Alert(Vec::new());
 
     /// The key's bytes on disk: a letter for the kind, then the name. This encoding must never change.
@@ -74,34 +69,26 @@ impl Key {
     }
 }
 
-/// One record on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The key.
     pub key: Key,
-    /// The encoded value.
     pub value: Vec<u8>,
 }
 
 impl Record {
-    /// Decodes a record; `None` if its kind comes from a newer release.
     #[must_use]
     pub fn from_bytes((key, value): (Vec<u8>, Vec<u8>)) -> Option<Self> {
         Key::from_bytes(&key).map(|key| Self { key, value })
     }
 }
 
-/// One change on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// Insert or replace a record.
     Set(Key, Vec<u8>),
-    /// Delete a record, if it exists.
     Remove(Key),
 }
 
 impl Write {
-    /// The key's bytes, and the new value unless the record is deleted.
     #[must_use]
     pub fn into_bytes(self) -> (Vec<u8>, Option<Vec<u8>>) {
         match self {

@@ -1,9 +1,4 @@
-//! Decides when a new data directory has seen enough of the cluster to choose a config.
-//!
-//! Until this *first sync* ends, a missing or incomplete config revision may simply not have arrived yet. The
-//! node must therefore neither publish a revision nor delete entries that look unused. Only a node that no
-//! peer has ever contacted may stop waiting after a timeout. Start reading at
-//! [`Cluster::advance_first_sync`].
+//! Decides when the [`FirstSync`] ends. Start reading at [`Cluster::advance_first_sync`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +13,10 @@ use crate::defect::Defect;
 /// How many live peers a node compares its store with before it concludes that none has a config.
 const SOURCES_MAX: usize = 5;
 
-/// The progress of a data directory's first sync; it survives a restart.
+/// The *first sync*, in which a new data directory sees enough of the cluster to choose a config. Until it
+/// ends, a missing revision may simply not have arrived yet, so the node neither publishes one nor deletes
+/// entries that look unused. Only a node that no peer has ever contacted may stop waiting after a timeout.
+/// The progress survives a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum FirstSync {
     /// No packet has arrived from any peer.
@@ -28,7 +26,6 @@ pub(crate) enum FirstSync {
     Done,
 }
 
-/// What is known of a peer during the first sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
     /// The peer has never been seen to accept targets, so it may be new too.
@@ -42,8 +39,7 @@ pub(super) enum Source {
 /// The sync state of each peer, by name. An entry stays even if `membership` drops the peer after a timeout.
 pub(super) type Sources = BTreeMap<Arc<str>, Source>;
 
-/// The facts about the newest revision of the targets that modules other than `config` depend on. The node
-/// updates them after every call of that component.
+/// What other modules need to know of the targets' newest revision. Updated after every call of `config`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RevisionState {
     /// The cluster's id; 0 until one is assigned.
@@ -60,7 +56,6 @@ pub(crate) struct RevisionState {
     pub(crate) is_first_announced: bool,
 }
 
-/// How much of a config the store holds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StoredConfig {
     /// The stored targets match the newest revision.
@@ -79,23 +74,19 @@ impl Cluster {
         self.members.peers.first_sync
     }
 
-    /// Whether this node has had contact with a peer, and has not finished its first sync.
     pub(crate) fn is_syncing(&self) -> bool {
         self.first_sync() == FirstSync::Running
     }
 
-    /// Whether this node expects peers and has never had contact with one.
     pub(crate) fn awaits_contact(&self) -> bool {
         self.search.expects_peers && self.first_sync() == FirstSync::NoContact
     }
 
-    /// Whether this node may publish a revision.
     pub(crate) fn may_publish(&self) -> bool {
         !self.is_syncing() && (self.members.is_ready || !self.awaits_contact())
     }
 
-    /// Whether the store or the target list may be incomplete. This is the case during the first sync, while
-    /// two clusters merge, and while a revision is applied. Targets may then arrive before their revision.
+    /// Whether the store or the targets may be incomplete, so that targets may arrive before their revision.
     pub(crate) fn is_store_partial(&self) -> bool {
         self.is_syncing() || self.is_merging()
     }
@@ -112,8 +103,7 @@ impl Cluster {
         !self.is_merging() && (!self.is_syncing() || self.has_all_sources(config))
     }
 
-    /// Whether this node may delete the store entries of targets that no longer exist. Only the live member
-    /// whose name sorts first may do so, and only while it knows all targets.
+    /// Whether this node may delete the store entries of targets that no longer exist.
     pub(crate) fn may_sweep(&self) -> bool {
         self.is_informed() && self.rank() == 0
     }
@@ -132,7 +122,6 @@ impl Cluster {
         self.effects.push_back(Effect::FirstSync);
     }
 
-    /// Starts the first sync when the first packet from a peer arrives.
     pub(super) fn note_contact(&mut self) {
         if self.first_sync() == FirstSync::NoContact {
             self.set_first_sync(FirstSync::Running);
@@ -194,10 +183,9 @@ impl Cluster {
         self.members.now.since(self.members.began()) >= ALONE_AFTER
     }
 
-    /// Whether this node has synced with every peer that it needs.
     fn has_all_sources(&self, config: StoredConfig) -> bool {
-        // Two new nodes may find each other before the existing cluster responds. A node without a config
-        // therefore waits until all join addresses have responded, or until a timeout.
+        // Two new nodes may find each other before the existing cluster responds, so wait for all join
+        // addresses.
         let has_met_all = self.search.unmet.is_empty() || self.has_waited();
         self.pending_source().is_none()
             && self.sources.values().any(|it| *it == Source::Synced)
@@ -236,8 +224,7 @@ impl Cluster {
         pending.map(|peer| peer.id)
     }
 
-    /// Whether a peer that is still needed went away before this node had synced with it. A peer is needed if
-    /// it may have a config, or may have entries that are missing from the current revision.
+    /// Whether a peer that may have a config, or missing entries of it, went away before the sync with it.
     fn lacks_source(&self, config: StoredConfig) -> bool {
         self.sources.iter().any(|(name, source)| {
             let is_needed = match source {
@@ -249,8 +236,7 @@ impl Cluster {
         })
     }
 
-    /// Whether this node has the complete config of a cluster with several members, and has synced with a
-    /// live peer that accepts targets. If so, the first sync need not wait for unreachable peers.
+    /// Whether this node has synced a larger cluster's whole config, and need not wait for unreachable peers.
     fn has_established_config(&self, config: StoredConfig) -> bool {
         let has_delivered = |peer: &Member| {
             peer.meta.standing == Standing::Usable

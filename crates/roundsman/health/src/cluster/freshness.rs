@@ -1,6 +1,5 @@
-//! Publishes this node's watermarks, and accepts and relays those of others.
-//!
-//! See `docs/internals/freshness.md`. `rounds.rs` computes the watermarks.
+//! Publishes this node's [`Watermark`]s, and accepts and relays those of others
+//! (docs/internals/freshness.md).
 
 pub(crate) mod assignments;
 pub(crate) mod rounds;
@@ -23,8 +22,7 @@ const COPIES: u8 = 3;
 const WATERMARKS_AT_ONCE: usize = 64;
 /// With up to this many peers, an owner sends its watermarks directly to each. Larger clusters relay them.
 pub(super) const DIRECT_MAX: usize = 12;
-/// The minimum time between two transmissions of watermarks. It is short because every node that forwards a
-/// watermark may delay it by this much.
+/// The minimum time between two transmissions. Short, because every relaying node may add this delay.
 const RELAY_EVERY: Duration = Duration::from_millis(250);
 /// If the periodic work starts this late, the process was stalled or overloaded.
 const STALL_MIN: Duration = Duration::from_millis(100);
@@ -34,24 +32,19 @@ const STALL_MIN: Duration = Duration::from_millis(100);
 pub(crate) struct OwnWatermark {
     pub(crate) interval: Duration,
     pub(crate) basis: Basis,
-    /// All covered targets were checked at or after this time.
     pub(crate) at: Dated,
     /// The number of owned targets with this interval, including those in `except`.
     pub(crate) total: usize,
-    /// Name hashes of the targets that are not covered.
     pub(crate) except: Vec<u64>,
 }
 
-/// The watermarks of all owners, and what is needed to compute and to accept them.
 #[derive(Debug, Default)]
 pub(crate) struct FreshnessTracker {
     pub(crate) watermarks: Watermarks,
     pub(crate) rounds: Rounds,
     pub(crate) assignments: Assignments,
-    /// For each member, the last status write that it made before each of its restarts. This node accepts the
-    /// member's watermarks only after it has received these writes. See `NodeOrigins`.
+    /// Each member's last status write before each of its restarts, which its watermarks wait for.
     pub(crate) found: BTreeMap<NodeId, Vec<Version>>,
-    /// The time of the last tick or packet.
     last_active: Time,
     /// The last stall of this process, as `(until, length)`. A packet that is read before `until` is assumed
     /// to have waited in the socket for `length`.
@@ -69,7 +62,6 @@ impl FreshnessTracker {
         }
     }
 
-    /// When new watermarks must be relayed.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.watermarks.has_news().then_some(self.relay_at)
     }
@@ -118,8 +110,7 @@ impl FreshnessTracker {
 
         let found = &self.found;
         let is_seen = |owner: NodeId, version: Version| {
-            // `version` covers only the writes since the owner's last restart. Also require the owner's
-            // status writes from before that restart, which `found` lists.
+            // `version` covers only the writes since the owner's last restart; `found` has the earlier ones.
             let former = found.get(&owner).into_iter().flatten();
             is_here(version) && former.copied().all(is_here)
         };
@@ -166,8 +157,8 @@ impl FreshnessTracker {
         }
     }
 
-    /// Sends this node's watermarks at once to a member that may have lost them in a restart. This saves the
-    /// member from waiting for the periodic resend, which takes a few seconds if a watermark is unchanged.
+    /// Sends this node's watermarks to a member that may have restarted, to save it the wait for the next
+    /// resend.
     pub(crate) fn repeat(&self, cluster: &mut Cluster, to: NodeId) {
         for section in packet::watermarks_in_sections(
             self.watermarks.of(cluster.members.now, cluster.members.me),
@@ -176,7 +167,6 @@ impl FreshnessTracker {
         }
     }
 
-    /// The minimum time between two watermarks that an owner sends.
     pub(crate) fn spacing(&self, cluster: &Cluster) -> Duration {
         let others = cluster.members.membership.living().saturating_sub(1);
         self.watermarks

@@ -1,10 +1,8 @@
-//! Keeps separate clusters from merging by accident.
+//! Keeps separate clusters from merging by accident, by means of a [`Greeting`].
 //!
-//! A membership message carries a *greeting* with the cluster's id, unless a live member is known at its
-//! destination. If no member has ever responded at a configured join address, any cluster is accepted there,
-//! so that groups of nodes that started separately can merge. At a former member's address, only the same
-//! cluster is accepted, because the address may have been reused. A node that is alone and has no established
-//! config accepts any cluster.
+//! At a join address where no member has ever responded, any cluster is accepted, so that nodes that started
+//! separately can merge. At a former member's address, which may have been reused, only the same cluster is.
+//! A node that is alone and has no established config accepts any cluster.
 
 use std::net::SocketAddr;
 
@@ -14,11 +12,9 @@ use super::{Cluster, Effect, Greeting, LogEvent, Section};
 
 /// If a node once had peers but is alone this long after boot, it is willing to join any cluster.
 const LONG_ALONE: Duration = Duration::from_secs(10);
-/// The minimum time between two join requests that [`Cluster::rejoin_through`] sends.
 const GREETED_EVERY: Duration = Duration::from_secs(1);
 /// The maximum number of addresses of other clusters that are remembered, so that each is logged once.
 const FOREIGN_MAX: usize = 64;
-/// How many join addresses are remembered as this node's own.
 const OWN_MAX: usize = 16;
 
 impl Cluster {
@@ -79,7 +75,6 @@ impl Cluster {
         false
     }
 
-    /// Sends a join request to `from`, which belongs to this cluster but is not a known member.
     fn rejoin_through(&mut self, from: SocketAddr) {
         if self.members.now.since(self.search.greeted_at) >= GREETED_EVERY && !self.is_leaving {
             self.search.greeted_at = self.members.now;
@@ -88,7 +83,6 @@ impl Cluster {
         }
     }
 
-    /// Handles a packet that this node sent to itself, by removing its destination from the join list.
     pub(super) fn handle_own_packet(&mut self, sections: &[Section]) {
         for section in sections {
             if let Section::Greeting(greeting) = section {

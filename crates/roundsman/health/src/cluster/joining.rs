@@ -1,6 +1,4 @@
-//! Joining, leaving and rejoining.
-//!
-//! Translates membership changes into owners, quorum members and store peers.
+//! Joining, leaving and rejoining: translates membership changes into owners, quorum members and store peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,27 +15,22 @@ use crate::defect::Defect;
 
 /// A joining node proceeds alone if no peer responds within this time.
 pub(super) const ALONE_AFTER: Duration = Duration::from_secs(5);
-/// How often to contact members remembered on disk but not seen since boot. This is how a node that booted
-/// during a partition notices that the partition has healed.
+/// How often to contact remembered members, so that a node that booted in a partition notices its end.
 pub(super) const SEEK_EVERY: Duration = Duration::from_secs(2);
 /// Replaces [`SEEK_EVERY`] in a cluster of more than a dozen members.
 const SEEK_SLOWLY: Duration = Duration::from_secs(30);
-/// How long after boot this node remembers members that left before the boot. The `membership` crate keeps
-/// departed members equally long.
+/// How long members that left before the boot are remembered. `membership` keeps departed ones equally long.
 const DEPARTED_FOR: Duration = Duration::from_hours(24);
 /// The most join addresses that are kept for retries. Any further ones are only passed on to `membership`.
 const JOIN_MAX: usize = 1_024;
-/// How many accusations are kept. An accusation is one member's report that another is unresponsive.
 const ACCUSATIONS_MAX: usize = 64;
 /// How long a dead member delays the store's garbage collection.
 const GC_WAIT_FOR_DEAD: Duration = Duration::from_mins(10);
-/// In a new cluster, ready members wait for the others before they take targets, so that targets need not
-/// move later. The wait is at most `START_PER_ENTRY` times the number of store entries. A wait shorter than
-/// `START_WAIT_MIN` is skipped, because moving so few targets is cheap.
+/// A new cluster's [joint start](Cluster::review_joint_start) waits at most this long per store entry. A wait
+/// below `START_WAIT_MIN` is skipped, because moving so few targets is cheap.
 const START_PER_ENTRY: Duration = Duration::from_micros(200);
 const START_WAIT_MIN: Duration = Duration::from_secs(1);
 
-/// The search for peers at the addresses of the join list, and the start of a new cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Search {
     pub(super) expects_peers: bool,
@@ -50,21 +43,19 @@ pub(crate) struct Search {
     pub(super) unmet: BTreeSet<SocketAddr>,
     /// Join addresses that lead back to this node, as through NAT, most recent last.
     pub(crate) own_addresses: Vec<SocketAddr>,
-    /// The live peer at each address.
     pub(super) live_addresses: BTreeMap<SocketAddr, NodeId>,
     pub(super) unlisted: UnlistedMembers,
     /// Addresses at which a different cluster has responded, so that each is logged only once.
     pub(super) foreign_addresses: BTreeSet<SocketAddr>,
     pub(super) greeted_at: Time,
     pub(super) seek_at: Time,
-    /// The deadline until which a new cluster waits for all members to be ready, so that the first ready
-    /// member does not take all targets. `None` if the cluster is not waiting.
+    /// The deadline of a new cluster's [joint start](Cluster::review_joint_start); `None` if it is not
+    /// waiting.
     pub(super) start_together: Option<Time>,
 }
 
 impl Cluster {
-    /// Contacts the members that are remembered on disk but have not been seen since boot. While this node is
-    /// alone, also contacts the join addresses.
+    /// Contacts the remembered members not seen since boot, and the join addresses while this node is alone.
     pub(super) fn seek(&mut self) {
         if self.members.now < self.search.seek_at || self.is_leaving {
             return;
@@ -95,8 +86,7 @@ impl Cluster {
             &mut self.search.resolved,
             addresses.iter().copied().collect(),
         );
-        // A join address that never responded may count towards the quorum size. Forget such an address once
-        // the join list no longer resolves to it.
+        // An address that never responded may count towards the quorum, so forget it once it is unlisted.
         for gone in before.difference(&self.search.resolved) {
             self.search.join.retain(|address| address != gone);
             self.needs_recount |= self.search.unmet.remove(gone);
@@ -125,7 +115,6 @@ impl Cluster {
         self.drain();
     }
 
-    /// Announces a new address of this node.
     pub(crate) fn move_to(&mut self, now: Time, address: SocketAddr) {
         self.members.now = now;
         self.search.join.retain(|other| *other != address);
@@ -136,7 +125,6 @@ impl Cluster {
         self.drain();
     }
 
-    /// Adds an address to retry while this node is alone.
     pub(super) fn add_join_address(&mut self, address: SocketAddr) {
         if self.search.join.len() < JOIN_MAX && !self.search.join.contains(&address) {
             self.search.join.push(address);
@@ -166,7 +154,6 @@ impl Cluster {
         self.drain();
     }
 
-    /// Hands all targets over to other members while this node keeps running.
     pub(crate) fn drain_away(&mut self, now: Time) {
         self.members.now = now;
         self.members.is_draining = true;
@@ -174,13 +161,11 @@ impl Cluster {
         self.drain();
     }
 
-    /// Whether at least one live member accepts targets.
     pub(crate) fn is_anybody_usable(&self) -> bool {
         let usable = |m: &ownership::Member| m.standing == ownership::Standing::Usable;
         self.ownership.members().any(usable)
     }
 
-    /// Announces that this node leaves.
     pub(crate) fn leave(&mut self, now: Time) {
         self.members.now = now;
         self.is_leaving = true;
@@ -190,7 +175,6 @@ impl Cluster {
         self.drain();
     }
 
-    /// Forgets the dead or departed members with this name and returns their ids.
     pub(crate) fn forget(&mut self, now: Time, name: &str) -> Vec<NodeId> {
         let is_match =
             |m: &&Member| &*m.name == name && matches!(m.state, State::Dead | State::Left);
@@ -224,7 +208,6 @@ impl Cluster {
         }
     }
 
-    /// Advertises whether this node accepts targets, if that has changed.
     pub(super) fn advertise_standing(&mut self) {
         let mut meta = self.members.membership.me().meta.clone();
         meta.standing = if self.members.is_ready && !self.members.is_draining {
@@ -238,8 +221,8 @@ impl Cluster {
         }
     }
 
-    /// Starts accepting targets once the store has synced with a peer, or no peer has appeared. A node with a
-    /// new data directory follows the stricter rules in `first_sync.rs`.
+    /// Starts accepting targets once the store has synced with a peer, or none has appeared. The first sync
+    /// has stricter rules.
     pub(super) fn become_ready(&mut self) {
         if self.members.is_ready || self.is_syncing() {
             return;
@@ -399,12 +382,10 @@ impl Cluster {
         self.drain();
     }
 
-    /// Tells `ownership` that the member `holder` now has the name `name`, or that no live member has it.
     pub(super) fn update_holder(&mut self, name: Arc<str>, holder: Option<NodeId>) {
         let member = holder.and_then(|id| self.members.membership.member(id));
         let is_suspect = member.is_some_and(|member| member.state == State::Suspect);
-        // Emit the effect even if `is_suspect` is false, because an earlier node with this name may have been
-        // suspected, and that suspicion must end.
+        // Emit this even if `is_suspect` is false, to end the suspicion of an earlier node with this name.
         let suspicion = Effect::Suspect(Arc::clone(&name), is_suspect);
         self.suspicions.push_back(suspicion);
         if member.is_some() {
@@ -454,7 +435,6 @@ impl Cluster {
         members.any(|it| self.members.is_senior(it))
     }
 
-    /// Passes the current members to the quorum and the store.
     pub(super) fn count_members(&mut self) {
         let known: Vec<NodeId> = self
             .members
@@ -469,8 +449,7 @@ impl Cluster {
             .count_zones(known.iter().chain(&unseen).copied());
 
         let is_alone = known.iter().all(|id| *id == self.members.me);
-        // A node that has never had peers must not form a quorum by itself, so it counts each join address
-        // that has not responded as a member.
+        // A node that never had peers must not be a quorum by itself, so silent join addresses count.
         let unmet = if self.members.peers.has_never_had_peers(is_alone) {
             self.search.unmet.len()
         } else {

@@ -70,7 +70,7 @@ pub(crate) fn gone_key(node: NodeId) -> Vec<u8> {
     [&b"x"[..], &node.0.to_be_bytes()].concat()
 }
 
-/// What a node publishes about itself: its origins (writer ids in the store), former node ids and release.
+/// What a node publishes about itself: its origins, former node ids and release.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NodeOrigins {
     /// The current origin, and the earlier origins that have not been retired yet.
@@ -83,7 +83,6 @@ pub(crate) struct NodeOrigins {
     pub(crate) release: Arc<str>,
 }
 
-/// The maximum length of each list in [`NodeOrigins`], when encoding and decoding.
 const ORIGINS_MAX: usize = 64;
 
 impl NodeOrigins {

@@ -1,4 +1,4 @@
-//! What this node knows about the members, itself included. Components only read it.
+//! What this node knows about the [`Members`], itself included. Components only read it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,19 +16,20 @@ use crate::defect::Defect;
 /// In a two-node cluster, a node may choose a config file alone once the other has been away this long.
 const PAIR_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The members, their zones and the quorum, as of the latest input.
+/// The members, their zones and the quorum, as of the latest input. A *member* is a node of the cluster that
+/// this node knows of, itself included. It is *live* while it is alive or only suspected of being dead, and
+/// counts towards the quorum until it leaves, is replaced or is forgotten.
 #[derive(Debug)]
 pub(crate) struct Members {
     pub(crate) me: NodeId,
     pub(crate) name: Arc<str>,
     /// The node runs alone and its data directory has never been part of a cluster.
     pub(crate) is_sole: bool,
-    /// When the last packet arrived from a peer.
     pub(crate) last_packet: Time,
     pub(crate) membership: Membership,
     pub(crate) quorum: Quorum,
     pub(crate) zones: ZoneTable,
-    /// Recent reports by one member that another is unresponsive, newest last.
+    /// Newest last.
     pub(crate) accusations: VecDeque<Accusation>,
     pub(super) peers: Peers,
     pub(super) now: Time,
@@ -46,12 +47,10 @@ pub(crate) const fn is_live(member: &Member) -> bool {
 }
 
 impl Members {
-    /// The members that are alive or suspect.
     pub(crate) fn live(&self) -> impl Iterator<Item = &Member> {
         self.membership.members().filter(|member| is_live(member))
     }
 
-    /// The id of the live member with this name.
     pub(crate) fn living(&self, name: &str) -> Option<NodeId> {
         self.peers.living(name)
     }
@@ -68,7 +67,6 @@ impl Members {
             || self.peers.is_former_id(id)
     }
 
-    /// When the last packet arrived from any member with this name, alive or dead.
     pub(crate) fn last_packet_at(&self, name: &str) -> Option<Time> {
         self.peers.last_packet_at(name)
     }
@@ -77,7 +75,6 @@ impl Members {
         self.peers.last_packet_from(id)
     }
 
-    /// When this process had its first tick.
     pub(crate) fn began(&self) -> Time {
         self.began.unwrap_or_default()
     }
@@ -86,7 +83,7 @@ impl Members {
     pub(crate) fn name_of(&self, id: NodeId) -> Arc<str> {
         let member = self.membership.member(id);
         let name = member.map(|member| Arc::clone(&member.name));
-        let name = name.or_else(|| self.peers.former_name(id));
+        let name = name.or_else(|| Some(Arc::clone(&self.peers.remembered_as(id)?.name)));
         name.unwrap_or_else(|| id.to_string().into())
     }
 
@@ -103,7 +100,6 @@ impl Members {
         Some(self.name_of(other))
     }
 
-    /// Whether the node is configured to run without peers.
     pub(crate) const fn is_alone(&self) -> bool {
         self.is_alone
     }
@@ -113,17 +109,14 @@ impl Members {
         self.is_ready
     }
 
-    /// Whether this node is handing its targets over, usually before it stops.
     pub(crate) const fn is_draining(&self) -> bool {
         self.is_draining
     }
 
-    /// How many other members count towards the quorum: alive, suspect and dead ones.
     pub(crate) fn others(&self) -> usize {
         self.quorum.others()
     }
 
-    /// Encodes the member list for storing on disk.
     pub(crate) fn remembered(&self) -> Vec<u8> {
         let home = StoredMember {
             name: Arc::clone(&self.name),
@@ -133,7 +126,6 @@ impl Members {
         self.peers.encode(self.me, &home, self.membership.members())
     }
 
-    /// This node's newest wire version.
     pub(crate) fn own_wire(&self) -> u8 {
         self.membership.me().meta.wire.1
     }
@@ -186,7 +178,6 @@ impl Members {
             || self.peers.remembered().any(|(_, it)| *it.name == *name)
     }
 
-    /// When a member's last packet arrived, or else when this node started.
     pub(crate) fn last_packet_or_start(&self, name: &str) -> Time {
         self.peers
             .last_packet_at(name)
@@ -205,7 +196,6 @@ impl Members {
         living * 2 > self.total || is_long_alone()
     }
 
-    /// The node ids that this data directory had before.
     pub(crate) fn former_ids(&self) -> impl Iterator<Item = &NodeId> {
         self.peers.former()
     }

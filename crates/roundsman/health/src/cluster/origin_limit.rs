@@ -5,7 +5,6 @@ use store::Store;
 
 use super::{Key, NodeOrigins, Record, gone_key, origins_key};
 
-/// How much of the store's limit on origins is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OriginUsage {
     /// The origins that this node knows. Its own restarts can take this beyond the limit.

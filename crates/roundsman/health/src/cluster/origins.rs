@@ -1,14 +1,8 @@
-//! The component that maps store origins to nodes.
+//! Maps the store's origins to nodes. Each node publishes a [`NodeOrigins`], which lists:
 //!
-//! The store identifies a writer only by its *origin*, which is new for each process. So each node publishes:
-//!
-//! - The origins that have written from its data directory. When the node is forgotten (removed for good),
-//!   all nodes are asked to *retire* these origins: to move their entries to another origin
-//!   (`docs/internals/store.md`).
-//! - Its last status write under each earlier origin. A peer accepts a watermark only once it has the owner's
-//!   writes. The watermark names only the current origin, so the peer looks up the earlier ones here.
-//!
-//! The store *closes* a retired origin once it is empty. `freshness/watermarks.rs` handles watermarks.
+//! - Its origins, so that all nodes can retire them when the node is forgotten.
+//! - Its last status write under each earlier origin. A peer accepts a watermark only once it has the
+//!   owner's writes, and the watermark names only the current origin.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,27 +11,27 @@ use base::{NodeId, Origin, Version};
 use super::{Cluster, FreshnessTracker, NodeOrigins, gone_key, origins_key, reading_key};
 use base::Time;
 
-/// Each run of a node writes under a new origin. At most this many origins of earlier runs stay in use. Any
-/// others, those with the fewest entries, are *retired*: their entries move to the current origin.
+/// How many origins of earlier runs stay in use. Those with the fewest entries are retired.
 const EARLIER_MAX: usize = 8;
 
-/// The origins that this node has published, and the permanently removed nodes whose origins await cleanup.
+/// The origins that this node has published, and the forgotten nodes whose origins await retirement.
+///
+/// An *origin* identifies a writer to the store, and is new for each process. To *retire* one is to move its
+/// entries to another origin. The store *closes* it once it is empty (docs/internals/store.md).
 #[derive(Debug, Default)]
 pub(crate) struct Origins {
     /// This node's encoded list of origins, as this process last wrote it to the store.
     written: Option<Vec<u8>>,
     origin: Option<Origin>,
-    /// Maps each origin from this node's earlier runs to the sequence number of its last status write, and to
-    /// whether this node has published that number.
+    /// For each earlier origin, the sequence number of its last status write, and whether that is published.
     found: BTreeMap<Origin, (u64, bool)>,
     /// This node's list in the store differs from `written`, and must be rewritten.
     is_lost: bool,
-    /// The permanently removed nodes whose origins are not closed (unused and empty) in the store yet.
+    /// The forgotten nodes whose origins are not closed yet.
     gone: BTreeSet<NodeId>,
 }
 
 impl Origins {
-    /// Records a stored status if this node wrote it before a restart.
     pub(crate) fn status_stored(&mut self, cluster: &Cluster, by: &str, version: Version) {
         if *by == *cluster.members.name && cluster.store.origin() != Some(version.origin) {
             let (last, is_published) = self.found.entry(version.origin).or_default();
@@ -107,8 +101,7 @@ impl Origins {
         }
     }
 
-    /// On a node that never had peers, retires the origins of earlier runs that exceed [`EARLIER_MAX`]. On a
-    /// node with peers, `publish` retires those origins.
+    /// Retires the origins beyond [`EARLIER_MAX`] on a node that never had peers. Otherwise, `publish` does.
     pub(crate) fn retire_earlier(&mut self, cluster: &mut Cluster, now: Time) {
         let origin = cluster.store.origin();
         if cluster.members.is_sole && std::mem::replace(&mut self.origin, origin) != origin {
@@ -139,7 +132,6 @@ impl Origins {
         }
     }
 
-    /// Handles a request from [`request_retirement`] to clean up the origins of a permanently removed node.
     pub(crate) fn retirement_stored(
         &mut self,
         cluster: &mut Cluster,
@@ -178,7 +170,6 @@ impl Origins {
     }
 }
 
-/// Returns the origins of this node's earlier runs, and takes any beyond [`EARLIER_MAX`] out of use.
 fn earlier_origins(cluster: &mut Cluster, now: Time) -> Vec<Origin> {
     let store = &cluster.store;
     let mut earlier = store.own_origins();
@@ -210,7 +201,6 @@ pub(crate) fn delete_former_identities(cluster: &mut Cluster, now: Time) {
     }
 }
 
-/// Asks all nodes, through the store, to retire the origins of `node`, which is permanently gone.
 pub(crate) fn request_retirement(cluster: &mut Cluster, now: Time, node: NodeId) {
     let key = origins_key(node);
     let Some(origins) = cluster.store.get(&key).map(<[u8]>::to_vec) else {

@@ -9,7 +9,6 @@ use base::{NodeId, Slot, Way};
 use super::packet::{PAYLOAD_MAX, pack};
 use super::{Cluster, Section, Streak};
 
-/// The packets that wait to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     /// The nodes that send notifications, and those that would replace them.
@@ -33,7 +32,6 @@ impl Cluster {
         Some((to, Way::Datagram, pack(self.members.me, &sections)))
     }
 
-    /// Sends a section to a node, if its address is known.
     pub(crate) fn send_section(&mut self, to: NodeId, section: &Section) {
         if let Some(address) = self.address_of(to) {
             self.put(address, Way::Datagram, section);
@@ -77,8 +75,8 @@ impl Cluster {
         self.outgoing.outbox.entry(to).or_default().extend(bytes);
     }
 
-    /// Sends a target's streak to its owner and standbys. If `to_senders` is true, the nodes that send alerts
-    /// get the streak too.
+    /// Sends a target's streak to its owner and standbys, and with `to_senders` to the nodes that send
+    /// alerts.
     pub(crate) fn send_streak(&mut self, slot: Slot, streak: &Streak, to_senders: bool) {
         let standbys = self.ownership.owners(slot).map(|it| &it.name);
         let others = standbys.chain(self.outgoing.senders.iter().filter(|_| to_senders));
@@ -100,7 +98,6 @@ impl Cluster {
         }
     }
 
-    /// Sends a target's streak to the member `to`, if that member is the target's owner or standby.
     pub(crate) fn repeat_streak(&mut self, slot: Slot, streak: Streak, to: NodeId) {
         let is_it = |it: &ownership::Member| self.members.living(&it.name) == Some(to);
         if self.ownership.owners(slot).any(is_it) {

@@ -1,9 +1,7 @@
-//! The packet format between nodes: one packet holds several sections.
+//! The packet format between nodes: a version byte, the sender's id and tagged sections.
 //!
-//! A packet is a version byte, the sender's id and tagged sections. The `membership` and `store` crates
-//! encode the contents of their own sections. Unknown sections are skipped, and a newer version is rejected.
-//! The transport authenticates packets. No decoded length can exceed the
-//! input's size.
+//! Unknown sections are skipped, and a newer version is rejected. No decoded length can exceed the input's
+//! size. The transport authenticates packets.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,40 +23,27 @@ const HEADER_LEN: usize = 9;
 const UNGROUPED: u64 = 8;
 /// The section tag of watermarks that are grouped by owner, so that the owner is encoded only once.
 const GROUPS: u64 = 16;
-/// The section tag of history messages.
 const HISTORY: u64 = 17;
-/// The section tag of watermarks that allow pending verdicts ([`Basis::Progress`]). They are encoded like
-/// [`GROUPS`].
+/// The section tag of [`Basis::Progress`] watermarks, which are encoded like [`GROUPS`].
 const PROGRESS: u64 = 18;
 /// A watermark can exclude up to this many targets. An owner that would have to exclude more sends none.
 pub(crate) const EXCEPTIONS_MAX: usize = 32;
 
-/// One part of a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Section {
-    /// A message of the `membership` crate.
     Membership(Vec<u8>),
-    /// A message of the `store` crate.
     Store(Vec<u8>),
-    /// A request to probe a target once and vote on it.
     VoteRequest(VoteRequest),
-    /// The response to a vote request.
     VoteReply(VoteReply),
     /// Asks for a `Pong`, so that the sender can count the members that it reaches towards a quorum.
     Ping,
-    /// The response to a ping.
     Pong,
-    /// An owner's streak counters for one target, sent to the standbys.
     Streak(Streak),
     /// Watermarks that all have the same [`Basis`].
     Watermarks(Vec<Watermark>),
-    /// A request to a target's owner for the target's statistics.
     StatsRequest(StatsRequest),
-    /// The response to a statistics request.
     StatsResponse(StatsResponse),
-    /// The id of the sender's cluster. Sent only to addresses at which no live member is known.
     Greeting(Greeting),
-    /// An encoded [`crate::history::Message`].
     History(Vec<u8>),
 }
 
@@ -73,7 +58,6 @@ pub(crate) struct Greeting {
     pub(crate) to: SocketAddr,
 }
 
-/// A request to a target's owner for the target's [`crate::OwnerStats`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StatsRequest {
     /// Echoed in the response.
@@ -88,7 +72,7 @@ pub(crate) struct StatsResponse {
     pub(crate) owner_stats: Option<Vec<u8>>,
 }
 
-/// A request for a vote.
+/// A request to probe a target once and vote on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct VoteRequest {
     /// Echoed in the vote.
@@ -98,7 +82,6 @@ pub(crate) struct VoteRequest {
     pub(crate) sum: u64,
 }
 
-/// A vote as it is sent to the owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct VoteReply {
     pub(crate) vote_round: u64,
@@ -107,7 +90,7 @@ pub(crate) struct VoteReply {
     pub(crate) members: u16,
 }
 
-/// A target's streak counters. Losing this message can delay a verdict but never causes one.
+/// A target's streak on its way to other nodes. Losing it can delay a verdict but never causes one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Streak {
     pub(crate) target: Arc<str>,
@@ -123,13 +106,17 @@ pub(crate) struct Streak {
 }
 
 impl Streak {
-    /// Whether all counters are zero.
     pub(crate) const fn is_at_rest(&self) -> bool {
         self.failures == 0 && self.successes == 0 && self.window == 0
     }
 }
 
-/// An owner's statement that all its targets of this interval were checked at or after some time.
+/// An owner's statement that it has checked all its targets of one interval at or after some time. Statuses
+/// are written only when they change, so this is how other nodes know that they are recent.
+///
+/// A received watermark is *pending* until this node has the owner's writes up to `version` and computes the
+/// same `sum`. It is then *accepted*, and replaces the previous one. It carries an age instead of a time, so
+/// clocks are never compared (docs/internals/freshness.md).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Watermark {
     pub(crate) owner: NodeId,
@@ -137,20 +124,17 @@ pub(crate) struct Watermark {
     pub(crate) basis: Basis,
     /// All covered targets were checked at most this long ago. Each forwarding node adds its own delay.
     pub(crate) age: Duration,
-    /// A checksum of the owner's targets with this interval. The receiver must compute the same value.
+    /// A checksum of the owner's targets with this interval.
     pub(crate) sum: u64,
-    /// The owner's latest write, which a receiver must have before it accepts the watermark.
+    /// The owner's latest write.
     pub(crate) version: Version,
     /// Name hashes of the targets that are not covered.
     pub(crate) except: Vec<u64>,
 }
 
-/// The reason why a whole packet was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PacketError {
-    /// The packet's wire version is newer than this node supports.
     TooNew(u8),
-    /// The packet cannot be decoded.
     Malformed,
 }
 
@@ -192,10 +176,11 @@ impl Section {
                     w.signed(onset.failed_at.0.wrapping_sub(onset.passed_at.0));
                 }
             }),
-            Self::Watermarks(watermarks) if is_progress(watermarks) => {
-                w.field(PROGRESS, |w| put_groups(w, watermarks));
+            Self::Watermarks(watermarks) => {
+                let is_progress = watermarks.iter().any(|it| it.basis == Basis::Progress);
+                let tag = if is_progress { PROGRESS } else { GROUPS };
+                w.field(tag, |w| put_groups(w, watermarks));
             }
-            Self::Watermarks(watermarks) => w.field(GROUPS, |w| put_groups(w, watermarks)),
             Self::StatsRequest(stats_request) => w.field(9, |w| {
                 w.raw(&stats_request.number.to_le_bytes());
                 w.bytes(stats_request.target.as_bytes());
@@ -216,11 +201,6 @@ impl Section {
     }
 }
 
-fn is_progress(watermarks: &[Watermark]) -> bool {
-    watermarks.iter().any(|it| it.basis == Basis::Progress)
-}
-
-/// A packet with these encoded sections.
 pub(crate) fn pack(sender: NodeId, sections: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_LEN + sections.len());
     bytes.push(FORMAT);
@@ -232,7 +212,6 @@ pub(crate) fn pack(sender: NodeId, sections: &[u8]) -> Vec<u8> {
 /// How many bytes of sections fit into a datagram.
 pub(crate) const PAYLOAD_MAX: usize = DATAGRAM_MAX - HEADER_LEN;
 
-/// Decodes the sender and sections of a packet.
 pub(crate) fn unpack(bytes: &[u8]) -> Result<(NodeId, Vec<Section>), PacketError> {
     let (version, rest) = bytes.split_first().ok_or(PacketError::Malformed)?;
     if *version > FORMAT {
@@ -361,7 +340,6 @@ fn get_result(r: &mut Reader<'_>) -> Result<CheckResult, DecodeError> {
     })
 }
 
-/// Encodes watermarks in groups that share an owner and a version.
 fn put_groups(w: &mut Writer, watermarks: &[Watermark]) {
     let is_one = |a: &Watermark, b: &Watermark| (a.owner, a.version) == (b.owner, b.version);
     for group in watermarks.chunk_by(is_one) {

@@ -17,13 +17,11 @@ pub(crate) struct Known {
     /// The name and address under which this node last ran; `None` if the stored list lacks them.
     pub(crate) home: Option<StoredMember>,
     pub(crate) others: BTreeMap<NodeId, StoredMember>,
-    /// Ids that this data directory had before its node changed name or address.
     pub(crate) former: BTreeMap<NodeId, StoredMember>,
-    /// The peers from before this node began to run alone. They stay on disk but are not counted or
+    /// The peers from before this node began to run alone. They stay on disk, but are not counted or
     /// contacted.
     pub(crate) aside: BTreeMap<NodeId, StoredMember>,
-    /// Members that have left. They are kept only so that targets with `each: all` (one check from every
-    /// zone) still include these members' zones.
+    /// Members that have left, kept only so that targets with `each: all` still include their zones.
     pub(crate) departed: BTreeMap<NodeId, StoredMember>,
     /// Join addresses at which a member has responded.
     pub(crate) met: BTreeSet<SocketAddr>,
@@ -32,7 +30,6 @@ pub(crate) struct Known {
     pub(crate) first_sync: FirstSync,
 }
 
-/// A member as remembered on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoredMember {
     pub(crate) name: Arc<str>,
@@ -42,7 +39,6 @@ pub(crate) struct StoredMember {
 }
 
 impl Known {
-    /// The state of a new data directory, which knows no members.
     pub(crate) const fn nobody(me: NodeId) -> Self {
         Self {
             me,
@@ -82,20 +78,17 @@ impl Known {
         (self, Some(home))
     }
 
-    /// Whether this data directory has never been used with a cluster config.
     pub(crate) fn is_never_clustered(&self) -> bool {
         let is_empty = self.others.is_empty() && self.former.is_empty() && self.aside.is_empty();
         is_empty && self.home.is_none() && self.never_had_peers
     }
 
-    /// Sets the remembered members aside, for a node that now runs alone.
     pub(crate) fn alone(mut self) -> Self {
         self.aside.append(&mut self.others);
         self.departed.clear();
         self
     }
 
-    /// Whether a member is known to have used this address.
     pub(crate) fn has_met_at(&self, address: SocketAddr) -> bool {
         let mut others = self.others.values();
         self.met.contains(&address) || others.any(|other| other.address == address)
@@ -150,7 +143,6 @@ impl Known {
     }
 }
 
-/// The maximum number of former node ids kept.
 const FORMER_MAX: usize = 8;
 
 fn remembered(field: &mut Reader<'_>) -> Result<(NodeId, StoredMember), DecodeError> {
@@ -170,33 +162,25 @@ fn remembered(field: &mut Reader<'_>) -> Result<(NodeId, StoredMember), DecodeEr
     ))
 }
 
-/// The consequences of an update to one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Changed {
-    /// Whether the member's state has changed.
     pub(super) state: bool,
     /// The current holder of the member's name: the live member of that name with the highest incarnation.
     pub(super) holder: Option<NodeId>,
-    /// Whether the member's name now refers to a different node id, or to none.
     pub(super) holder_changed: bool,
-    /// The member's previous address, if its address has changed.
     pub(super) moved_from: Option<SocketAddr>,
 }
 
-/// The known members, including those remembered from before the boot.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     by_name: BTreeMap<Arc<str>, NodeId>,
     states: BTreeMap<NodeId, (State, Incarnation)>,
     names: BTreeMap<NodeId, Arc<str>>,
     addresses: BTreeMap<NodeId, SocketAddr>,
-    /// All node ids known under each name.
     ids_by_name: BTreeMap<Arc<str>, BTreeSet<NodeId>>,
     dead_since: BTreeMap<NodeId, Time>,
-    /// When the last packet arrived from each member.
     last_packet: BTreeMap<NodeId, Time>,
     remembered: BTreeMap<NodeId, StoredMember>,
-    /// The node ids that this data directory had before its node changed name or address.
     former: BTreeMap<NodeId, StoredMember>,
     former_ids_by_node: BTreeMap<NodeId, Vec<NodeId>>,
     aside: BTreeMap<NodeId, StoredMember>,
@@ -238,8 +222,7 @@ impl Peers {
 
         self.remembered.remove(&id);
         if is_living(member.state) {
-            // A former id of this node can belong to a live member if this node's disk is a copy of that
-            // member's disk. Treat the id as that member's from now on.
+            // This node's disk may be a copy of that live member's, whose id it is from now on.
             self.former.remove(&id);
         }
         // A node that lost its disk returns with a new id but the same name, so drop older entries by name.
@@ -263,12 +246,10 @@ impl Peers {
         }
     }
 
-    /// Records that a member responded at this join address.
     pub(super) fn met_at(&mut self, address: SocketAddr) {
         self.met.insert(address);
     }
 
-    /// Whether a member has responded at this join address.
     pub(super) fn was_met_at(&self, address: SocketAddr) -> bool {
         self.met.contains(&address)
     }
@@ -284,26 +265,22 @@ impl Peers {
         self.remembered.get(&id)
     }
 
-    /// Records the time of a packet from a known member.
     pub(super) fn record(&mut self, now: Time, id: NodeId) {
         if self.states.contains_key(&id) {
             self.last_packet.insert(id, now);
         }
     }
 
-    /// Whether this data directory has never seen another member. `is_alone` is whether this node
-    /// is currently the only member.
+    /// Whether this data directory has never seen another member, given whether this node `is_alone` now.
     pub(super) const fn has_never_had_peers(&mut self, is_alone: bool) -> bool {
         self.never_had_peers &= is_alone;
         self.never_had_peers
     }
 
-    /// When the last packet arrived from a member.
     pub(super) fn last_packet_from(&self, id: NodeId) -> Option<Time> {
         self.last_packet.get(&id).copied()
     }
 
-    /// When the last packet arrived from any known node id with this name.
     pub(super) fn last_packet_at(&self, name: &str) -> Option<Time> {
         let ids = self.ids_by_name.get(name).into_iter().flatten();
         ids.filter_map(|id| self.last_packet.get(id).copied()).max()
@@ -335,35 +312,24 @@ impl Peers {
         (holder, holder != before)
     }
 
-    /// Whether this data directory has ever seen another member.
     pub(super) const fn has_had_peers(&self) -> bool {
         !self.never_had_peers
     }
 
-    /// When a member died or left.
     pub(super) fn away_since(&self, id: NodeId) -> Option<Time> {
         self.dead_since.get(&id).copied()
     }
 
-    /// A member's name, whether it is alive or dead.
     pub(super) fn name(&self, id: NodeId) -> Option<Arc<str>> {
         self.names.get(&id).cloned()
     }
 
-    /// The name of a remembered member that has not been seen since boot.
-    pub(super) fn former_name(&self, id: NodeId) -> Option<Arc<str>> {
-        let other = self.remembered.get(&id)?;
-        Some(Arc::clone(&other.name))
-    }
-
-    /// Whether any member has this name, in any state.
     pub(super) fn knows(&self, name: &str) -> bool {
         let mut remembered = self.remembered.values();
         self.ids_by_name.contains_key(name) || remembered.any(|other| *other.name == *name)
     }
 
-    /// Removes a member that the cluster has forgotten. Several node ids can share a name. If the member's
-    /// name now refers to another id or to none, returns the name and that id.
+    /// Removes a forgotten member. If its name now refers to another id or to none, returns both.
     pub(super) fn gone(&mut self, id: NodeId) -> Option<(Arc<str>, Option<NodeId>)> {
         self.states.remove(&id);
         self.addresses.remove(&id);
@@ -381,12 +347,10 @@ impl Peers {
         holder.is_some_and(|holder| *holder != member.id) || self.is_former_id(member.id)
     }
 
-    /// The node ids that this data directory had before.
     pub(super) fn former(&self) -> impl Iterator<Item = &NodeId> {
         self.former.keys()
     }
 
-    /// Records the former ids that a node has published.
     pub(super) fn set_former_ids(&mut self, node: NodeId, former: Vec<NodeId>) {
         for id in &former {
             self.remembered.remove(id);
@@ -398,7 +362,6 @@ impl Peers {
         }
     }
 
-    /// Whether this id's data directory is now used under another id.
     pub(super) fn is_former_id(&self, id: NodeId) -> bool {
         let mut published = self.former_ids_by_node.values().flatten();
         self.former.contains_key(&id) || published.any(|former| *former == id)
@@ -408,13 +371,11 @@ impl Peers {
         self.by_name.get(name).copied()
     }
 
-    /// Remembered members that have not been seen since boot.
     pub(super) fn unseen(&self, membership: &Membership) -> Vec<NodeId> {
         let ids = self.remembered.keys().copied();
         ids.filter(|id| membership.member(*id).is_none()).collect()
     }
 
-    /// The addresses of the remembered members and former ids that this node has not seen since boot.
     pub(super) fn unseen_at(&self, membership: &Membership) -> Vec<SocketAddr> {
         let unseen = self.remembered.iter();
         let unseen = unseen.chain(&self.former);
@@ -422,12 +383,6 @@ impl Peers {
         unseen.map(|(_, other)| other.address).collect()
     }
 
-    /// The zone of a remembered member that has not been seen since boot.
-    pub(super) fn former_zone(&self, id: NodeId) -> Option<&Arc<str>> {
-        self.remembered.get(&id)?.zone.as_ref()
-    }
-
-    /// Names and addresses of the remembered members not seen since boot.
     pub(super) fn remembered(&self) -> impl Iterator<Item = (&NodeId, &StoredMember)> {
         self.remembered.iter()
     }
@@ -450,7 +405,6 @@ impl Peers {
             .is_some()
     }
 
-    /// The zones of the members that had left before this process started.
     pub(super) fn departed_zones(&self) -> impl Iterator<Item = &Arc<str>> {
         self.departed.values().filter_map(|it| it.zone.as_ref())
     }
@@ -458,17 +412,6 @@ impl Peers {
     /// Forgets the members that had left before this process started, and returns whether there were any.
     pub(super) fn forget_departed(&mut self) -> bool {
         !std::mem::take(&mut self.departed).is_empty()
-    }
-
-    /// The live members other than this node.
-    pub(super) fn others(&self, me: NodeId, membership: &Membership) -> Vec<NodeId> {
-        let is_live_peer =
-            |m: &&Member| m.id != me && matches!(m.state, State::Alive | State::Suspect);
-        membership
-            .members()
-            .filter(is_live_peer)
-            .map(|m| m.id)
-            .collect()
     }
 
     /// Returns the live peers, and the members that the store's garbage collection must wait for.
@@ -479,7 +422,11 @@ impl Peers {
         membership: &Membership,
         timeout: Duration,
     ) -> (Vec<NodeId>, Vec<NodeId>) {
-        let live = self.others(me, membership);
+        let live_peers = membership
+            .members()
+            .filter(|m| m.id != me && is_living(m.state));
+        let live = live_peers.map(|m| m.id).collect();
+
         let recent = |id: &NodeId| {
             let since = self.dead_since.get(id);
             since.is_none_or(|since| now.since(*since) < timeout)
@@ -493,7 +440,6 @@ impl Peers {
         (live, frontier.into_iter().collect())
     }
 
-    /// Records the two lists that `store_peers` returned, and returns whether either list has changed.
     pub(super) fn have_store_peers_changed(
         &mut self,
         live: &[NodeId],

@@ -1,4 +1,4 @@
-//! Whether this node has been in contact with a majority of the members.
+//! Whether this node has been in contact with a [`Quorum`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,9 +6,9 @@ use base::{NodeId, Time};
 
 use crate::timing::PEER_TIMEOUT;
 
-/// Tracks whether more than half of the members, including this node, have sent a packet since a given time.
-///
-/// In a cluster of more than fifty, only the fifty members whose ids hash lowest count.
+/// A *quorum* is more than half of the members, including this node and dead ones. This tracks whether that
+/// many have sent a packet since a given time. Beyond fifty members, only the fifty whose ids hash lowest
+/// count.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Quorum {
     last_packet: BTreeMap<NodeId, Time>,
@@ -18,18 +18,15 @@ pub(crate) struct Quorum {
     unmet: usize,
 }
 
-/// The maximum number of members that the quorum is computed over.
 const QUORUM_MEMBERS_MAX: usize = 50;
 
 impl Quorum {
-    /// Records a packet from a node.
     pub(crate) fn record(&mut self, from: NodeId, now: Time) {
         if self.known.contains(&from) {
             self.last_packet.insert(from, now);
         }
     }
 
-    /// Sets the members that count, and the number of join addresses that never responded.
     pub(crate) fn count(&mut self, me: NodeId, all: impl Iterator<Item = NodeId>, unmet: usize) {
         self.unmet = unmet.min(QUORUM_MEMBERS_MAX - 1);
         let mut all: Vec<NodeId> = all.filter(|id| *id != me).collect();
@@ -42,7 +39,6 @@ impl Quorum {
         self.last_packet.retain(|id, _| self.known.contains(id));
     }
 
-    /// The number of join addresses that count as members although they never responded.
     pub(crate) const fn unmet(&self) -> usize {
         self.unmet
     }
@@ -55,7 +51,6 @@ impl Quorum {
         self.known.len() + self.unmet
     }
 
-    /// The number of members that count, including this node.
     pub(crate) fn members(&self) -> usize {
         self.others() + 1
     }
@@ -67,8 +62,7 @@ impl Quorum {
         (last_packet + 1) * 2 > self.members().max(members.min(QUORUM_MEMBERS_MAX))
     }
 
-    /// In a two-node cluster, returns the peer if it has been silent for `PEER_TIMEOUT`. `stall_ended_at` is
-    /// when this node's own process last resumed after a stall.
+    /// In a two-node cluster, the peer if it has been silent for [`PEER_TIMEOUT`].
     pub(crate) fn lost(&self, now: Time, stall_ended_at: Time) -> Option<NodeId> {
         let other = *self.known.first()?;
         let last_packet = self.last_packet.get(&other).copied().unwrap_or_default();
@@ -77,7 +71,6 @@ impl Quorum {
         (self.others() == 1 && is_gone).then_some(other)
     }
 
-    /// The members that have sent no packet after `since`.
     pub(crate) fn silent(&self, since: Time) -> impl Iterator<Item = NodeId> {
         let is_silent = move |id: &&NodeId| self.last_packet.get(id).is_none_or(|at| *at <= since);
         self.known.iter().filter(is_silent).copied()

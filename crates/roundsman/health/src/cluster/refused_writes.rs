@@ -12,12 +12,10 @@ use super::LogEvent;
 
 /// How long the fault lasts if its key is never written again.
 const REMEMBERED_FOR: Duration = Duration::from_hours(24);
-/// The most keys that are remembered and logged.
 const KEYS_MAX: usize = 100;
 /// The bytes of a key that the log and the warning show.
 const KEY_SHOWN: usize = 300;
 
-/// The keys whose last write was refused, each with the time of that write.
 #[derive(Debug, Default)]
 pub(crate) struct RefusedWrites(BTreeMap<Vec<u8>, Time>);
 
@@ -40,7 +38,6 @@ impl RefusedWrites {
         self.0.insert(key, now).is_none().then_some(event)
     }
 
-    /// Records that a write to `key` has succeeded.
     pub(super) fn remove(&mut self, key: &[u8]) {
         self.0.remove(key);
     }

@@ -8,8 +8,7 @@ use base::{Duration, NodeId};
 use super::Cluster;
 use super::packet::{DATAGRAM_MAX, Section, contents, pack, unpack};
 
-/// The `Responder` answers pings only after the event loop has been busy for this long. Before that, the
-/// event loop can answer them in time.
+/// The `Responder` answers only once the event loop has been busy this long. Until then, the loop is in time.
 const BUSY: Duration = Duration::from_millis(20);
 /// The `Responder` stops answering pings after this long on one input, so that peers take over the targets.
 const STUCK: Duration = Duration::from_secs(30);

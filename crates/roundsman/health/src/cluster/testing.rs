@@ -5,7 +5,6 @@ use membership::State as MemberState;
 
 use super::MemberView;
 
-/// A member without a zone or targets.
 pub(crate) fn member(id: u64, name: &str, state: MemberState) -> MemberView {
     MemberView {
         id: NodeId(id),

@@ -12,12 +12,10 @@ use membership::State;
 
 use super::{Cluster, Effect, LogEvent};
 
-/// The members that the join list does not resolve to.
 #[derive(Debug, Default)]
 pub(super) struct UnlistedMembers {
     /// How long a dead member must be missing from the join list to be forgotten. `None` means never.
     after: Option<Duration>,
-    /// When each member was first missing from the join list.
     since: BTreeMap<NodeId, Time>,
     /// Members that were seen alive but were never in the join list. Their absence does not prove a removal.
     external: BTreeSet<NodeId>,
@@ -32,7 +30,6 @@ impl UnlistedMembers {
     }
 }
 
-/// A peer that counts towards the quorum.
 struct Counted {
     id: NodeId,
     name: Arc<str>,
@@ -42,8 +39,7 @@ struct Counted {
 }
 
 impl Cluster {
-    /// Handles a new DNS lookup of the join list. `listed` holds the other nodes' addresses, or is `None` if
-    /// the lookup was incomplete.
+    /// Handles a DNS lookup of the join list: the other nodes' addresses, or `None` if it was incomplete.
     pub(crate) fn listed(&mut self, now: Time, listed: Option<Vec<SocketAddr>>) {
         self.members.now = now;
         let before = std::mem::take(&mut self.search.unlisted.since);
@@ -71,9 +67,8 @@ impl Cluster {
             let is_due = now.since(since) >= after;
             let is_dead = member.state == State::Dead;
 
-            // Only a member that was once in the join list may be forgotten. If a member died before this
-            // node started, its past is unknown. Assume that such a member was listed if it is in this node's
-            // zone.
+            // Only a member that was once listed may be forgotten. One that died before this node started is
+            // assumed to have been listed if it is in this node's zone.
             let is_sibling =
                 member.is_in_own_zone && !self.search.unlisted.external.contains(&member.id);
             if self.members.peers.was_met_at(member.address) || is_dead && is_sibling {

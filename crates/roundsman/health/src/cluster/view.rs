@@ -1,7 +1,6 @@
-//! The readers' view of the cluster: members, owners and the freshness of statuses.
+//! The cluster's part of the immutable [`crate::View`]: members, owners and the freshness of statuses.
 //!
-//! Part of the immutable [`crate::View`]. Ages are durations on this node's own clock; the clocks
-//! of different nodes are never compared.
+//! Ages are durations on this node's own clock; the clocks of different nodes are never compared.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,26 +12,19 @@ use model::{CheckResult, Reason, State};
 
 use crate::timing::STALE_MARGIN;
 
-/// One member as readers see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberView {
     /// The member's ID; 0 if the member is only remembered from before this node's restart.
     pub id: NodeId,
-    /// The member's name.
     pub name: Arc<str>,
-    /// The address of the member's cluster port.
     pub address: SocketAddr,
-    /// The member's state.
     pub state: MemberState,
-    /// The member's highest known incarnation number.
     pub incarnation: u64,
-    /// The member's failure zone.
     pub zone: Arc<str>,
     /// The member's share of the targets, relative to other members.
     pub weight: u16,
     /// The member is handing its targets over, or has not caught up with the cluster yet.
     pub is_draining: bool,
-    /// How many targets the member owns.
     pub owned: u32,
     /// The newest version of the wire protocol that the member understands.
     pub wire: u8,
@@ -46,11 +38,8 @@ pub struct MemberView {
 /// A report that a member is unresponsive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accusation {
-    /// The unresponsive member.
     pub member: Arc<str>,
-    /// The member that made the report.
     pub by: Arc<str>,
-    /// When this node received the report.
     pub at: Time,
 }
 
@@ -63,7 +52,6 @@ impl Dated {
         Self(time.0.cast_signed())
     }
 
-    /// The time `age` before `now`.
     pub(crate) fn ago(now: Time, age: Duration) -> Self {
         let age = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
         Self(Self::of(now).0.saturating_sub(age))
@@ -100,7 +88,6 @@ impl Carried {
         (self != Self::NONE).then(|| Dated(i64::from(self.0) * TENTH.cast_signed()))
     }
 
-    /// Sets the time to `to`, unless the stored time is later.
     pub(crate) fn raise(&mut self, to: Dated) {
         let tenths = i32::try_from(to.0.div_euclid(TENTH.cast_signed()));
         self.0 = tenths.map_or(self.0, |tenths| tenths.max(self.0));
@@ -125,16 +112,14 @@ pub(crate) struct AcceptedWatermark {
     pub(crate) except: Vec<u64>,
 }
 
-/// A target's ownership, and the data that determines which watermarks cover the target.
-/// `owner_and_standbys` holds the owner and two standbys, as indexes into `ClusterView::names`.
+/// A target's owner and two standbys, as indexes into `ClusterView::names`, and which watermarks cover it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owned {
     pub(crate) owner_and_standbys: [u16; 3],
     /// No eligible node can probe the target. The owner keeps trying, but its watermarks exclude the target.
     pub(crate) is_yielded_by_all: bool,
-    /// This node counts its ownership changes. `epoch` is the count at which the target last changed its
-    /// owner or interval, or got a status written by another node. Watermarks with a lower `epoch` do not
-    /// cover the target.
+    /// The epoch of [`Assignments`](super::Assignments) in which the target last changed its owner or
+    /// interval, or got a status from another node. Watermarks with a lower one do not cover the target.
     pub(crate) epoch: u32,
     /// When this node last received a status that the target's owner wrote before a restart. The time is in
     /// tenths of a second on this node's clock, rounded up.
@@ -145,8 +130,7 @@ pub(crate) struct Owned {
 }
 
 impl Owned {
-    /// Whether a watermark of the owner covers the target. `epoch` and `except` are from
-    /// [`AcceptedWatermark`].
+    /// Whether an [`AcceptedWatermark`] of the owner, with this `epoch` and `except`, covers the target.
     pub(crate) fn is_covered(self, name: &str, epoch: u32, except: &[u64]) -> bool {
         self.epoch <= epoch && !self.is_yielded_by_all && !except.contains(&hash64(name.as_bytes()))
     }
@@ -174,20 +158,15 @@ impl Default for Owned {
     }
 }
 
-/// The cluster as readers see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterView {
-    /// This node's name.
     pub me: Arc<str>,
-    /// The node is configured to run without peers.
     pub(crate) is_alone: bool,
     /// All known members, including this node, sorted by name.
     pub members: Arc<[MemberView]>,
-    /// Whether this node has caught up with the others, or is alone.
     pub is_ready: bool,
     /// The last 64 reports of unresponsive members, oldest first.
     pub accusations: Vec<Accusation>,
-    /// Join addresses that turned out to lead to this node.
     pub own_addresses: Vec<SocketAddr>,
     pub(crate) names: Arc<Vec<Arc<str>>>,
     /// The accepted watermarks, sorted by the owner's index and the check interval.
@@ -204,7 +183,6 @@ pub struct ClusterView {
 /// One node's result in a vote round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Vote {
-    /// The voter's name.
     pub node: Arc<str>,
     /// Whether the voter's check passed; `None` if the voter abstained or did not respond.
     pub passed: Option<bool>,
@@ -213,7 +191,6 @@ pub struct Vote {
 }
 
 impl Vote {
-    /// The vote of a node whose check had this result, or that did not respond.
     pub(crate) const fn of(node: Arc<str>, result: Option<CheckResult>) -> Self {
         let (passed, reason) = match result {
             Some(CheckResult::Passed) => (Some(true), Reason::None),
@@ -248,7 +225,6 @@ impl Vote {
     }
 }
 
-/// The votes on a target's last verdict.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Votes {
     /// All voters, the owner first.
@@ -270,14 +246,12 @@ impl Votes {
     }
 }
 
-/// How recently a target's status was confirmed by a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Freshness {
     /// The target was checked at or after this time on this node's clock; `None` if no watermark covers it.
     pub checked: Option<Time>,
     /// The last check is too old, or its time is unknown.
     pub is_stale: bool,
-    /// The target's owner is alive.
     pub is_owned: bool,
 }
 

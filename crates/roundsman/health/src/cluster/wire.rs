@@ -1,7 +1,5 @@
-//! Refuses the packets of releases that cannot share a cluster with this one.
+//! Refuses peers whose wire version is below [`WIRE_OLDEST`], or whose packets have an unknown format.
 //!
-//! A *wire version* is a version of the protocol between nodes. Every member gossips its own. A peer is
-//! refused if that is below [`WIRE_OLDEST`], or if its packets have a format that this release does not know.
 //! Both sides then take each other for dead, as in a partition, so every target is still checked.
 
 use std::collections::BTreeMap;
@@ -19,17 +17,13 @@ pub use model::WIRE;
 /// The wire version of 0.5.0, the oldest release that may be a member.
 pub const WIRE_OLDEST: u8 = 8;
 
-/// How often the refusal of one address is logged.
 const LOG_EVERY: Duration = Duration::from_hours(1);
-/// The maximum number of addresses in [`Refusals`].
 const REFUSED_MAX: usize = 256;
 
-/// When the refusal of each address was last logged.
 #[derive(Debug, Default)]
 pub(super) struct Refusals(BTreeMap<SocketAddr, Time>);
 
 impl Refusals {
-    /// Records a refused packet, and returns whether to log it.
     fn should_log(&mut self, now: Time, from: SocketAddr) -> bool {
         self.0.retain(|_, at| now.since(*at) < LOG_EVERY);
         let is_new = self.0.len() < REFUSED_MAX && !self.0.contains_key(&from);
@@ -41,7 +35,6 @@ impl Refusals {
 }
 
 impl Cluster {
-    /// Counts and logs a packet whose format, `version`, is newer than this release.
     pub(super) fn refuse_newer(&mut self, from: SocketAddr, version: u8) {
         self.dropped.too_new += 1;
         let log_event = LogEvent::TooNew {

@@ -18,7 +18,6 @@ use crate::defect::Defect;
 pub(crate) type ZoneTable = BTreeMap<Arc<str>, Vec<NodeId>>;
 
 impl Members {
-    /// Rebuilds the [`ZoneTable`] from the members that count for the quorum of the whole cluster.
     pub(super) fn count_zones(&mut self, counted: impl Iterator<Item = NodeId>) {
         let left = self.membership.members().filter(|m| m.state == State::Left);
         // Keep the zone of a member that left, unless the member has rejoined, perhaps in another zone.
@@ -28,10 +27,8 @@ impl Members {
             .chain(self.peers.departed_zones());
         self.zones = left.map(|zone| (Arc::clone(zone), Vec::new())).collect();
         for id in counted {
-            let member = self.membership.member(id);
-            if let Some(zone) =
-                member.map_or_else(|| self.peers.former_zone(id), |it| Some(&it.meta.zone))
-            {
+            let seen = self.membership.member(id).map(|it| &it.meta.zone);
+            if let Some(zone) = seen.or_else(|| self.peers.remembered_as(id)?.zone.as_ref()) {
                 self.zones.entry(Arc::clone(zone)).or_default().push(id);
             }
         }

@@ -1,10 +1,7 @@
 //! Checksums of the targets that this node believes each owner has, one per owner and check interval.
 //!
-//! Each watermark carries the owner's checksum. A receiver accepts the watermark only if it has, or recently
-//! had, the same checksum, which shows that both nodes mean the same targets and statuses. A checksum is the
-//! sum of the hashes of the targets' names and of the statuses that other nodes wrote. (The watermark's
-//! `version` covers the owner's own writes.) The *epoch* counts the local changes to all checksums. Each
-//! change is O(1).
+//! A [`Watermark`](crate::cluster::Watermark) is accepted only if this node has, or recently had, its
+//! checksum, which shows that both nodes mean the same targets and statuses. Each change is O(1).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,13 +15,13 @@ const HISTORY_MAX: usize = 16;
 /// The maximum number of distinct intervals. Targets with further intervals get no watermark.
 const INTERVALS_MAX: u16 = u16::MAX;
 
-/// An owner's targets of one interval.
+/// An owner's targets of one interval. `sum` adds the hashes of their names and of the statuses that other
+/// nodes wrote. The watermark's `version` covers the owner's own writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Assignment {
     sum: u64,
     count: usize,
-    /// The recent values of `sum` as `(epoch, sum)` pairs, newest last. `epoch` is the value of the change
-    /// counter `Assignments::epoch` when the sum was set.
+    /// The recent values of `sum`, newest last, each after the epoch in which it was set.
     history: VecDeque<(u32, u64)>,
     at: Time,
 }
@@ -32,7 +29,6 @@ struct Assignment {
 /// Identifies a checksum: (index of the owner's name, index of the interval), as `Assignments` numbers them.
 type Class = (u16, u16);
 
-/// The checksums of all owners.
 #[derive(Debug, Default)]
 pub(crate) struct Assignments {
     names: Arc<Vec<Arc<str>>>,
@@ -44,6 +40,7 @@ pub(crate) struct Assignments {
     counted: Vec<Class>,
     /// The hashes of the statuses that were written by a node other than the owner.
     foreign: BTreeMap<Slot, u64>,
+    /// The *epoch* counts the local changes to all checksums.
     epoch: u32,
 }
 
@@ -51,7 +48,6 @@ pub(crate) struct Assignments {
 const NONE: Class = (NOBODY, 0);
 
 impl Assignments {
-    /// Interns a member's name and returns its index.
     pub(crate) fn index_of_name(&mut self, name: &Arc<str>) -> u16 {
         if let Some(&member_index) = self.member_indexes.get(name) {
             return member_index;
@@ -70,7 +66,6 @@ impl Assignments {
         member_index
     }
 
-    /// The names that have an index.
     pub(crate) fn indexed_names(&self) -> impl Iterator<Item = &Arc<str>> {
         self.member_indexes.keys()
     }
@@ -88,14 +83,12 @@ impl Assignments {
         }
     }
 
-    /// The interned member names, by index.
     pub(crate) const fn names(&self) -> &Arc<Vec<Arc<str>>> {
         &self.names
     }
 
-    /// Moves the target in `slot` to the checksum that `of` selects by owner index and interval. `None` means
-    /// that the target has no owner. `foreign` is the hash of the target's status, or 0 if the owner wrote
-    /// that status. Returns the new value of the change counter `epoch` if anything changed.
+    /// Moves the target to the checksum of an owner's index and an interval, or to none if it has no owner.
+    /// `foreign` is as in [`checksum_term`]. Returns the new epoch if anything changed.
     pub(crate) fn move_to_checksum(
         &mut self,
         now: Time,
@@ -168,7 +161,6 @@ impl Assignments {
         index.map_or(NONE, |index| (member_index, index))
     }
 
-    /// The number and checksum of an owner's targets with this interval.
     pub(crate) fn of(&self, owner: &str, interval: Duration) -> (usize, u64) {
         let assignment = self.assignment(owner, interval);
         assignment.map_or((0, 0), |assignment| (assignment.count, assignment.sum))
@@ -180,8 +172,7 @@ impl Assignments {
             .get(&(member_index, *self.intervals.get(&interval)?))
     }
 
-    /// The value of the change counter `epoch` when the checksum of `owner` and `interval` last became `sum`.
-    /// Returns `None` if `sum` is not among the recent checksums.
+    /// The epoch in which the checksum last became `sum`; `None` if `sum` is not among the recent checksums.
     pub(crate) fn epoch(&self, owner: &str, interval: Duration, sum: u64) -> Option<u32> {
         let history = &self.assignment(owner, interval)?.history;
         let known = history.iter().rev().find(|(_, history)| *history == sum);

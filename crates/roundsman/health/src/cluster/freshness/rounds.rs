@@ -1,9 +1,4 @@
-//! Computes an owner's watermarks, one per interval.
-//!
-//! The targets that share a check interval are tracked in *rounds*. A target completes a round when a check
-//! that started within the round ends and leaves no verdict pending. When all targets have completed the
-//! round, its start time becomes the watermark. Each result costs O(1). A few targets with hanging checks can
-//! be excluded from the watermark as *exceptions*; with too many, the watermark stops advancing.
+//! Computes an owner's watermarks, one per interval, from its [`Rounds`]. Each result costs O(1).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,39 +6,37 @@ use base::{Duration, Slot, Time};
 
 use crate::cluster::packet::EXCEPTIONS_MAX;
 
-/// The number of the last round that a target has completed. The caller keeps one `RoundNumber` per
-/// target.
+/// The last round that a target has completed; 0 for a new target. The caller keeps one per target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RoundNumber(pub(crate) u32);
 
-/// The current round of the targets of one interval.
 #[derive(Debug)]
 struct Class {
-    /// The number of the current round. It is never 0, because 0 is the `RoundNumber` of a new
-    /// target.
+    /// Never 0, which is the [`RoundNumber`] of a new target.
     round: u32,
     began: Time,
     /// When the latest target was added.
     joined: Time,
     total: usize,
-    /// The number of targets that this round still waits for. Those in `exceptions` are not
-    /// counted.
+    /// The targets that this round still waits for, not counting `exceptions`.
     remaining: usize,
     /// The start of the last completed round.
     watermark: Option<Time>,
-    /// The targets that the watermark does not cover, called its *exceptions*. Since the watermark's time,
-    /// these targets have had no check, or only checks that left a verdict pending.
+    /// The targets that the watermark does not cover: since its time, no check of theirs has completed a
+    /// round.
     exceptions: BTreeSet<Slot>,
 }
 
-/// The watermark rounds of all intervals.
+/// The check rounds of all intervals. A *round* is one pass over an owner's targets of one interval. A target
+/// completes it when a check that started within the round leaves no verdict pending. Once all have, the
+/// round's start becomes the watermark. A few hanging targets can be left out as *exceptions*; with too many,
+/// the watermark stops advancing.
 #[derive(Debug, Default)]
 pub(crate) struct Rounds {
     classes: BTreeMap<Duration, Class>,
 }
 
 impl Rounds {
-    /// Adds a target that this node now checks and has no result for yet.
     pub(crate) fn join(&mut self, now: Time, slot: Slot, interval: Duration) {
         let class = self.classes.entry(interval).or_insert(Class {
             round: 1,
@@ -61,7 +54,6 @@ impl Rounds {
         }
     }
 
-    /// Removes a target that this node no longer checks.
     pub(crate) fn leave(
         &mut self,
         now: Time,
@@ -83,8 +75,7 @@ impl Rounds {
         }
     }
 
-    /// Records that a target's check has ended with no verdict pending. `began` is the start of the check.
-    /// Returns the new [`RoundNumber`] to store with the target.
+    /// Records that a check that `began` then has left no verdict pending. Returns the target's new number.
     pub(crate) fn rested(
         &mut self,
         now: Time,
@@ -122,8 +113,8 @@ impl Rounds {
         done
     }
 
-    /// Returns each check interval whose round of checks is overdue, with the round's number. The caller
-    /// should exclude the targets that such a round is waiting for from the watermark.
+    /// The intervals whose round is overdue. The caller should make exceptions of the targets that it waits
+    /// for.
     pub(crate) fn overdue(&self, now: Time) -> Vec<(Duration, RoundNumber)> {
         let is_late = |(interval, class): &(&Duration, &Class)| {
             class.remaining > 0 && now.since(class.began) > **interval * 2 + Duration::from_secs(1)
@@ -133,8 +124,7 @@ impl Rounds {
             .collect()
     }
 
-    /// Returns each check interval whose watermark is about to expire, with the number of its current round.
-    /// An interval is included only if that round has lasted longer than the interval and is unfinished.
+    /// The intervals whose watermark is about to expire, and whose round has outlasted the interval.
     pub(crate) fn expiring(&self, now: Time) -> Vec<(Duration, RoundNumber)> {
         let is_expiring = |(interval, class): &(&Duration, &Class)| {
             let is_old = |at| now.since(at) > **interval * 2 + Duration::from_secs(2);
@@ -148,9 +138,8 @@ impl Rounds {
             .collect()
     }
 
-    /// Advances the watermark of each idle interval, which is one whose targets are all excluded
-    /// (`exceptions`). Such an interval never completes a round, so without this call peers would
-    /// consider this node late.
+    /// Advances the watermark of each interval whose targets are all exceptions. It never completes a round,
+    /// so peers would otherwise consider this node late.
     pub(crate) fn advance_idle(&mut self, now: Time) {
         for (interval, class) in &mut self.classes {
             let is_idle = class.exceptions.len() == class.total && class.total <= EXCEPTIONS_MAX;
@@ -160,7 +149,6 @@ impl Rounds {
         }
     }
 
-    /// The targets that the watermark of this interval does not cover.
     pub(crate) fn exceptions(&self, interval: Duration) -> &BTreeSet<Slot> {
         static NONE: BTreeSet<Slot> = BTreeSet::new();
         self.classes
@@ -168,8 +156,7 @@ impl Rounds {
             .map_or(&NONE, |it| &it.exceptions)
     }
 
-    /// Excludes these targets from the watermark, so that the round can end without them. Does nothing if the
-    /// watermark would have too many exceptions.
+    /// Lets the round end without these targets, unless the watermark would have too many exceptions.
     pub(crate) fn add_exceptions(&mut self, now: Time, interval: Duration, slots: &[Slot]) {
         let Some(class) = self.classes.get_mut(&interval) else {
             return;
@@ -185,7 +172,6 @@ impl Rounds {
         class.complete(now);
     }
 
-    /// Returns each check interval with its watermark, its number of targets, and the excluded targets.
     pub(crate) fn watermarks(
         &self,
     ) -> impl Iterator<Item = (Duration, Time, usize, &BTreeSet<Slot>)> {
@@ -196,8 +182,7 @@ impl Rounds {
         })
     }
 
-    /// The intervals whose watermark is missing, will soon be stale or omits new targets, with their target
-    /// counts.
+    /// The intervals whose watermark is missing, will soon be stale or omits new targets, with their sizes.
     pub(crate) fn lagging(&self, now: Time) -> impl Iterator<Item = (Duration, usize)> {
         let lags = move |(interval, class): &(&Duration, &Class)| {
             let at = class.watermark.unwrap_or(class.began);

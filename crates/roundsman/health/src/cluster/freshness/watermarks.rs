@@ -1,9 +1,4 @@
-//! The newest watermark of each owner and interval.
-//!
-//! A received watermark is *pending* until two conditions hold: this node has the owner's store writes up to
-//! the watermark's version, and both nodes compute the same checksum of the owner's targets. The watermark is
-//! then *accepted*, and replaces the previous one. It carries an age, which each relaying node increases, so
-//! clocks are never compared (docs/internals/freshness.md).
+//! The newest [`Watermark`] of each owner and interval, pending or accepted, and the queue of those to send.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,12 +10,10 @@ use crate::cluster::view::{Basis, Dated};
 /// The maximum number of watermarks kept; further ones are counted and dropped.
 const WATERMARKS_MAX: usize = 16_384;
 
-/// An accepted watermark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
     pub(crate) at: Dated,
-    /// This node counts its ownership changes. `epoch` is the count at which its checksum of the owner's
-    /// targets matched the watermark's. The watermark does not cover targets that changed later.
+    /// The epoch in which this node's checksum matched. Targets that changed later are not covered.
     pub(crate) epoch: u32,
     pub(crate) except: Vec<u64>,
 }
@@ -28,13 +21,11 @@ pub(crate) struct Held {
 #[derive(Clone, Debug)]
 struct Received {
     at: Dated,
-    /// The owner's checksum of its targets with this interval.
     sum: u64,
     version: Version,
     except: Vec<u64>,
     /// How many times this node has sent the watermark.
     sent: u8,
-    /// Whether the watermark is in the send queue.
     queued: bool,
 }
 
@@ -52,31 +43,26 @@ impl Received {
     }
 }
 
-/// Which pending watermarks to evaluate. With a thousand owners, evaluating all of them on every
-/// packet would saturate the node.
+/// Which pending watermarks to evaluate. Evaluating a thousand owners' on every packet would saturate the
+/// node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scan {
-    /// Evaluate all pending watermarks. This scan runs once or twice a second.
     All,
     /// Evaluate only the newly received watermarks. If at most `FEW` are pending, evaluate them all.
     New,
 }
 
-/// Identifies a watermark: its owner, its check interval, and what it guarantees (`Basis`).
 pub(crate) type WatermarkKey = (NodeId, Duration, Basis);
 
-/// The received and accepted watermarks of all owners, and the queue of those to send.
 #[derive(Debug, Default)]
 pub(crate) struct Watermarks {
     newest: BTreeMap<WatermarkKey, Received>,
     held: BTreeMap<WatermarkKey, Held>,
-    /// The watermarks accepted since the last call of `fresh`.
     fresh: BTreeSet<WatermarkKey>,
-    /// The watermarks that were received but not yet accepted.
+    /// Received, but not yet accepted.
     pending: BTreeSet<WatermarkKey>,
     /// The pending watermarks that have not been evaluated yet.
     unevaluated: Vec<WatermarkKey>,
-    /// The watermarks to send, in order.
     queue: VecDeque<WatermarkKey>,
     /// When each of this node's own watermarks was last queued.
     offered: BTreeMap<WatermarkKey, Time>,
@@ -84,7 +70,6 @@ pub(crate) struct Watermarks {
 }
 
 impl Watermarks {
-    /// How many watermarks were dropped because the table was full.
     pub(crate) const fn dropped(&self) -> u64 {
         self.dropped
     }
@@ -121,7 +106,6 @@ impl Watermarks {
         }
     }
 
-    /// Records a watermark from a peer, and queues it for relaying if it is new.
     pub(crate) fn record(&mut self, now: Time, watermark: Watermark) {
         let key = (watermark.owner, watermark.interval, watermark.basis);
         if self.take(now, watermark) {
@@ -137,7 +121,6 @@ impl Watermarks {
         }
     }
 
-    /// Whether any watermark is queued for sending.
     pub(crate) fn has_news(&self) -> bool {
         !self.queue.is_empty()
     }
@@ -208,9 +191,8 @@ impl Watermarks {
         self.pending.retain(|key| newest.contains_key(key));
     }
 
-    /// Accepts pending watermarks, and returns whether it accepted any. `is_seen` must confirm that the
-    /// owner's writes have arrived. `epoch_of` must return the `Held::epoch` at which this node computed the
-    /// same checksum of the owner's targets.
+    /// Accepts pending watermarks, and returns whether it accepted any. `is_seen` confirms that the owner's
+    /// writes have arrived, and `epoch_of` returns the [`Held::epoch`] of a checksum.
     pub(crate) fn settle(
         &mut self,
         scan: Scan,
@@ -233,9 +215,8 @@ impl Watermarks {
                 continue;
             };
 
-            // `epoch` counts this node's ownership changes. If it is below that of the accepted watermark,
-            // the owner has returned to an earlier set of targets, and this node has not seen that change
-            // yet. Wait for the change, or the watermark would not cover the targets that moved in between.
+            // A lower epoch means that the owner has returned to an earlier set of targets. Wait until this
+            // node has seen that change, or the watermark would not cover the targets that moved in between.
             let is_behind = self.held.get(key).is_some_and(|held| epoch < held.epoch);
             if is_behind || !is_seen(key.0, received.version) {
                 continue;
@@ -255,20 +236,17 @@ impl Watermarks {
         any
     }
 
-    /// Removes the watermarks of a forgotten member.
     pub(crate) fn forget(&mut self, owner: NodeId) {
         self.newest.retain(|(of, ..), _| *of != owner);
         self.held.retain(|(of, ..), _| *of != owner);
         self.pending.retain(|(of, ..)| *of != owner);
     }
 
-    /// The watermarks accepted since the last call.
     pub(crate) fn fresh(&mut self) -> impl Iterator<Item = (WatermarkKey, &Held)> {
         let fresh = std::mem::take(&mut self.fresh).into_iter();
         fresh.filter_map(|key| Some((key, self.held.get(&key)?)))
     }
 
-    /// All accepted watermarks.
     pub(crate) fn held(&self) -> impl Iterator<Item = (&WatermarkKey, &Held)> {
         self.held.iter()
     }
@@ -277,13 +255,12 @@ impl Watermarks {
         self.held.get(&key)
     }
 
-    /// Whether one of an owner's newest watermarks carries a version with this origin (writer id).
+    /// Whether one of an owner's newest watermarks carries a version with this origin.
     pub(crate) fn writes_as(&self, owner: NodeId, origin: Origin) -> bool {
         self.newest_of(owner)
             .any(|(_, watermark)| watermark.version.origin == origin)
     }
 
-    /// Whether any watermark of an owner has been accepted.
     pub(crate) fn holds_any(&self, owner: NodeId) -> bool {
         self.newest_of(owner)
             .any(|(key, _)| self.held.contains_key(key))
@@ -334,9 +311,7 @@ const EVICT_AFTER: Duration = Duration::from_mins(10);
 /// How often an unchanged watermark is sent again. A watermark can stay unchanged for an hour, and a node
 /// that missed it would report the owner as overdue.
 const REPEAT_AFTER: Duration = Duration::from_secs(8);
-/// If at most this many watermarks are pending, all of them are evaluated on every packet.
 const FEW: usize = 32;
-/// The two factors in the formulas of [`Watermarks::spacing`].
 const SPACING_PER_SQRT: Duration = Duration::from_millis(300);
 const SPACING_PER_PEER: Duration = Duration::from_millis(125);
 const SECOND: Duration = Duration::from_secs(1);

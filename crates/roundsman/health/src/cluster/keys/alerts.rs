@@ -18,7 +18,6 @@
 
 use std::sync::Arc;
 
-/// A decoded key; see the module documentation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
     Delivery(Arc<str>, Arc<str>),
