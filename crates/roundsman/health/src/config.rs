@@ -1,11 +1,7 @@
-//! The component that keeps the targets and sections in line with the config files and the API.
+//! Keeps the targets and sections in line with the config files and the API.
 //!
-//! A loaded file (`file.rs`) becomes the next revision when an operator reloads it, or when the nodes choose
-//! it (`publish.rs`). Each revision has a header, its *manifest* (`manifests.rs`), and holds either the
-//! targets (`revisions.rs`) or one other section (`sections.rs`). A *sole* node, one that has never been in a
-//! cluster, needs no revisions of its targets. A loaded file is compared with the current targets
-//! (`loads.rs`) and applied (`update.rs`) in slices. Start reading at [`ConfigSync::load`], and apply
-//! [`ConfigSync::take_effects`] after every call.
+//! A loaded file becomes the next revision ([`Manifest`]) when an operator reloads it, or when the nodes
+//! choose it. Start reading at [`ConfigSync::load`], and apply [`ConfigSync::take_effects`] after every call.
 
 mod api;
 mod file;
@@ -42,32 +38,27 @@ use update::Update;
 /// When several nodes would make the same write, each waits this long per node whose name sorts earlier.
 const RANK: Duration = Duration::from_millis(300);
 
-/// What the rest of the node must do.
 #[derive(Debug)]
 pub(crate) enum Effect {
     /// Have the agent read the config file again.
     ReadFile,
-    /// The content of the named section has changed.
     Section(Arc<str>, Option<Arc<model::section::Section>>),
-    /// Log this event.
     Event(LogEvent),
-    /// Set or remove a target's definition from this source (the config file or the API).
     Define(Arc<str>, Source, Option<Arc<Definition>>),
     /// The stored definition of this name is invalid in this release.
     Unreadable(Arc<str>),
-    /// Respond to a request.
     Reply(Request, Reply),
     /// A member's config file or the revision in effect may have changed, so refresh the view of the members.
     FilesChanged,
     /// An operator has reloaded this node's file. Emitted only if the node is or has been in a cluster.
     Reloaded,
     /// A node that never had peers has applied its file. `has_targets` is false if the file has no `targets` key.
-    Applied { has_targets: bool },
-    /// Report the result of a load.
+    Applied {
+        has_targets: bool,
+    },
     Loaded(Diff),
 }
 
-/// Keeps the targets and sections in line with the config files and the API.
 #[derive(Debug, Default)]
 pub(crate) struct ConfigSync {
     probes: ProbeKinds,

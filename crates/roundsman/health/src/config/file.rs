@@ -1,9 +1,7 @@
 //! Loads this node's config file, and publishes its checksums.
 //!
-//! A file has *parts*: the targets, and each other cluster-wide section. A reload publishes the changed parts
-//! at once. At boot, the parts wait until the cluster chooses among the members' files (`publish.rs`). A new
-//! node writes nothing before its first sync with its peers (`cluster/first_sync.rs`). The checksums are
-//! committed together with the revision or its announcement (`update.rs`), so a crash leaves both or neither.
+//! A reload publishes the changed parts at once. At boot, they wait until the cluster chooses a file. The
+//! checksums are committed with the revision or its announcement, so a crash leaves both or neither.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +26,6 @@ const EDITS_KEPT: usize = 16;
 /// For each part of the file: the hash of its text, and the checksum of its parsed content.
 type Checksums = BTreeMap<Arc<str>, (u64, u64)>;
 
-/// This node's config file.
 #[derive(Debug, Default)]
 pub(super) struct OwnFile {
     /// The checksums of the file as last read; they survive a restart.
@@ -37,8 +34,8 @@ pub(super) struct OwnFile {
     pub(super) targets: Option<Targets>,
     /// The encoded size of the targets.
     pub(super) bytes: u32,
-    /// The time of this node's oldest status, if the node ran standalone before. This time is used as the
-    /// cluster's creation time, so that the node's config is not treated like that of a brand-new cluster.
+    /// The time of the oldest status, if the node ran standalone before. It becomes the cluster's creation
+    /// time, so that the node's config is not treated like that of a new cluster.
     pub(super) past: Option<Wall>,
 }
 
@@ -128,9 +125,9 @@ impl ConfigSync {
         }
     }
 
-    /// Records the file's checksums, and returns the parts (targets or sections) to publish as new revisions.
-    /// If a change on disk caused the load, a part that already differed from its revision is skipped,
-    /// because the changed file may be a late copy of a config that has been replaced.
+    /// Records the file's checksums, and returns the parts to publish. After a change on disk, a part that
+    /// already differed from its revision is skipped, because the file may be a late copy of a replaced
+    /// config.
     fn parts_to_write(
         &mut self,
         cx: &mut Context<'_>,
@@ -156,7 +153,6 @@ impl ConfigSync {
         checksums.keys().filter(takes_effect).cloned().collect()
     }
 
-    /// Records the file's checksums and returns the parts that changed since the last read.
     fn record_checksums(
         &mut self,
         cx: &mut Context<'_>,
@@ -217,7 +213,6 @@ impl ConfigSync {
         changed
     }
 
-    /// Publishes the file's checksums if they have changed.
     pub(super) fn publish_checksums(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         self.own_file.reading.publishing = self.publishing().cloned();
@@ -230,7 +225,6 @@ impl ConfigSync {
         }
     }
 
-    /// Applies a change to a node's published file checksums.
     pub(crate) fn checksums_stored(&mut self, cx: &mut Context<'_>, node: NodeId, key: &[u8]) {
         let held = cx.cluster.store.get(key).map(Reading::decode);
         match held.and_then(Result::ok) {

@@ -17,11 +17,9 @@ use checksums::{PartChecksums, Reading};
 use choice::{ABSENCE_GRACE, Absent, ChoiceInput, FileState, choose};
 use revision::{Manifest, RevisionTracker};
 
-/// What this node knows of the members' config files, and of the revision in effect.
 #[derive(Debug, Default)]
 pub(crate) struct Files {
     pub(crate) revisions: RevisionTracker,
-    /// The checksums of each node's config file.
     pub(crate) readings: BTreeMap<NodeId, Reading>,
 }
 
@@ -67,8 +65,7 @@ impl Files {
         }))
     }
 
-    /// Chooses a node's version of the config part `part` to replace the current revision, `manifest`.
-    /// Returns the checksums of that version, or `None` to keep the revision.
+    /// The version of `part` that should replace the current revision, `manifest`; `None` to keep it.
     pub(crate) fn chosen(
         &self,
         members: &Members,
@@ -124,7 +121,6 @@ impl Files {
         members.live().any(matches_revision)
     }
 
-    /// The revisions of the targets that live peers are still writing.
     pub(crate) fn announced_revisions<'a>(
         &'a self,
         members: &Members,
@@ -135,8 +131,7 @@ impl Files {
         })
     }
 
-    /// Counts the live nodes whose names sort before this node's and that could publish the same revision. A
-    /// node could do so if `part` of its config file matches `checksums`, or if its file is unknown.
+    /// Counts the live nodes that precede this one in name order, and could publish the same revision.
     pub(crate) fn before_me(
         &self,
         members: &Members,
@@ -164,7 +159,6 @@ impl Files {
         }
     }
 
-    /// The live members whose file matches a revision.
     pub(crate) fn holders(
         &self,
         members: &Members,

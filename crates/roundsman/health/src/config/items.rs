@@ -1,7 +1,5 @@
-//! The component that stores the config items that were created through the API, such as sinks and tokens.
-//!
-//! Does not know what an item means. Each item has its own key in the store, so concurrent writes of different
-//! items never conflict. See `docs/internals/items.md`.
+//! Stores each [`ApiItem`] under its own key, so that concurrent writes of different items never conflict. It
+//! does not know what an item means (docs/internals/items.md).
 
 pub(crate) mod at_rest;
 
@@ -15,7 +13,6 @@ use store::Store;
 use crate::cluster::{Answer, Reply};
 use crate::context::Context;
 
-/// Identifies an item.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ItemId {
     /// The kind of item, such as `alerts`. It contains no NUL character.
@@ -24,19 +21,16 @@ pub struct ItemId {
     pub name: Arc<str>,
 }
 
-/// A config item that was created through the API.
+/// A config item that was created through the API, such as a sink or a token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApiItem {
     /// The item's settings, including its secrets.
     pub content: Arc<[u8]>,
-    /// Who wrote the item.
     pub by: Arc<str>,
-    /// When the item was written.
     pub at: Wall,
 }
 
 impl ApiItem {
-    /// The most items in one section.
     pub const COUNT_MAX: usize = 1_000;
     /// The largest `content`, in bytes. An item must fit one entry of the store.
     pub const CONTENT_MAX: usize = 60 << 10;
@@ -94,7 +88,6 @@ impl Items {
         Reply::WhenDurable(version, answer(version))
     }
 
-    /// Reads an item that has changed in the store.
     pub(crate) fn item_stored(&mut self, cx: &Context<'_>, id: &ItemId) -> Option<Arc<ApiItem>> {
         let item = in_effect(&cx.cluster.store, id);
         self.set_exists(id, item.is_some());
@@ -119,7 +112,6 @@ fn in_effect(store: &Store, id: &ItemId) -> Option<ApiItem> {
     items.max_by(|a, b| (a.at, &a.content, &a.by).cmp(&(b.at, &b.content, &b.by)))
 }
 
-/// The inverse of [`item_key`].
 fn item_id(key: &[u8]) -> Option<ItemId> {
     let text = str::from_utf8(key.strip_prefix(b"e")?).ok()?;
     let (section, name) = text.split_once('\0')?;

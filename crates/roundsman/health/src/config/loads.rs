@@ -1,7 +1,6 @@
-//! Computes the diff of each load in slices, and reports it once the load is in effect.
+//! Computes the diff of each [`Load`] in slices, and reports it once the load is in effect.
 //!
-//! A *load* is one reading of the config file. Every load is reported once, in the order of arrival. A
-//! superseded load is reported when the newer load is in effect.
+//! Every load is reported once, in the order of arrival; a superseded one when the newer one is in effect.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,21 +13,20 @@ use super::{ConfigSync, Effect, file_row, is_durable};
 use crate::context::Context;
 use crate::view::Diff;
 
-/// A load of the config file whose changes have not been reported yet.
+/// One reading of the config file, whose changes have not been reported yet.
 #[derive(Debug)]
 pub(super) struct Load {
     comparison: Option<Comparison>,
     /// `None` if the load changes no target.
     diff: Option<Diff>,
-    /// Whether to hold back the diff until no update or revision of the targets is in progress. This keeps a
-    /// load from being reported before its targets are in effect.
+    /// Whether to hold back the diff until no update or revision of the targets is in progress.
     awaits_targets: bool,
     /// The store's latest write when the targets took effect. The diff waits until that write is on disk.
     last_write: Option<Version>,
 }
 
 impl Load {
-    /// Creates a load. `changes` is the file's new list of targets, or `None` if the load changes no target.
+    /// `changes` is the file's new list of targets, or `None` if the load changes no target.
     pub(super) fn new(changes: Option<Targets>, awaits_targets: bool) -> Self {
         Self {
             comparison: changes.map(|targets| Comparison {
@@ -59,8 +57,7 @@ impl Load {
     }
 }
 
-/// Computes a diff in two passes. The first scans the rows for removed targets. The second scans the file for
-/// added, changed and unchanged targets.
+/// Computes a diff in two passes: over the rows for removed targets, then over the file for the others.
 #[derive(Debug, Default)]
 struct Comparison {
     targets: Targets,
@@ -92,8 +89,8 @@ impl Comparison {
         true
     }
 
-    /// Compares the file's next target with its current definition. Returns `false` if no target is left. In
-    /// a cluster, a target that was so far defined only through the API counts as added.
+    /// Compares the file's next target, unless none is left. In a cluster, one that only the API has counts
+    /// as added.
     fn visit_target(&mut self, cx: &Context<'_>) -> bool {
         let is_sole = cx.members().is_sole;
         let order = if is_sole { Order::File } else { Order::Name };

@@ -1,4 +1,4 @@
-//! Creates and receives manifests (the headers of revisions), and updates the cluster id and size in them.
+//! Creates and receives [`Manifest`]s, and updates the cluster's id and size in them.
 
 use std::sync::Arc;
 
@@ -30,7 +30,6 @@ impl ConfigSync {
         self.sections.manifest(part)
     }
 
-    /// The manifest of the next revision of a part.
     pub(super) fn next_revision(
         &mut self,
         cx: &mut Context<'_>,
@@ -81,7 +80,6 @@ impl ConfigSync {
         }
     }
 
-    /// Applies a changed manifest from the store, choosing the winner among concurrent writes.
     pub(crate) fn manifest_stored(&mut self, cx: &mut Context<'_>, part: &str, key: &[u8]) {
         let now = cx.now;
         let held = cx.cluster.store.entries(key);
@@ -100,7 +98,6 @@ impl ConfigSync {
     }
 
     /// Keeps the cluster's id and size in the manifest current, and merges concurrent manifests into one.
-    /// Only the live node whose name sorts first does this work.
     pub(crate) fn update_cluster_identity(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         let wall = wall_ms(cx);
@@ -179,8 +176,7 @@ impl ConfigSync {
         let parts = self.sections.manifests().filter(|(_, it)| is_outdated(it));
         for part in Vec::from_iter(parts.map(|(part, _)| part.to_owned())) {
             let key = manifest_key(&part);
-            // `self.sections` learns of a peer's manifest only once it is on disk. Read the store directly,
-            // so that the write below does not overwrite a newer manifest.
+            // A peer's newer manifest may be in the store but not yet on disk. Do not overwrite it.
             self.manifest_stored(cx, &part, &key);
             let mut next = self.manifest(&part);
             (next.root.size, next.root.since) = (cluster.size, cluster.since);

@@ -1,6 +1,5 @@
-//! Publishes this node's file when the cluster chooses it, or when a deferred reload may proceed.
-//!
-//! `files/choice.rs` picks a file. Its holders write it to the store, in the order of their names.
+//! Publishes this node's file when the cluster chooses it, or when a deferred reload may proceed. The nodes
+//! that have the chosen file write it in the order of their names.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,21 +24,18 @@ const LOG_AFTER: Duration = Duration::from_secs(5);
 /// How soon an unanswered [`Effect::ReadFile`] is repeated.
 const REQUEST_AGAIN: Duration = Duration::from_secs(5);
 
-/// The state that decides when this node publishes its config file.
 #[derive(Debug, Default)]
 pub(super) struct Publisher {
-    /// When this node will write each part of its file (targets or a section), unless a peer does so first.
+    /// When this node will write each part of its file, unless a peer does so first.
     due: BTreeMap<Arc<str>, Time>,
-    /// The parts of the file (targets or sections) that were reloaded before this node could publish them.
+    /// The parts that were reloaded before this node could publish them.
     deferred: BTreeMap<Arc<str>, Cause>,
-    /// A peer's unfinished revision that has the same targets as the file that this node has just reloaded.
-    /// This node waits for that revision instead of writing its own.
+    /// A peer's unfinished revision with the targets of this node's reload, awaited instead of writing
+    /// another.
     pub(super) awaited: Option<Manifest>,
     compare_at: Time,
-    /// When this node last requested the file from the agent.
     requested: Option<Time>,
-    /// For each part of the file (targets or a section): whether the last log line said that this node's
-    /// version is in effect, and since when the opposite has been true.
+    /// For each part: whether it was last logged as in effect, and since when the opposite has been true.
     logged: BTreeMap<Arc<str>, (bool, Option<Time>)>,
 }
 
@@ -48,7 +44,6 @@ impl Publisher {
         self.due.values().min().map(|at| (*at).max(self.compare_at))
     }
 
-    /// Remembers a reloaded part until this node may publish it.
     pub(super) fn defer(&mut self, part: Arc<str>, cause: Cause) {
         if self.deferred.get(&part) != Some(&Cause::Forced) {
             self.deferred.insert(part, cause);
@@ -60,12 +55,6 @@ impl Publisher {
         self.due.insert(TARGETS.into(), now);
         self.compare_at = now;
     }
-}
-
-/// How long this node waits to write a part, for each node that precedes it in name order.
-fn delay_per_rank(part: &str, target_bytes: u32) -> Duration {
-    let bytes = if part == TARGETS { target_bytes } else { 0 };
-    (RANK + RANK_PER_BYTE * bytes).min(RANK_MAX)
 }
 
 impl ConfigSync {
@@ -135,8 +124,9 @@ impl ConfigSync {
         };
 
         // Nodes with this file wait in name order, so that usually only the first one writes it.
-        let latest = now
-            + delay_per_rank(part, own.bytes) * self.files.before_me(cx.members(), part, &chosen);
+        let bytes = if **part == *TARGETS { own.bytes } else { 0 };
+        let delay_per_rank = (RANK + RANK_PER_BYTE * bytes).min(RANK_MAX);
+        let latest = now + delay_per_rank * self.files.before_me(cx.members(), part, &chosen);
         let due = self.publisher.due.entry(Arc::clone(part)).or_insert(latest);
         // Shorten the wait if a preceding node has failed, or turned out to have another file.
         *due = latest.min(*due);
@@ -176,7 +166,6 @@ impl ConfigSync {
         self.write_section(cx, part, reload);
     }
 
-    /// Logs when this node's file stops being in effect, and when it is in effect again.
     fn log_divergence(&mut self, cx: &mut Context<'_>, part: &Arc<str>) {
         let now = cx.now;
         let manifest = self.manifest(part);

@@ -1,7 +1,4 @@
-//! Writes, applies and repairs the revisions of the targets.
-//!
-//! A revision takes effect when the store reports that all its entries have arrived, and is applied
-//! in slices. `file.rs` and `publish.rs` decide when a file becomes a revision.
+//! Writes, applies and repairs the revisions of the targets. A complete revision is applied in slices.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,8 +22,7 @@ const REPAIR_AFTER: Duration = Duration::from_secs(2);
 /// Maps each target name to the definition that a store write has replaced, or to `None` if there was none.
 pub(super) type Overwritten = BTreeMap<Arc<str>, Option<Vec<u8>>>;
 
-/// The content of a revision, kept to repair it if a concurrent or abandoned revision overwrites
-/// some of its entries.
+/// A revision's content, kept to repair it if a concurrent or abandoned one overwrites some of its entries.
 #[derive(Debug)]
 enum Held {
     /// A full copy of the targets, needed until the revision has taken effect completely.
@@ -36,7 +32,6 @@ enum Held {
     Stored(u64, Overwritten),
 }
 
-/// State for applying and repairing revisions.
 #[derive(Debug, Default)]
 pub(super) struct Revisions {
     held: Option<Held>,
@@ -133,7 +128,7 @@ impl ConfigSync {
     pub(crate) fn finish_slice(&mut self, cx: &mut Context<'_>) {
         if let Some(names) = self.revisions.slice.take() {
             for name in names {
-                let row = self.row_hash(cx, &name);
+                let row = cx.targets.file_content(&name).as_deref().map(hash64);
                 self.files.revisions.settle(&name, row);
             }
             let revisions = &self.files.revisions;
@@ -176,7 +171,6 @@ impl ConfigSync {
         }
     }
 
-    /// Writes the manifest of a revision whose entries have all been written.
     pub(super) fn commit_revision(
         &mut self,
         cx: &mut Context<'_>,
@@ -195,8 +189,8 @@ impl ConfigSync {
         self.revisions.hold(Held::Whole(targets));
     }
 
-    /// Keeps a copy of `targets` if they match a revision that is not yet in effect, so that this node can
-    /// rewrite any entries of it that go missing.
+    /// Keeps a copy of `targets` if they match a revision that is not in effect yet, to rewrite missing
+    /// entries.
     pub(super) fn hold_for_repair(&mut self, targets: &Targets) {
         let revisions = &self.files.revisions;
         if revisions.manifest().sum == targets.sum() && !revisions.is_in_effect() {
@@ -248,7 +242,6 @@ impl ConfigSync {
         }
     }
 
-    /// Handles a definition that was added, changed or deleted in the store.
     pub(crate) fn definition_stored(
         &mut self,
         cx: &mut Context<'_>,
@@ -269,18 +262,12 @@ impl ConfigSync {
         }
     }
 
-    /// The hash of the file definition in effect for `name`.
-    fn row_hash(&self, cx: &Context<'_>, name: &str) -> Option<u64> {
-        cx.targets.file_content(name).as_deref().map(hash64)
-    }
-
     fn apply(&mut self, cx: &mut Context<'_>, source: Source, name: &Arc<str>) {
         let definition = self.stored_definition(cx, source, name);
         self.effects
             .push(Effect::Define(Arc::clone(name), source, definition));
     }
 
-    /// Whether this node can check a definition that was stored under `name`.
     pub(crate) fn is_valid(&self, name: &str, definition: &Definition) -> bool {
         *definition.name == *name
             && definition.check().is_ok()

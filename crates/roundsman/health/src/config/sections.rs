@@ -1,9 +1,7 @@
-//! Replicates the cluster-wide sections and determines which of their items apply.
+//! Replicates the cluster-wide sections other than the targets, and determines which of their items apply.
 //!
-//! Sections are the shared parts of the config other than the targets. An *item* is one element of a section,
-//! such as a sink. As with the targets, one node's version of a section becomes the revision. Files may also
-//! differ on purpose, so the items in other members' files apply too, unless the revision lists their version
-//! as replaced. Each version is stored in chunks under its hash.
+//! One node's version of a section becomes the revision. Files may differ on purpose, so the items in other
+//! members' files apply too, unless the revision lists their version as replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +18,7 @@ use crate::cluster::chunk_key;
 use crate::cluster::manifest_key;
 use crate::context::Context;
 
-/// An encoded section is stored in chunks of this size, each of which must fit one entry of the store.
+/// Each version is stored under its hash, in chunks of this size, which must fit one entry of the store.
 const CHUNK: usize = 48 << 10;
 /// How often the sections are merged again from the members' files, even if nothing has changed.
 const EVALUATE_EVERY: Duration = Duration::from_secs(1);
@@ -43,7 +41,6 @@ pub(super) struct Sections {
 #[derive(Debug, Default)]
 struct Part {
     newest: Manifest,
-    /// When `newest` arrived.
     since: Time,
     effective: Manifest,
     shown: Option<Arc<Section>>,
@@ -75,7 +72,6 @@ impl Sections {
         sum
     }
 
-    /// Notes which sections an edit has deleted from this node's file.
     pub(super) fn note_edit(&mut self, old: &Reading, new: &Reading) {
         for (name, part) in &mut self.parts {
             part.is_deleted =
@@ -90,7 +86,6 @@ impl Sections {
         }
     }
 
-    /// The newest revision of every section.
     pub(super) fn manifests(&self) -> impl Iterator<Item = (&str, &Manifest)> {
         self.parts
             .iter()
@@ -106,7 +101,7 @@ impl ConfigSync {
         part: &Arc<str>,
         reload: Option<Cause>,
     ) {
-        let Some(sum) = self.own_sum(part) else {
+        let Some(sum) = self.own_file.reading.sum(part) else {
             return;
         };
         let mut next = self.next_revision(cx, part, sum, (sum, 1), reload.is_some());
@@ -182,10 +177,6 @@ impl ConfigSync {
         }
     }
 
-    fn own_sum(&self, part: &str) -> Option<u64> {
-        self.own_file.reading.sum(part)
-    }
-
     fn write_chunks(&mut self, cx: &mut Context<'_>, sum: u64) {
         let Some(items) = self.sections.contents.get(&sum) else {
             return;
@@ -234,7 +225,6 @@ impl ConfigSync {
         self.sections.due = cx.now;
     }
 
-    /// Emits the sections that have changed, and maintains their contents in the store.
     pub(crate) fn update_sections(&mut self, cx: &mut Context<'_>) {
         if cx.now < self.sections.due || cx.is_booting || self.sections.parts.is_empty() {
             return;
@@ -260,7 +250,9 @@ impl ConfigSync {
             }
 
             used.extend(
-                self.own_sum(&name)
+                self.own_file
+                    .reading
+                    .sum(&name)
                     .into_iter()
                     .chain([newest.sum, part.effective.sum]),
             );
@@ -288,7 +280,7 @@ impl ConfigSync {
         revision: &Manifest,
         used: &mut BTreeSet<u64>,
     ) -> Option<Section> {
-        let own = self.own_sum(part);
+        let own = self.own_file.reading.sum(part);
         let mut section = Section {
             is_complete: !cx.cluster.is_syncing(),
             ..Section::default()
@@ -379,7 +371,6 @@ impl ConfigSync {
         ids.filter(|id| reported.contains(id)).collect()
     }
 
-    /// The items of the section versions `sums` that are not among `known`.
     fn other_items(
         &mut self,
         cx: &mut Context<'_>,

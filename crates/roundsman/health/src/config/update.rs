@@ -1,12 +1,8 @@
-//! Updates the targets in effect, or those in the store, to match a list of targets, one slice per tick.
+//! Makes the targets in effect, or those in the store, match a list of targets, one slice per tick.
 //!
-//! Each step compares one target with its current definition, so a newer update can replace a running one at
-//! any point.
-//!
-//! A revision is committed by writing its manifest, after all its entries. Until then, the author *announces*
-//! the manifest along with its file checksums, so that other nodes do not undo the new entries. If the author
-//! dies, the other nodes restore the previous revision. If the author restarts with the same file, it
-//! resumes.
+//! A revision's manifest is written after all its entries. Until then, the author *announces* it with its
+//! file checksums, so that other nodes do not undo the entries. If the author dies, the others restore the
+//! previous revision. If it restarts with the same file, it resumes.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -38,7 +34,6 @@ pub(super) enum Goal {
 /// the removal is undone.
 #[derive(Debug)]
 enum Cursor {
-    /// The update is at this index in its list of targets.
     Target(usize),
     /// The update looks for removed targets among the definitions that are stored but not applied. `Row`
     /// searches the rows afterwards, because such a definition may get a row in the meantime.
@@ -52,7 +47,7 @@ enum Cursor {
 /// A target's name and its new encoded definition, or `None` to remove the target.
 type Change = (Arc<str>, Option<Vec<u8>>);
 
-/// A task that makes the targets in effect, or those in the store, match a list of targets.
+/// Each step compares one target with its current definition, so a newer update can replace it at any point.
 #[derive(Debug)]
 pub(super) struct Update {
     pub(super) goal: Goal,
@@ -71,7 +66,6 @@ impl Update {
         }
     }
 
-    /// A repair that restores the previous values of overwritten entries.
     pub(super) fn rollback() -> Self {
         Self {
             cursor: Cursor::Overwritten(Bound::Unbounded),
@@ -219,7 +213,6 @@ impl ConfigSync {
         }
     }
 
-    /// The revision whose entries this node is writing.
     pub(super) fn publishing(&self) -> Option<&Manifest> {
         match &self.update.as_ref()?.goal {
             Goal::Publish(manifest) => Some(manifest),
@@ -227,7 +220,6 @@ impl ConfigSync {
         }
     }
 
-    /// Whether the file that is being loaded defines this name.
     pub(super) fn is_about_to_define(&self, name: &str) -> bool {
         let update = self.update.as_ref();
         update.is_some_and(|it| it.targets.contains(name))

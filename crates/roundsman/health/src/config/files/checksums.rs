@@ -1,7 +1,5 @@
-//! The checksums of each node's config file, per part, as that node last read it.
-//!
-//! Every node publishes them in the store. They show whose file is in effect, and let a restarted
-//! node detect that its file has changed. `choice.rs` decides which file wins.
+//! The checksums that each node publishes of its config file. They show whose file is in effect, and let a
+//! restarted node detect that its file has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +8,6 @@ use base::wire::{DecodeError, Reader, Writer};
 
 use super::revision::Manifest;
 
-/// The maximum number of config file parts (the targets, and each other section) in an encoded [`Reading`].
 const PARTS_MAX: usize = 32;
 /// The maximum number of ids in `Reading::unusable`, so that they fit into one store entry.
 const UNUSABLE_MAX: usize = 4_096;
@@ -19,7 +16,7 @@ const LACKING_MAX: usize = 1_024;
 /// The name of a dummy config part that encodes the flag `Reading::shares_sections`.
 const SHARES_SECTIONS: &str = "sections";
 
-/// The checksums of one part of a config file: the targets, or another section.
+/// The checksums of a *part* of a config file: the targets, or one other cluster-wide section.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PartChecksums {
     /// The hash of the text as written.
@@ -32,18 +29,15 @@ pub(crate) struct PartChecksums {
 }
 
 impl PartChecksums {
-    /// Whether `self` and `other` have the same text or the same parsed content.
     pub(crate) const fn is_same(&self, other: &Self) -> bool {
         self.written == other.written || self.sum == other.sum
     }
 
-    /// Whether the revision that `manifest` describes has the same text or parsed content as `self`.
     pub(crate) const fn is_in(&self, manifest: &Manifest) -> bool {
         manifest.revision > 0 && (self.written == manifest.written || self.sum == manifest.sum)
     }
 }
 
-/// The checksums of a node's config file, by the names of its parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reading {
     pub(crate) parts: BTreeMap<Arc<str>, PartChecksums>,

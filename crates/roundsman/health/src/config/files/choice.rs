@@ -9,16 +9,14 @@ use super::revision::Manifest;
 
 /// While a cluster is younger than this many milliseconds, the config file that most nodes have wins.
 pub(crate) const NEW_CLUSTER_AGE: u64 = 60_000;
-/// For how many milliseconds the current revision stays in effect after a node whose config file matches it
-/// goes away. The node may only be restarting.
+/// Milliseconds for which a revision stays after a node with its file goes away, perhaps only to restart.
 pub(crate) const ABSENCE_GRACE: u64 = 600_000;
 
-/// What is known about one part (the targets, or another section) of a live node's config file.
+/// What is known about one part of a live node's config file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileState {
     /// The node has just joined, or its release does not publish file checksums.
     Unknown,
-    /// The file lacks this part.
     Missing,
     Present(PartChecksums),
 }
@@ -30,10 +28,8 @@ pub(crate) struct Absent {
     pub(crate) since: u64,
 }
 
-/// The inputs of [`choose`].
 #[derive(Debug)]
 pub(crate) struct ChoiceInput<'a> {
-    /// The revision in effect.
     pub(crate) manifest: &'a Manifest,
     pub(crate) living: &'a [FileState],
     /// The current checksums of each live node's file that has been edited since the node first read it.

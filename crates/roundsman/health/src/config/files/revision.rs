@@ -1,9 +1,4 @@
-//! Revisions of the shared config file, which take effect only when they are complete.
-//!
-//! A revision consists of one store *entry* per target definition, and a *manifest* with a timestamp and a
-//! checksum (the sum of the entries' hashes). Entries arrive in any order, and take effect together once
-//! their hashes add up to the checksum. The later revision wins, but when two clusters merge, the larger
-//! cluster's revision wins. `choice.rs` decides when a revision is made.
+//! Revisions of the shared config ([`Manifest`]), and the tracking of when one is complete.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,12 +12,16 @@ use model::{Definition, definition};
 
 use super::choice::NEW_CLUSTER_AGE;
 
-/// The maximum length of `Manifest::replaced`.
 const REPLACED_MAX: usize = 1_000;
 /// An incomplete revision takes effect anyway after this long without progress.
 const INCOMPLETE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The header of a revision.
+/// The header of a *revision*, which is one version of a part of the cluster-wide config.
+///
+/// A revision of the targets has one store *entry* per definition. Entries arrive in any order, and take
+/// effect together once their hashes add up to `sum`. The later revision wins, but when two clusters merge,
+/// that of the larger cluster does. A node that has never been in a cluster needs no revisions of its
+/// targets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Manifest {
     /// The revision number: the wall clock at creation in milliseconds, and always above the previous number.
@@ -31,15 +30,12 @@ pub(crate) struct Manifest {
     /// The sum of the hashes of the revision's entries.
     pub(crate) sum: u64,
     pub(crate) count: u64,
-    /// The node that wrote the revision.
     pub(crate) by: Arc<str>,
-    /// Whether an earlier revision exists.
     pub(crate) has_predecessor: bool,
     /// The hash of the config's text as the operator wrote it. A stored manifest may lack it, and then has 0.
     pub(crate) written: u64,
     /// The wire version of the node that parsed that text; 0 from 0.5.0.
     pub(crate) parser: u64,
-    /// The cluster that created the revision.
     pub(crate) root: Root,
     /// The outdated versions of a config section, as pairs of checksums: (outdated version, newest
     /// replacement). The newest pair is last. Nodes' files may differ on purpose, so the pairs may name
@@ -47,7 +43,6 @@ pub(crate) struct Manifest {
     pub(crate) replaced: Vec<(u64, u64)>,
 }
 
-/// A cluster's identity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Root {
     /// A random id; 0 if the stored manifest has none.
@@ -126,7 +121,6 @@ impl Manifest {
         (self.revision, self.sum)
     }
 
-    /// Whether this manifest wins over a concurrent one.
     pub(crate) fn outranks(&self, other: &Self) -> bool {
         let ours = self.root;
         let theirs = other.root;
@@ -206,7 +200,6 @@ impl Manifest {
     }
 }
 
-/// The checksum and number of these entries.
 #[cfg(test)]
 pub(crate) fn sum_of<'a>(entries: impl Iterator<Item = &'a [u8]>) -> (u64, u64) {
     entries.fold((0, 0), |(sum, count), entry| {
@@ -214,8 +207,8 @@ pub(crate) fn sum_of<'a>(entries: impl Iterator<Item = &'a [u8]>) -> (u64, u64) 
     })
 }
 
-/// A changed target definition: ((check interval, offset within the interval), target name). Deletions sort
-/// first. The others sort in schedule order, so that consecutive checks get adjacent slots.
+/// A changed definition: ((interval, phase), name). Deletions sort first, and the others in schedule order,
+/// so that consecutive checks get adjacent slots.
 type Entry = ((Duration, u64), Arc<str>);
 
 /// Compares the stored target definitions with the newest manifest, to find when a revision is complete.
@@ -247,7 +240,6 @@ pub(crate) struct Effective {
 }
 
 impl RevisionTracker {
-    /// The newest known manifest.
     pub(crate) const fn manifest(&self) -> &Manifest {
         &self.manifest
     }
@@ -268,13 +260,11 @@ impl RevisionTracker {
         rest.next().map(|(name, _)| name)
     }
 
-    /// Whether this target's stored definition may differ from the one in effect.
     pub(crate) fn is_unsettled(&self, name: &str) -> bool {
         self.unapplied.contains_key(name)
     }
 
-    /// Records a change of a target's stored definition. `row` is the hash of the definition from the config
-    /// file that is currently in effect for this target.
+    /// Records a change of a stored definition. `row` is the hash of the file's definition that is in effect.
     pub(crate) fn entry(
         &mut self,
         now: Time,
@@ -313,13 +303,11 @@ impl RevisionTracker {
         }
     }
 
-    /// Whether the newest revision is complete and fully applied.
     pub(crate) fn is_in_effect(&self) -> bool {
         let is_all = self.manifest.rank() == self.effective && self.changed.is_empty();
         is_all && self.is_complete() && !self.is_applying()
     }
 
-    /// Whether entries of the revision in effect wait for [`Self::next_entry`].
     pub(crate) fn is_applying(&self) -> bool {
         !self.applying.is_empty()
     }
@@ -334,7 +322,6 @@ impl RevisionTracker {
         self.effective == (0, 0) && self.has_news()
     }
 
-    /// The name of the next entry to apply.
     pub(crate) fn next_entry(&mut self) -> Option<Arc<str>> {
         self.applying.pop_first().map(|(_, name)| name)
     }
@@ -370,12 +357,10 @@ impl RevisionTracker {
         })
     }
 
-    /// Whether the stored entries match the manifest's checksum and count.
     pub(crate) fn is_complete(&self) -> bool {
         self.sum == self.manifest.sum && self.count == self.manifest.count
     }
 
-    /// When to call [`Self::take`] again.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.waiting_since
             .filter(|_| self.has_news())
@@ -392,7 +377,6 @@ impl RevisionTracker {
         self.count
     }
 
-    /// The sum of the stored entries' hashes.
     pub(crate) const fn sum(&self) -> u64 {
         self.sum
     }

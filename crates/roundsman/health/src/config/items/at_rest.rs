@@ -30,7 +30,6 @@ impl ItemsAtRest {
         is_needed.then_some(ItemRecord(record))
     }
 
-    /// Reads the selected records of one store.
     #[must_use]
     pub fn new(records: impl IntoIterator<Item = ItemRecord>) -> Self {
         let records = records.into_iter().map(|it| it.0).collect();
@@ -38,7 +37,6 @@ impl ItemsAtRest {
         Self(Store::new(config, records).expect("every record was checked"))
     }
 
-    /// All items.
     #[must_use]
     pub fn items(&self) -> Vec<(ItemId, ApiItem)> {
         let ids = BTreeSet::from_iter(self.0.iter().filter_map(|(key, _)| item_id(&key)));
